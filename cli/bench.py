@@ -84,7 +84,7 @@ def etcd(
     ./strake bench etcd --nodes 1 --streams 64 --no-tls --no-million --no-loss
     ./strake bench etcd --beside ../before --rounds 9
 
-    The numbers are costs in percent of the original's: 50 % is twice as many calls per second.
+    The numbers are costs in percent of upstream etcd's: 50 % is twice as many calls per second.
     Both acknowledge a write after fdatasync. Beside another checkout, a case may cost as much as
     in that one's slowest round.
     """

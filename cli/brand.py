@@ -16,7 +16,6 @@ from cli.completion import brands
 from cli.groups import Commands
 from cli.progress import spinner
 from cli.releases import brand_dir, now
-from cli.unzstd import unzstd
 from release.artifacts import artifact_set
 from release.brand import (
     create,
@@ -120,7 +119,7 @@ def check(chosen: Brand) -> None:
     run_build(tree, image)
     made = set(_dist(root, image).iterdir()) - {_dist(root, image) / "root.slot"}
     clean = without_machinery(chosen.clean, root)
-    found = find_traces(clean, _dist(root, tree) / "root.tar", made, unzstd)
+    found = find_traces(clean, _dist(root, tree) / "root.tar", made)
     for note in found.notes():
         click.echo(note, err=True)
     for trace in found.traces:

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tools.debian import fakes, mirrors, settings
+from tools.debian import mirrors, settings, testkit
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError
 from tools.debian.transport import local_path
@@ -33,8 +33,8 @@ def load() -> Any:
 
 cpython = load()
 PACKAGES = (
-    fakes.locked("zlib1g", b"zlib", ("cpython39",)),
-    fakes.locked("openssl", b"openssl", ("cpython39",)),
+    testkit.locked("zlib1g", b"zlib", ("cpython39",)),
+    testkit.locked("openssl", b"openssl", ("cpython39",)),
 )
 MAIN = "deb http://m/debian old main\n"
 CLOUD = "Types: deb\nURIs: mirror+file:ROOT/list\nSuites: old\n\n"
@@ -118,12 +118,12 @@ def test_packages_arrive_once_and_whole(tmp_path: Path, monkeypatch: pytest.Monk
     content = {f"/{one.pool}": one.name.encode()[:4] + b"x" for one in PACKAGES}
     served = {f"/{PACKAGES[0].pool}": b"zlib", f"/{PACKAGES[1].pool}": b"openssl"}
     packages = [raw(one) for one in PACKAGES]
-    with fakes.http_server(fakes.Behaviour(content)) as url:
+    with testkit.http_server(testkit.Behaviour(content)) as url:
         monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
         with pytest.raises(cpython.Failed, match=r"package \w+ 1: expected sha256 \w+, found"):
             cpython.fetch(packages, str(tmp_path), "CPython")
-    behaviour = fakes.Behaviour(served, cut=3, cuts_left=2)
-    with fakes.http_server(behaviour) as url:
+    behaviour = testkit.Behaviour(served, cut=3, cuts_left=2)
+    with testkit.http_server(behaviour) as url:
         monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", url)
         found = cpython.fetch(packages, str(tmp_path), "CPython")
     assert found == {one.name: str(stores.blob_path(tmp_path, one.sha256)) for one in PACKAGES}
@@ -136,7 +136,7 @@ def test_no_mirror_is_two_lines(tmp_path: Path) -> None:
     lock.write_text(json.dumps({"packages": [{**raw(PACKAGES[0]), "sets": ["a"]}]}))
     text = lock.read_text().replace("zlib1g", "python3.9")
     lock.write_text(text)
-    with fakes.http_server(fakes.Behaviour({})) as url:
+    with testkit.http_server(testkit.Behaviour({})) as url:
         done = subprocess.run(
             [sys.executable, "-I", ROOT / "build-support/cpython.py", tmp_path, lock, "a"],
             env={"STRAKE_DEBIAN_MIRROR": url},

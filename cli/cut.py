@@ -25,7 +25,6 @@ from cli.releases import (
     now,
     repository_option,
 )
-from cli.unzstd import unzstd
 from release import cut as cuts
 from release.keys import open_rsa
 from release.manifest import Policy
@@ -89,17 +88,16 @@ def cut(
         policy=Policy(parse_version(floor) if floor else None, rollout),
     )
     with LateBar("publish") as bar:
-        world = cuts.World(
+        effects = cuts.Effects(
             build=_build,
             boots=_boots,
-            unzstd=unzstd,
             say=lambda text: click.echo(text, err=True),
             clock=now,
             progress=bar.advance,
             expect=bar.expect,
             make=difference,
         )
-        result = cuts.cut(request, world)
+        result = cuts.cut(request, effects)
     tally = Store(opened.store.directory).tally(result.manifest, rebuilders(trusted, opened.keys))
     if as_json:
         click.echo(json.dumps(_as_json(result, tally), indent=2))

@@ -17,7 +17,7 @@ from release.repository import Repository, add, promote, refresh
 from release.testkit import ONE, THREE, TWO, make_keys, make_release
 from services.update.testkit import kernel_image
 from tools.image import slot_step, verity
-from tools.testprograms import tree
+from tools.testkit_programs import tree
 from tools.version import Version
 from tools.vm.programs import Programs
 

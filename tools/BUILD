@@ -1,11 +1,11 @@
-python_sources(sources=["*.py", "!*_test.py", "!testnpm.py", "!testprograms.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
-python_test_utils(name="npm", sources=["testnpm.py"], dependencies=["3rdparty/python:locks"])
+python_test_utils(name="npm", sources=["testkit_npm.py"], dependencies=["3rdparty/python:locks"])
 
 # Whoever imports it has the locks that it takes programs from.
 python_test_utils(
     name="programs",
-    sources=["testprograms.py"],
+    sources=["testkit_programs.py"],
     dependencies=["3rdparty/debian:locks", "os/packages:lock"],
 )
 

@@ -15,7 +15,7 @@ from release.brand.new import BrandExistsError, create, create_at
 from release.brand.packages import lock_packages
 from release.brand.secureboot import take_own_key
 from release.brand.traces import Findings, Trace, find_traces
-from release.brand.unpack import Unpacker, Unread, Unzstd
+from release.brand.unpack import Unpacker, Unread
 
 __all__ = [
     "BrandExistsError",
@@ -23,7 +23,6 @@ __all__ = [
     "Trace",
     "Unpacker",
     "Unread",
-    "Unzstd",
     "create",
     "create_at",
     "disagreements",

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.brand.unpack import Unpacker, Unread, Unzstd
+from release.brand.unpack import Unpacker, Unread
 from tools.brand import Clean
 
 _CONTEXT = 24
@@ -54,14 +54,14 @@ class Findings:
             yield f"looked at the first {_HEAD >> 20} MiB only: {', '.join(self.begun)}"
 
 
-def find_traces(clean: Clean, tree: Path, artifacts: Iterable[Path], unzstd: Unzstd) -> Findings:
+def find_traces(clean: Clean, tree: Path, artifacts: Iterable[Path]) -> Findings:
     """Look at the image, given as its tar, and at artifacts.
 
     Leave out the root slot, whose directories hold single names: the tar has the whole paths.
     """
     if not clean.words:
         return Findings()
-    search = _Search(clean, unzstd)
+    search = _Search(clean)
     traces = [*search.image(tree)]
     begun = []
     for artifact in sorted(artifacts):
@@ -77,9 +77,8 @@ def find_traces(clean: Clean, tree: Path, artifacts: Iterable[Path], unzstd: Unz
 
 
 class _Search:
-    def __init__(self, clean: Clean, unzstd: Unzstd) -> None:
+    def __init__(self, clean: Clean) -> None:
         self.unread: list[Unread] = []
-        self._unzstd = unzstd
         self._words = [word.lower() for word in _encoded(clean.words)]
         self._word = re.compile(_any_of(clean.words), re.IGNORECASE)
         phrases = sorted(clean.allow, key=len, reverse=True)
@@ -102,7 +101,7 @@ class _Search:
         found = tuple(self.first(where, data))
         if found:
             return found
-        unpacker = Unpacker(self._unzstd, limit)
+        unpacker = Unpacker(limit)
         found = next(filter(None, self._packed(unpacker, where, data, whole=whole)), ())
         self.unread += unpacker.unread
         return found

@@ -1,8 +1,8 @@
 """What files have packed: streams, archives, and archives of archives, as far as it can be read.
 
-gzip, bzip2, xz, zip and tar are read by the standard library, cpio (as the kernel takes it,
-Documentation/driver-api/early-userspace/buffer-format.rst) by a loop, zstd by a program that the
-caller brings. What cannot be looked into is named, with the reason.
+gzip, bzip2, xz, zstd, zip and tar are read by libraries, cpio (as the kernel takes it,
+Documentation/driver-api/early-userspace/buffer-format.rst) by a loop.
+What cannot be looked into is named, with the reason.
 """
 
 from __future__ import annotations
@@ -17,12 +17,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-Unzstd = Callable[[bytes, int], tuple[bytes, bool]]
-"""Unpacks zstd: from data and how many bytes are wanted at most to these bytes, and whether the
-data is whole, as far as it was read."""
+from backports import zstd
 
 _DEEPEST = 4
-_ZSTD = b"\x28\xb5\x2f\xfd"
 _ZIP = b"PK\x03\x04"
 _TAR = slice(257, 262), b"ustar"
 _EROFS = slice(1024, 1028), b"\xe2\xe1\xf5\xe0"
@@ -53,6 +50,7 @@ _STREAMS: Mapping[bytes, tuple[str, Callable[[], _Decompressor]]] = {
     b"\x1f\x8b\x08": ("gzip", lambda: zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)),
     b"BZh": ("bzip2", bz2.BZ2Decompressor),
     b"\xfd7zXZ\0": ("xz", lzma.LZMADecompressor),
+    b"\x28\xb5\x2f\xfd": ("zstd", zstd.ZstdDecompressor),
 }
 
 
@@ -79,9 +77,8 @@ class Packed:
 class Unpacker:
     """Unpacks one file, up to `limit` bytes in all; `unread` has what that left out."""
 
-    def __init__(self, unzstd: Unzstd, limit: int) -> None:
+    def __init__(self, limit: int) -> None:
         self.unread: list[Unread] = []
-        self._unzstd = unzstd
         self._left = limit
 
     def parts(
@@ -109,8 +106,6 @@ class Unpacker:
         for magic, kind in _CLOSED.items():
             if data.startswith(magic):
                 self._pass_over(where, f"{kind} is not read")
-        if data.startswith(_ZSTD):
-            yield from self._zstd(where, data, whole=whole)
         if data[_EROFS[0]] == _EROFS[1]:
             self._pass_over(where, "EROFS is not read")
         if data[_TAR[0]] == _TAR[1]:
@@ -136,7 +131,7 @@ class Unpacker:
             stream = opener()
             try:
                 found.append(stream.decompress(data, self._left))
-            except (OSError, zlib.error, lzma.LZMAError):
+            except (OSError, zlib.error, lzma.LZMAError, zstd.ZstdError):
                 self._pass_over(where, f"it begins like {kind} and is none, or is damaged")
                 break
             self._left -= len(found[-1])
@@ -147,14 +142,6 @@ class Unpacker:
             data = stream.unused_data
         self._note_limit(where, whole=whole)
         yield Packed(where, "", b"".join(found))
-
-    def _zstd(self, where: str, data: bytes, *, whole: bool) -> Iterator[Packed]:
-        found, good = self._unzstd(data, self._left) if self._left > 0 else (b"", True)
-        self._left -= len(found)
-        if whole and not good:
-            self._pass_over(where, "it begins like zstd and is none, or is damaged")
-        self._note_limit(where, whole=whole)
-        yield Packed(where, "", found)
 
     def _zip(self, where: str, data: bytes, *, whole: bool) -> Iterator[Packed]:
         try:
@@ -216,7 +203,7 @@ class Unpacker:
 
 
 def _is_packed(data: bytes) -> bool:
-    begins = (*_STREAMS, *_CLOSED, _ZSTD)
+    begins = (*_STREAMS, *_CLOSED)
     return data.startswith(begins) or _has_directories(data) or _is_zip(data)
 
 

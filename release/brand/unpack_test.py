@@ -9,16 +9,11 @@ import zipfile
 from collections.abc import Mapping
 
 import pytest
+from backports import zstd
 
 from release.brand.unpack import Packed, Unpacker
 
 WORD = b"Strake"
-_ZSTD = b"\x28\xb5\x2f\xfd"
-
-
-def unzstd(data: bytes, limit: int) -> tuple[bytes, bool]:
-    """A stand-in: what follows the magic is stored, and whole when it ends in a full stop."""
-    return data[4 : 4 + limit], data.endswith(b".")
 
 
 def zipped(files: Mapping[str, bytes], method: int = zipfile.ZIP_DEFLATED) -> bytes:
@@ -53,7 +48,7 @@ def cpio(files: Mapping[str, bytes]) -> bytes:
 
 def unpack(data: bytes, limit: int = 1 << 20, *, whole: bool = True) -> tuple[list[Packed], str]:
     """The parts, and what was passed over as text."""
-    unpacker = Unpacker(unzstd, limit)
+    unpacker = Unpacker(limit)
     parts = list(unpacker.parts("/x", data, whole=whole))
     return parts, "; ".join(str(each) for each in unpacker.unread)
 
@@ -65,7 +60,8 @@ def unpack(data: bytes, limit: int = 1 << 20, *, whole: bool = True) -> tuple[li
         pytest.param(gzip.compress(b"one") + gzip.compress(WORD), id="second stream of gzip"),
         pytest.param(bz2.compress(b"one") + bz2.compress(WORD), id="second stream of bzip2"),
         pytest.param(lzma.compress(b"one") + lzma.compress(WORD), id="second stream of xz"),
-        pytest.param(_ZSTD + b"Strake.", id="zstd"),
+        pytest.param(zstd.compress(WORD), id="zstd"),
+        pytest.param(zstd.compress(b"one") + zstd.compress(WORD), id="second frame of zstd"),
         pytest.param(zipped({"a": b"", "b": WORD}), id="zip"),
         pytest.param(zipped({"b": WORD}, zipfile.ZIP_BZIP2), id="zip by bzip2"),
         pytest.param(zipped({"b": WORD}, zipfile.ZIP_LZMA), id="zip by LZMA"),
@@ -113,7 +109,10 @@ def _deep() -> bytes:
     [
         pytest.param(gzip.compress(WORD * 99)[:-8], "/x: gzip that ends too early", id="cut off"),
         pytest.param(b"BZh\0 is no archive", "/x: it begins like bzip2 and is none", id="no bzip2"),
-        pytest.param(_ZSTD + b"half", "/x: it begins like zstd and is none", id="damaged zstd"),
+        pytest.param(
+            zstd.compress(WORD)[:4] + b"\xff" * 20, "/x: it begins like zstd", id="no zstd"
+        ),
+        pytest.param(zstd.compress(WORD)[:-1], "/x: zstd that ends too early", id="half of zstd"),
         pytest.param(cpio({"a": WORD}).replace(b"0000", b"zzzz"), "/x: a damaged cpio", id="cpio"),
         pytest.param(zipped({"a": WORD})[:-30], "/x: a damaged zip", id="damaged zip"),
         pytest.param(_locked(), "/x!b: it is encrypted", id="encrypted"),
@@ -138,7 +137,11 @@ def test_what_is_not_read_is_named(data: bytes, why: str) -> None:
 
 
 def test_an_expected_end_is_not_named() -> None:
-    for data in (gzip.compress(WORD * 99)[:-8], _ZSTD + b"half", tarred("a", WORD * 99)[:600]):
+    for data in (
+        gzip.compress(WORD * 99)[:-8],
+        zstd.compress(WORD)[:-1],
+        tarred("a", WORD * 99)[:600],
+    ):
         _, passed = unpack(data, whole=False)
         assert passed == ""
 

@@ -9,7 +9,7 @@ second one is told that the first is under way.
 """
 
 from release.cut.checks import CHECKS, Candidate, Check, Verdict
-from release.cut.cut import CutError, Request, Result, World, cut, published
+from release.cut.cut import CutError, Effects, Request, Result, cut, published
 
 __all__ = [
     "CHECKS",
@@ -19,7 +19,7 @@ __all__ = [
     "Request",
     "Result",
     "Verdict",
-    "World",
+    "Effects",
     "cut",
     "published",
 ]

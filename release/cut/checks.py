@@ -22,7 +22,6 @@ from tuf.api.metadata import Metadata, Root
 
 from release.brand.names import without_machinery
 from release.brand.traces import find_traces
-from release.brand.unpack import Unzstd
 from release.cut import modules
 from release.manifest import Kind, Manifest
 from tools.brand import PINNED_ROOT, Brand
@@ -52,7 +51,6 @@ class Candidate:
     tree: Path
     roots: Sequence[Metadata[Root]]
     boots: Callable[[Path], tuple[str, ...]]
-    unzstd: Unzstd
     say: Callable[[str], None]
     _read: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
@@ -180,7 +178,7 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 def _traces(candidate: Candidate) -> Iterator[str]:
     artifacts = set(candidate.directory.iterdir()) - {candidate.path(Kind.SLOT)}
     clean = without_machinery(candidate.brand.clean, candidate.root)
-    found = find_traces(clean, candidate.tree, artifacts, candidate.unzstd)
+    found = find_traces(clean, candidate.tree, artifacts)
     for note in found.notes():
         candidate.say(note)
     yield from map(str, found.traces)

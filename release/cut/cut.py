@@ -13,7 +13,6 @@ from release import notes as release_notes
 from release import provenance, versions
 from release.artifacts import BRANDS, ArtifactSet, artifact_set
 from release.brand.built import disagreements
-from release.brand.unpack import Unzstd
 from release.canonical import Json
 from release.cut import secureboot
 from release.cut.checks import Candidate, Verdict, run_checks
@@ -69,15 +68,14 @@ class Result:
 
 
 @dataclass(frozen=True, slots=True)
-class World:
-    """What a cut does to the world, beside files: builds, boots, unpacks, says, measures time.
+class Effects:
+    """What a cut does beside writing files: builds, boots, says, measures time.
 
     `make` makes the difference between two releases; without it none is published.
     """
 
     build: Callable[[Sequence[str]], None]
     boots: Callable[[Path], tuple[str, ...]]
-    unzstd: Unzstd
     say: Say
     clock: Callable[[], datetime.datetime]
     progress: Callable[[int], None] = lambda _: None
@@ -85,7 +83,7 @@ class World:
     make: Make | None = None
 
 
-def cut(request: Request, world: World) -> Result:
+def cut(request: Request, effects: Effects) -> Result:
     """Make and publish a release.
 
     Raises:
@@ -101,57 +99,57 @@ def cut(request: Request, world: World) -> Result:
         _refuse_omissions(request.root, request.brand)
         _check_keys(request, tree)
         version = _choose(request)
-        fresh = _record(tree, version, world.say)
+        fresh = _record(tree, version, effects.say)
         try:
             if request.brand.keys.address:
-                _sign_boot(request, world, tree, version, fresh)
-            return _make(request, world, tree, version)
+                _sign_boot(request, effects, tree, version, fresh)
+            return _make(request, effects, tree, version)
         except BaseException:
             if fresh:
-                world.say(f"the commit of {version} stays: the next cut goes on with it")
+                effects.say(f"the commit of {version} stays: the next cut goes on with it")
             raise
 
 
-def _make(request: Request, world: World, tree: WorkTree, version: Version) -> Result:
-    started, commit = world.clock(), tree.head()
+def _make(request: Request, effects: Effects, tree: WorkTree, version: Version) -> Result:
+    started, commit = effects.clock(), tree.head()
     built = artifact_set(request.root, request.brand, version)
-    world.say(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
-    world.build(built.targets)
+    effects.say(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
+    effects.build(built.targets)
     _refuse_dirty(tree)  # the build reads what is there, and a release is made of a commit
     _refuse_another(tree, commit)
-    finished = world.clock()
+    finished = effects.clock()
     directory = request.repository.store.directory
     check_room(built.wanted, request.root, directory)
     with staging(directory, version) as stage:
         with told_when_full(stage.files):
-            manifest = _stage(request, world, tree, built, stage, version)
-            verdicts = _check(request, world, built, stage, manifest)
-            world.say(f"sign {len(manifest.artifacts)} artifacts and their provenance")
+            manifest = _stage(request, effects, tree, built, stage, version)
+            verdicts = _check(request, effects, built, stage, manifest)
+            effects.say(f"sign {len(manifest.artifacts)} artifacts and their provenance")
             said = _provenance(request, tree, built, manifest, started, finished)
             _refuse_another(tree, commit)  # the manifest and the provenance name what is there
             with request.signing() as signer:
                 sign_release(manifest, {PROVENANCE: said}, signer, stage.statements)
-        world.say(f"publish in {request.channel}")
+        effects.say(f"publish in {request.channel}")
         release = Release(version, stage.files, stage.statements, True, manifest.digest)
-        moment = world.clock()
-        world.expect(sum(artifact.size for artifact in manifest.artifacts))
-        differ = Differ(world.make, world.say) if world.make else None
+        moment = effects.clock()
+        effects.expect(sum(artifact.size for artifact in manifest.artifacts))
+        differ = Differ(effects.make, effects.say) if effects.make else None
         add(
             *(request.repository, release, request.channel, request.policy, moment),
-            *(world.progress, differ),
+            *(effects.progress, differ),
         )
     return Result(version, manifest, verdicts, commit)
 
 
 def _stage(
     request: Request,
-    world: World,
+    effects: Effects,
     tree: WorkTree,
     built: ArtifactSet,
     stage: Stage,
     version: Version,
 ) -> Manifest:
-    world.say(f"stage {len(built.wanted)} artifacts")
+    effects.say(f"stage {len(built.wanted)} artifacts")
     artifacts = collect(built.wanted, request.root, stage)
     text = release_notes.notes(tree, request.brand, version)
     named = (f"{request.brand.id}_{version}.md", text)
@@ -159,7 +157,7 @@ def _stage(
 
 
 def _check(
-    request: Request, world: World, built: ArtifactSet, stage: Stage, manifest: Manifest
+    request: Request, effects: Effects, built: ArtifactSet, stage: Stage, manifest: Manifest
 ) -> tuple[Verdict, ...]:
     """Run the checks. Raises CutError: one found a fault."""
     candidate = Candidate(
@@ -171,11 +169,10 @@ def _check(
         request.channel,
         built.output("tree", "root.tar", request.root),
         request.repository.keys.complete_roots(),
-        world.boots,
-        world.unzstd,
-        world.say,
+        effects.boots,
+        effects.say,
     )
-    verdicts = run_checks(candidate, world.say)
+    verdicts = run_checks(candidate, effects.say)
     _refuse_faults(verdicts)
     return verdicts
 
@@ -194,22 +191,22 @@ def _record(tree: WorkTree, version: Version, say: Say) -> bool:
 
 
 def _sign_boot(
-    request: Request, world: World, tree: WorkTree, version: Version, fresh: bool
+    request: Request, effects: Effects, tree: WorkTree, version: Version, fresh: bool
 ) -> None:
     """Have what is not signed for Secure Boot signed, and commit the signatures."""
     brand = request.brand
     # A version that was never built has something to sign: a key that is missing shows now.
     signer = request.boot_signing() if fresh else None
     built = artifact_set(request.root, brand, version)
-    world.say(
+    effects.say(
         f"build the kernel image of {brand.pretty_name(version)}, to see what is to be signed"
     )
-    world.build((built.addresses["uki"],))
+    effects.build((built.addresses["uki"],))
     _refuse_dirty(tree)
     wanted = secureboot.missing(built.output("uki", "uki.json", request.root))
     if not wanted:
         return
-    world.say(f"sign it for Secure Boot with {brand.keys.address}")
+    effects.say(f"sign it for Secure Boot with {brand.keys.address}")
     file = BRANDS / brand.directory.name / signatures.FILE
     try:
         secureboot.sign(brand, wanted, signer or request.boot_signing())

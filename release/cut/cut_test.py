@@ -32,7 +32,7 @@ from tools.version import Version
 
 def test_a_release_is_published(tree: FakeTree) -> None:
     request = tree.request()
-    result = cut(request, tree.world())
+    result = cut(request, tree.effects())
     assert result.version == FIRST
     assert published(request.repository) == {FIRST}
     names = {each.name for each in result.manifest.artifacts}
@@ -55,7 +55,7 @@ def test_machines_get_a_difference_from_the_release_before(tree: FakeTree) -> No
         return "cd" * 32
 
     for _ in range(2):
-        result = cut(tree.request(), replace(tree.world(), make=make))
+        result = cut(tree.request(), replace(tree.effects(), make=make))
     published = list((tree.request().repository.store.targets / "alpha").rglob("*.difference"))
     assert [path.parent.name for path in published] == ["324.0.1"]
     assert not any(each.name.endswith(".difference") for each in result.manifest.artifacts)
@@ -64,19 +64,19 @@ def test_machines_get_a_difference_from_the_release_before(tree: FakeTree) -> No
 
 def test_the_tree_of_that_version_needs_no_commit(tree: FakeTree) -> None:
     before = tree.git("rev-parse", "HEAD")
-    cut(tree.request(), tree.world())
+    cut(tree.request(), tree.effects())
     assert tree.git("rev-parse", "HEAD") == before
 
 
 def test_the_next_version_is_recorded_and_committed(tree: FakeTree) -> None:
-    cut(tree.request(), tree.world())
-    second = cut(tree.request(), tree.world())
+    cut(tree.request(), tree.effects())
+    second = cut(tree.request(), tree.effects())
     assert second.version == Version(324, 0, 1)
     assert tree.git("log", "-1", "--format=%s") == "Cut 324.0.1"
     assert tree.git("status", "--porcelain") == ""
     assert second.commit == tree.git("rev-parse", "HEAD")
     later = tree.request(now=NOW + datetime.timedelta(days=3))
-    assert cut(later, tree.world()).version == Version(327, 0, 0)
+    assert cut(later, tree.effects()).version == Version(327, 0, 0)
     assert published(later.repository) == {FIRST, Version(324, 0, 1), Version(327, 0, 0)}
 
 
@@ -89,7 +89,7 @@ def test_two_clones_cut_the_same_bytes(tree: FakeTree, tmp_path: Path) -> None:
         each.git("config", "user.email", "x@example.org")
     when = NOW + datetime.timedelta(days=1)
     one, two = (
-        cut(each.request(now=when, keys=tree.keys()), each.world()) for each in (tree, other)
+        cut(each.request(now=when, keys=tree.keys()), each.effects()) for each in (tree, other)
     )
     assert one.version == two.version == Version(325, 0, 0)
     assert one.manifest.encode() == two.manifest.encode()
@@ -97,7 +97,7 @@ def test_two_clones_cut_the_same_bytes(tree: FakeTree, tmp_path: Path) -> None:
 
 def test_what_is_published_verifies(tree: FakeTree, tmp_path: Path) -> None:
     request = tree.request()
-    result = cut(request, tree.world())
+    result = cut(request, tree.effects())
     place = str(request.repository.store.directory)
     root = request.repository.keys.complete_roots()[-1].to_bytes()
     with trust.session(tmp_path / "cache", root, trust.Source.at(place), NOW) as session:
@@ -109,7 +109,7 @@ def test_what_is_published_verifies(tree: FakeTree, tmp_path: Path) -> None:
 
 def test_provenance_says_how(tree: FakeTree) -> None:
     request = tree.request()
-    result = cut(request, tree.world())
+    result = cut(request, tree.effects())
     (path,) = (request.repository.store.directory / "targets").rglob("*.provenance.sigstore.json")
     content = parse_bundle(path.read_bytes(), "provenance").content
     assert isinstance(content, Envelope)
@@ -134,7 +134,7 @@ def test_a_dirty_work_tree_is_refused(tree: FakeTree, path: str) -> None:
     with (tree.root / path).open("a") as file:
         file.write("\n")
     with pytest.raises(CutError, match=f"not what is committed: {path}"):
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     assert tree.built == []
     nothing_happened(tree)
 
@@ -147,7 +147,7 @@ def test_a_key_that_a_persons_git_ignores_is_named(
     monkeypatch.setenv("GIT_CONFIG_GLOBAL", str(tmp_path / "gitconfig"))
     tree.write("os/brands/strake/own.key", "x")
     with pytest.raises(CutError, match=r"not what is committed: os/brands/strake/own\.key") as told:
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     assert f"git ignores it, by line 1 of {tmp_path}/ignore" in told.value.hint
 
 
@@ -155,22 +155,22 @@ def test_a_shallow_clone_is_refused_before_building(tree: FakeTree, tmp_path: Pa
     tree.git("commit", "-q", "--allow-empty", "-m", "Later")
     tree.git("clone", "-q", "--depth=1", f"file://{tree.root}", str(tmp_path / "a/tree"))
     with pytest.raises(GitError, match="is a shallow clone"):
-        cut(replace(tree.request(), root=tmp_path / "a/tree"), tree.world())
+        cut(replace(tree.request(), root=tmp_path / "a/tree"), tree.effects())
     assert tree.built == []
 
 
 def test_a_floor_above_the_release_is_found_before_building(tree: FakeTree) -> None:
     when = NOW + datetime.timedelta(days=1)
     with pytest.raises(ManifestError, match=r"floor 999\.0\.0 is above the release 325\.0\.0"):
-        cut(tree.request(now=when, policy=Policy(Version(999, 0, 0))), tree.world())
+        cut(tree.request(now=when, policy=Policy(Version(999, 0, 0))), tree.effects())
     assert tree.built == []
     assert tree.git("log", "--format=%s") == "Begin"
 
 
 def test_a_version_that_is_cut_already(tree: FakeTree) -> None:
-    cut(tree.request(), tree.world())
+    cut(tree.request(), tree.effects())
     with pytest.raises(VersionTakenError, match="324.0.0 is already cut"):
-        cut(tree.request(version=FIRST), tree.world())
+        cut(tree.request(version=FIRST), tree.effects())
 
 
 def test_a_failed_build_publishes_nothing_and_can_go_on(tree: FakeTree) -> None:
@@ -179,9 +179,9 @@ def test_a_failed_build_publishes_nothing_and_can_go_on(tree: FakeTree) -> None:
 
     when = NOW + datetime.timedelta(days=1)
     with pytest.raises(ReleaseError, match="ill"):
-        cut(tree.request(now=when), replace(tree.world(), build=build))
+        cut(tree.request(now=when), replace(tree.effects(), build=build))
     nothing_happened(tree)
-    assert cut(tree.request(now=when), tree.world()).version == Version(325, 0, 0)
+    assert cut(tree.request(now=when), tree.effects()).version == Version(325, 0, 0)
     assert tree.git("log", "--format=%s").splitlines() == ["Cut 325.0.0", "Begin"]
 
 
@@ -190,7 +190,7 @@ def test_a_long_cut_is_dated_when_it_ends(tree: FakeTree) -> None:
     request = tree.request()
     refresh(request.repository, NOW + HOUR)
     late = NOW + 2 * HOUR
-    result = cut(request, replace(tree.world(), clock=lambda: late))
+    result = cut(request, replace(tree.effects(), clock=lambda: late))
     state = load_state(
         request.repository.store, [r.signed for r in request.repository.keys.complete_roots()]
     )
@@ -211,7 +211,7 @@ def test_what_is_staged_is_published_without_another_copy(tree: FakeTree) -> Non
 
     tree.take_own_key()
     request = tree.request("beta")
-    cut(request, replace(tree.world(), boots=look))
+    cut(request, replace(tree.effects(), boots=look))
     published_files = request.repository.store.targets.glob("beta/*/*")
     inodes = {path.name.partition(".")[2]: path.stat().st_ino for path in published_files}
     assert staged.keys() <= inodes.keys()
@@ -225,7 +225,7 @@ def test_something_that_was_not_built(tree: FakeTree) -> None:
         (tree.root / "dist/os.image/strake/root.slot").unlink()
 
     with pytest.raises((ReleaseError, FileNotFoundError)):
-        cut(tree.request(), replace(tree.world(), build=build))
+        cut(tree.request(), replace(tree.effects(), build=build))
     nothing_happened(tree)
 
 
@@ -245,7 +245,7 @@ def test_a_failed_check_publishes_nothing(
 ) -> None:
     tree.spoil[kind] = change
     with pytest.raises(CutError, match="nothing was published") as raised:
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     assert message in raised.value.message
     nothing_happened(tree)
 
@@ -253,22 +253,22 @@ def test_a_failed_check_publishes_nothing(
 def test_an_image_that_trusts_other_keys_is_not_published(tree: FakeTree, tmp_path: Path) -> None:
     others = make_keys(tmp_path / "others", NOW)
     with pytest.raises(CutError, match="does not lead to the keys that sign here"):
-        cut(tree.request(keys=others), tree.world())
+        cut(tree.request(keys=others), tree.effects())
     tree.spoil["files"] = []
     with pytest.raises(CutError, match="another root in /usr/lib/strake/trust/root.json"):
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     nothing_happened(tree)
 
 
 def test_test_keys_sign_nothing_but_alpha(tree: FakeTree, tmp_path: Path) -> None:
     keys = make_trial_keys(tmp_path / "trial", NOW)
     with pytest.raises(CutError, match="must not sign beta"):
-        cut(tree.request("beta", keys=keys), tree.world())
+        cut(tree.request("beta", keys=keys), tree.effects())
     assert tree.built == []
     brand = tree.brand
     own = replace(brand, keys=replace(brand.keys, test=False))
     with pytest.raises(CutError, match="must not sign beta"):
-        cut(tree.request("beta", keys=keys, brand=own), tree.world())
+        cut(tree.request("beta", keys=keys, brand=own), tree.effects())
     assert tree.built == []
 
 
@@ -277,49 +277,49 @@ def test_beta_boots_first(tree: FakeTree) -> None:
     tree.boot_problems = ("a unit failed",)
     tree.spoil["uki-facts"] = {"test_key": True}
     with pytest.raises(CutError) as raised:
-        cut(tree.request("beta"), tree.world())
+        cut(tree.request("beta"), tree.effects())
     assert "boot: a unit failed" in raised.value.message
     assert "keys: the kernel image is signed" in raised.value.message
     tree.boot_problems = ()
     tree.spoil.clear()
-    result = cut(tree.request("beta"), tree.world())
+    result = cut(tree.request("beta"), tree.effects())
     assert result.version == Version(324, 1, 0)
 
 
 def test_a_key_outside_of_the_tree_is_needed_once(tree: FakeTree, tmp_path: Path) -> None:
     private = tree.take_own_key()
     assert "private" not in tree.git("ls-files")
-    first = cut(tree.request("beta"), tree.world())
+    first = cut(tree.request("beta"), tree.effects())
     changed = tree.git("show", "--name-only", "--format=%s").splitlines()
     signed = "os/brands/strake/keys/secure-boot.json"
     assert changed == ["Sign the kernel image of 324.1.0", "", signed]
     assert tree.git("log", "-2", "--format=%s").splitlines()[1] == "Cut 324.1.0"
     # Whoever has the commit builds the same, without the key.
     private.unlink()
-    again = cut(tree.request("beta", repository=tmp_path / "other"), tree.world())
+    again = cut(tree.request("beta", repository=tmp_path / "other"), tree.effects())
     assert again.manifest.digest == first.manifest.digest
     assert tree.git("status", "--porcelain") == ""
     with pytest.raises(ReleaseError, match="no key in"):
-        cut(tree.request("beta"), tree.world())
+        cut(tree.request("beta"), tree.effects())
     assert tree.git("status", "--porcelain") == ""
 
 
 def test_a_committed_key_signs_nothing_but_alpha(tree: FakeTree) -> None:
     own = replace(tree.brand, keys=replace(tree.brand.keys, test=False))
     with pytest.raises(CutError, match=r"test-secure-boot\.key is committed"):
-        cut(tree.request("beta", brand=own), tree.world())
+        cut(tree.request("beta", brand=own), tree.effects())
     private = tree.take_own_key()
     tree.git("add", "--force", str(private))
     tree.git("commit", "-q", "-m", "Oh no")
     with pytest.raises(CutError, match=r"secure-boot\.pem is committed"):
-        cut(tree.request("beta"), tree.world())
+        cut(tree.request("beta"), tree.effects())
     assert tree.built == []
 
 
 def test_a_missing_key_is_found_before_building(tree: FakeTree) -> None:
     tree.take_own_key().unlink()
     with pytest.raises(ReleaseError, match="no key in"):
-        cut(tree.request(now=NOW + datetime.timedelta(days=1)), tree.world())
+        cut(tree.request(now=NOW + datetime.timedelta(days=1)), tree.effects())
     assert tree.built == []
 
 
@@ -333,15 +333,15 @@ def test_sources_that_change_during_a_build_are_not_published(tree: FakeTree, wh
         tree.build(targets)
 
     with pytest.raises(CutError, match=r"not what is committed: pants\.toml"):
-        cut(tree.request(), replace(tree.world(), build=build))
+        cut(tree.request(), replace(tree.effects(), build=build))
     nothing_happened(tree)
 
 
 @pytest.mark.parametrize("when", ["build", "boots"])
 def test_a_commit_during_a_cut_does_not_pass_for_its_source(tree: FakeTree, when: str) -> None:
     tree.take_own_key()
-    world = tree.world()
-    done: Any = world.build if when == "build" else world.boots
+    effects = tree.effects()
+    done: Any = effects.build if when == "build" else effects.boots
 
     def commit_too(argument: Any) -> Any:
         tree.write("new-source", "x")
@@ -351,11 +351,11 @@ def test_a_commit_during_a_cut_does_not_pass_for_its_source(tree: FakeTree, when
 
     tree.git("commit", "-q", "--allow-empty", "-m", "Begin")
     if when == "build":
-        world = replace(world, build=commit_too)
+        effects = replace(effects, build=commit_too)
     else:
-        world = replace(world, boots=commit_too)
+        effects = replace(effects, boots=commit_too)
     with pytest.raises(CutError, match="another commit was checked out"):
-        cut(tree.request("beta"), world)
+        cut(tree.request("beta"), effects)
     nothing_happened(tree)
 
 
@@ -365,17 +365,17 @@ def test_a_key_may_lie_beside_the_tree(tree: FakeTree) -> None:
     text = settings.read_text().replace("trust/private/secure-boot.pem", "../../../../safe.pem")
     settings.write_text(text)
     tree.git("commit", "-qam", "Keep the key elsewhere")
-    assert cut(tree.request("beta"), tree.world()).version == Version(324, 1, 0)
+    assert cut(tree.request("beta"), tree.effects()).version == Version(324, 1, 0)
 
 
 def test_another_key_signs_all_of_it_again(tree: FakeTree) -> None:
     private = tree.take_own_key()
-    first = cut(tree.request(), tree.world())
+    first = cut(tree.request(), tree.effects())
     pair = make_pair("other", NOW)
     private.write_bytes(pair[0])
     tree.brand.keys.secure_boot_certificate.write_bytes(pair[1])
     tree.git("commit", "-qam", "Another key")
-    cut(tree.request(version=first.version, repository=tree.root.parent / "other"), tree.world())
+    cut(tree.request(version=first.version, repository=tree.root.parent / "other"), tree.effects())
     assert tree.git("log", "-1", "--format=%s") == "Sign the kernel image of 324.0.0"
 
 
@@ -383,7 +383,7 @@ def test_a_key_of_another_certificate_signs_nothing(tree: FakeTree) -> None:
     private = tree.take_own_key()
     private.write_bytes(make_pair("other", NOW)[0])
     with pytest.raises(WrongCertificateError, match="is not the key of"):
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     assert tree.git("status", "--porcelain") == ""
     nothing_happened(tree)
 
@@ -393,7 +393,7 @@ def test_a_certificate_as_windows_saves_it(tree: FakeTree) -> None:
     path = tree.brand.keys.secure_boot_certificate
     path.write_bytes(load_certificate(path).public_bytes(Encoding.DER))
     tree.git("commit", "-qam", "Export the certificate anew")
-    assert cut(tree.request("beta"), tree.world()).version == Version(324, 1, 0)
+    assert cut(tree.request("beta"), tree.effects()).version == Version(324, 1, 0)
     path.write_text("-----BEGIN CERTIFICATE-----")
     with pytest.raises(WrongCertificateError, match="holds no certificate"):
         load_certificate(path)
@@ -401,7 +401,7 @@ def test_a_certificate_as_windows_saves_it(tree: FakeTree) -> None:
 
 def test_promotion_leaves_the_bits_alone(tree: FakeTree) -> None:
     request = tree.request()
-    result = cut(request, tree.world())
+    result = cut(request, tree.effects())
     offer = promote(request.repository, FIRST, "alpha", "beta", NOW)
     assert offer.manifest.sha256 == result.manifest.digest
 
@@ -417,7 +417,7 @@ def test_keys_that_cannot_sign_are_found_before_publishing(tree: FakeTree) -> No
     for name in ("artifacts-1", "alpha-1"):
         (keys / f"private/{name}.pem").unlink()
         with pytest.raises(ReleaseError):
-            cut(tree.request(keys=KeyDirectory(keys, lambda what: what)), tree.world())
+            cut(tree.request(keys=KeyDirectory(keys, lambda what: what)), tree.effects())
         nothing_happened(tree)
 
 
@@ -426,7 +426,7 @@ def test_keys_that_were_changed_are_found_before_building(tree: FakeTree, name: 
     path = tree.request().repository.keys.path
     (path / f"private/{name}.pem").unlink()
     generate(path / f"private/{name}.pem")
-    world = replace(tree.world(), build=lambda _: pytest.fail("it was built"))
+    effects = replace(tree.effects(), build=lambda _: pytest.fail("it was built"))
     with pytest.raises(ThresholdError, match="do not suffice for"):
-        cut(tree.request(keys=KeyDirectory(path, lambda what: what)), world)
+        cut(tree.request(keys=KeyDirectory(path, lambda what: what)), effects)
     nothing_happened(tree)

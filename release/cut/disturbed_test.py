@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from release.artifacts import Wanted
-from release.cut import CutError, World, cut, published, stage
+from release.cut import CutError, Effects, cut, published, stage
 from release.cut.testkit import FIRST, NOW, FakeTree, nothing_happened
 from release.errors import ManifestError, ReleaseError
 from release.git import GitError, WorkTree
@@ -35,7 +35,7 @@ def test_a_cut_that_ends_early_says_what_it_leaves(tree: FakeTree) -> None:
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        cut(tree.request(now=NOW + datetime.timedelta(days=1)), replace(tree.world(), say=say))
+        cut(tree.request(now=NOW + datetime.timedelta(days=1)), replace(tree.effects(), say=say))
     assert spoken[-1] == "the commit of 325.0.0 stays: the next cut goes on with it"
 
 
@@ -44,19 +44,19 @@ def test_two_cuts_at_once(tree: FakeTree) -> None:
     with (tree.root / "dist/.cut.lock").open("w") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         with pytest.raises(CutError, match="another cut is under way"):
-            cut(tree.request(), tree.world())
+            cut(tree.request(), tree.effects())
     nothing_happened(tree)
-    assert cut(tree.request(), tree.world()).version == FIRST
+    assert cut(tree.request(), tree.effects()).version == FIRST
 
 
-def _at(tree: FakeTree, moment: str, do: Callable[[], object]) -> World:
-    """A world in which something happens when the cut says what it does next."""
+def _at(tree: FakeTree, moment: str, do: Callable[[], object]) -> Effects:
+    """A effects in which something happens when the cut says what it does next."""
 
     def say(text: str) -> None:
         if text.startswith(moment):
             do()
 
-    return replace(tree.world(), say=say)
+    return replace(tree.effects(), say=say)
 
 
 def _clone(tree: FakeTree, place: Path) -> FakeTree:
@@ -71,7 +71,7 @@ def test_two_trees_cut_the_same_version_for_one_repository(tree: FakeTree, tmp_p
     def cut_too() -> None:
         request = tree.request()
         with pytest.raises(ReleaseError) as raised:
-            cut(replace(request, root=other.root), other.world())
+            cut(replace(request, root=other.root), other.effects())
         refused.append(raised.value.message)
 
     result = cut(tree.request(), _at(tree, "check verity", cut_too))
@@ -87,7 +87,7 @@ def test_two_trees_cut_two_versions_for_one_repository(tree: FakeTree, tmp_path:
     later = tree.request(now=NOW + datetime.timedelta(days=1))
 
     def cut_too() -> None:
-        cut(replace(later, root=other.root), other.world())
+        cut(replace(later, root=other.root), other.effects())
 
     cut(tree.request(), _at(tree, "sign", cut_too))
     assert published(later.repository) == {FIRST, Version(325, 0, 0)}
@@ -102,7 +102,7 @@ def test_what_killed_cuts_left_is_removed(tree: FakeTree) -> None:
     for place in places.values():
         (place / "files").mkdir(parents=True)
         (place / "files/half").write_bytes(b"x")
-    cut(tree.request(), tree.world())
+    cut(tree.request(), tree.effects())
     assert {name for name, place in places.items() if place.exists()} == {"acme", "acme-300.0.0"}
 
 
@@ -186,10 +186,10 @@ def test_a_version_that_cannot_be_committed(tree: FakeTree) -> None:
     tree.git("config", "user.name", "")
     tree.git("config", "user.useConfigOnly", "true")
     with pytest.raises(GitError, match="version.toml cannot be committed"):
-        cut(tree.request(now=when), tree.world())
+        cut(tree.request(now=when), tree.effects())
     assert tree.git("status", "--porcelain") == ""
     tree.git("config", "user.name", "T")
-    assert cut(tree.request(now=when), tree.world()).version == Version(325, 0, 0)
+    assert cut(tree.request(now=when), tree.effects()).version == Version(325, 0, 0)
 
 
 def test_a_cut_that_is_interrupted_while_it_commits(
@@ -199,9 +199,9 @@ def test_a_cut_that_is_interrupted_while_it_commits(
     with monkeypatch.context() as patch:
         patch.setattr(WorkTree, "commit", _interrupt)
         with pytest.raises(KeyboardInterrupt):
-            cut(tree.request(now=when), tree.world())
+            cut(tree.request(now=when), tree.effects())
     assert tree.git("status", "--porcelain") == ""
-    assert cut(tree.request(now=when), tree.world()).version == Version(325, 0, 0)
+    assert cut(tree.request(now=when), tree.effects()).version == Version(325, 0, 0)
 
 
 def _interrupt(*_: object) -> None:
@@ -210,15 +210,15 @@ def _interrupt(*_: object) -> None:
 
 def test_a_version_cut_by_another_meanwhile(tree: FakeTree, tmp_path: Path) -> None:
     request = tree.request()
-    world = tree.world()
+    effects = tree.effects()
 
     def build(targets: Any) -> None:
         tree.build(targets)
         (tree.root / "dist/.cut.lock").rename(tree.root / "dist/other.lock")
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
 
     with pytest.raises(AlreadyPublishedError):
-        cut(request, replace(world, build=build))
+        cut(request, replace(effects, build=build))
     assert published(request.repository) == {FIRST}
 
 
@@ -228,7 +228,7 @@ def test_a_full_disk_is_found_before_anything_is_written(
     usage = shutil.disk_usage(tree.root)._replace(free=1 << 20)
     monkeypatch.setattr("release.cut.stage.shutil.disk_usage", lambda _: usage)
     with pytest.raises(ReleaseError, match="the disk has 1 MiB left"):
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     nothing_happened(tree)
 
 
@@ -243,7 +243,7 @@ def test_a_disk_that_fills_in_the_middle(tree: FakeTree, monkeypatch: pytest.Mon
 
     monkeypatch.setattr(stage, "_copy", fill)
     with pytest.raises(ReleaseError, match="the disk is full") as raised:
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     assert "nothing was published" in raised.value.hint
     nothing_happened(tree)
 
@@ -259,4 +259,4 @@ def test_a_disk_that_fills_later(tree: FakeTree, moment: str) -> None:
         cut(tree.request(), _at(tree, moment, fill))
     assert "nothing was published" in raised.value.hint
     nothing_happened(tree)
-    assert cut(tree.request(), tree.world()).version == FIRST
+    assert cut(tree.request(), tree.effects()).version == FIRST

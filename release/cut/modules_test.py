@@ -131,7 +131,7 @@ def test_a_cut_names_them(tree: FakeTree) -> None:
     with pytest.raises(
         CutError, match=f"modules: nothing on the machine starts /{PAYLOAD}/services"
     ):
-        cut(tree.request(), tree.world())
+        cut(tree.request(), tree.effects())
     nothing_happened(tree)
 
 

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from release.artifacts import FORMATS, TABLE, artifact_set
 from release.brand import take_own_key
-from release.cut import Request, World, published
+from release.cut import Effects, Request, published
 from release.cut.secureboot import load_certificate
 from release.keys import KeyDirectory, open_rsa
 from release.manifest import describe_file
@@ -201,11 +201,9 @@ class FakeTree:
         words = {**given, "boot_signing": lambda: open_rsa(*boot), **more}
         return Request(self.root, channel=channel, repository=repository, **words)
 
-    def world(self) -> World:
-        """A world that remembers what was built and said."""
-        return World(
-            self.build, lambda _: self.boot_problems, _unzstd, self.said.append, lambda: NOW
-        )
+    def effects(self) -> Effects:
+        """A effects that remembers what was built and said."""
+        return Effects(self.build, lambda _: self.boot_problems, self.said.append, lambda: NOW)
 
 
 def write_tar(path: Path, files: Mapping[str, str | bytes]) -> None:
@@ -261,10 +259,6 @@ def _package(version: str) -> dict[str, Any]:
 
 def _json(content: Any) -> bytes:
     return json.dumps(content).encode()
-
-
-def _unzstd(data: bytes, limit: int) -> tuple[bytes, bool]:
-    raise AssertionError("nothing here is packed with zstd")
 
 
 def _never(what: str) -> str:

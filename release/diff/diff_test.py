@@ -30,7 +30,7 @@ from release.manifest import MANIFEST, Manifest, describe_file
 from release.repository import Payload
 from release.site.face import Face
 from release.site.testkit import parse
-from tools.testprograms import tree
+from tools.testkit_programs import tree
 from tools.version import Version, parse_version
 from tools.vm.programs import Programs
 

@@ -58,7 +58,7 @@ def test_everything_is_reproduced(
     tree: FakeTree, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("SECRET", "1")
-    result = cut(tree.request(), tree.world())
+    result = cut(tree.request(), tree.effects())
     said: list[str] = []
     work = tmp_path / "work"
     found = rebuild(
@@ -72,7 +72,7 @@ def test_everything_is_reproduced(
 
 def test_what_differs_is_found(tree: FakeTree, tmp_path: Path) -> None:
     tree.spoil["loader"] = b"made elsewhere"
-    result = cut(tree.request(), tree.world())
+    result = cut(tree.request(), tree.effects())
     work = tmp_path / "work"
     found = rebuild(WorkTree(tree.root), result.commit, result.manifest, "strake", work, print)
     different = [each.name for each in compare(result.manifest, found) if not each.same]
@@ -80,7 +80,7 @@ def test_what_differs_is_found(tree: FakeTree, tmp_path: Path) -> None:
 
 
 def test_a_commit_of_another_version(tree: FakeTree, tmp_path: Path) -> None:
-    result = cut(tree.request(), tree.world())
+    result = cut(tree.request(), tree.effects())
     tree.write("release/version.toml", (tree.root / "release/version.toml").read_text() + "\n")
     text = (tree.root / "release/version.toml").read_text().replace("build = 324", "build = 325")
     tree.write("release/version.toml", text)
@@ -91,13 +91,13 @@ def test_a_commit_of_another_version(tree: FakeTree, tmp_path: Path) -> None:
 
 
 def test_a_commit_that_is_not_here(tree: FakeTree, tmp_path: Path) -> None:
-    result = cut(tree.request(), tree.world())
+    result = cut(tree.request(), tree.effects())
     with pytest.raises(GitError):
         rebuild(WorkTree(tree.root), "0" * 40, result.manifest, "strake", tmp_path / "w", print)
 
 
 def test_a_build_that_fails_says_why(tree: FakeTree, tmp_path: Path) -> None:
-    result = cut(tree.request(), tree.world())
+    result = cut(tree.request(), tree.effects())
     tree.write("broken", "")
     tree.git("add", "-A")
     tree.git("commit", "-q", "-m", "Break it")

@@ -179,7 +179,7 @@ def test_provenance_without_a_commit(predicate: object) -> None:
 def test_a_published_release_is_found_with_its_commit(tmp_path: Path) -> None:
     tree = make_tree(tmp_path / "tree")
     request = tree.request()
-    result = cut(request, tree.world())
+    result = cut(request, tree.effects())
     keys = request.repository.keys.key_files()
     signers = Verifier(keys_by_hint([d for n, d in keys.items() if n.endswith(".pem")]))
     found = find(request.repository, ONE, signers)

@@ -13,8 +13,8 @@ import pytest
 from release.sbom import collect, debs, wheels
 from release.sbom.model import File, Role
 from release.sbom.symbols import defined
-from tools.debian.fakes import Member, deb, directory, symlink
-from tools.elf.sample import Sample, build
+from tools.debian.testkit import Member, deb, directory, symlink
+from tools.elf.testkit import Sample, build
 
 CHANGES = b"x (1.0-2) stable; urgency=low\n\n  * CVE-2026-0001\n\n -- A <a@b.c>  Mon\n"
 COPYRIGHT = b"Format: x/1.0/\n\nFiles: *\nLicense: ISC\n"

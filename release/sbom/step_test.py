@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from release.sbom.step import build
-from tools.debian.fakes import Member, deb
+from tools.debian.testkit import Member, deb
 from tools.sandbox.guest import Step
 
 ROOT = Path(__file__).resolve().parents[2]

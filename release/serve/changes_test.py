@@ -19,7 +19,7 @@ from release.serve.testkit import serving
 def tree(tmp_path: Path) -> FakeTree:
     made = make_tree(tmp_path / "tree")
     for _ in range(2):
-        cut(made.request(), made.world())
+        cut(made.request(), made.effects())
     return made
 
 

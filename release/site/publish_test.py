@@ -38,7 +38,7 @@ def repository(tree: FakeTree) -> Repository:
 
     made = Repository(given.store.directory, given.keys, write)
     for _ in range(2):
-        cut(replace(tree.request(), repository=made), tree.world())
+        cut(replace(tree.request(), repository=made), tree.effects())
     return made
 
 

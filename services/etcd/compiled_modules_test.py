@@ -50,7 +50,7 @@ def test_nothing_waits_while_it_handles_an_exception(module: str) -> None:
 
 
 def test_all_are_in_use(compiled: Path) -> None:
-    done = python(compiled, "-c", f"import tools.native.testplugin; {USE}", *MODULES)
+    done = python(compiled, "-c", f"import tools.native.testkit_plugin; {USE}", *MODULES)
     files = done.stdout.split()
     assert len(files) == len(MODULES), done.stderr
     assert all(file.startswith(f"{compiled}/") for file in files)
@@ -90,7 +90,7 @@ RAFT = (
 )
 def test_suite(compiled: Path, suite: tuple[str, ...]) -> None:
     apart = [f"--ignore={module.replace('.', '/')}_test.py" for module in APART]
-    options = ("-q", "-p", "tools.native.testplugin", "-p", "no:cacheprovider", *apart)
+    options = ("-q", "-p", "tools.native.testkit_plugin", "-p", "no:cacheprovider", *apart)
     done = python(compiled, "-m", "pytest", *options, *suite)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-2000:]
     assert " passed" in done.stdout and "skipped" not in done.stdout

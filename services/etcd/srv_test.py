@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from services.etcd.srv import SrvError, find_urls
-from services.etcd.testsrv import name_server
+from services.etcd.testkit_dns import name_server
 
 RECORDS = {
     "_etcd-client._tcp.example.test.": ("20 1 2379 c.example.test.", "10 1 2380 b.example.test."),

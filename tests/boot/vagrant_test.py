@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.boot.conftest import Boot, built, log_in, root
 from tests.boot.disks import RawDisk
-from tools.testprograms import tree
+from tools.testkit_programs import tree
 from tools.trials.registry import served
 from tools.vm import Programs
 from tools.vm.spec import Server

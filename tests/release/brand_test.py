@@ -10,7 +10,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +22,6 @@ from tools.sandbox.step import StepSpec, run_step
 from tools.vm import Programs
 from tools.vm.check import Limits, boot_check
 from tools.vm.launch import Options
-from tools.vm.unzstd import unzstd
 from tools.workspace import store_dir
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -114,11 +112,11 @@ def built(brand: Brand, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory
 
 
-def test_no_trace_of_the_base_remains(brand: Brand, built: Path, programs: Programs) -> None:
+def test_no_trace_of_the_base_remains(brand: Brand, built: Path) -> None:
     image = built / "image"
     artifacts = set(image.iterdir()) - {image / "root.slot"}
     clean = without_machinery(brand.clean, ROOT)
-    found = find_traces(clean, built / "tree/root.tar", artifacts, partial(unzstd, programs))
+    found = find_traces(clean, built / "tree/root.tar", artifacts)
     assert [str(trace) for trace in found.traces] == []
 
 

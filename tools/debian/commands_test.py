@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import commands, fakes, fetch
+from tools.debian import commands, fetch, testkit
 from tools.debian import lock as locks
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError, SignatureError
 from tools.debian.lock import Lock
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 WANTED = """
 [[suite]]
@@ -44,8 +44,8 @@ def _a_host_with_apt(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(scope="module")
-def key(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fakes.Key]:
-    with fakes.signing_key(tmp_path_factory.mktemp("key")) as made:
+def key(tmp_path_factory: pytest.TempPathFactory) -> Iterator[testkit.Key]:
+    with testkit.signing_key(tmp_path_factory.mktemp("key")) as made:
         yield made
 
 
@@ -55,26 +55,26 @@ class World:
 
     root: Path
     store: Path
-    archive: fakes.Archive
-    key: fakes.Key
+    archive: testkit.Archive
+    key: testkit.Key
 
     @property
     def env(self) -> dict[str, str]:
         return {"STRAKE_DEBIAN_MIRROR": str(self.archive.root), "HOME": "/nonexistent"}
 
     def lock(self) -> Lock:
-        return commands.lock(self.root, self.store, env=self.env, now=fakes.NOW).lock
+        return commands.lock(self.root, self.store, env=self.env, now=testkit.NOW).lock
 
     def want(self, text: str) -> None:
         commands.wanted_path(self.root).write_text(text)
 
 
 @pytest.fixture
-def world(tmp_path: Path, key: fakes.Key) -> World:
+def world(tmp_path: Path, key: testkit.Key) -> World:
     keys = tmp_path / "repository" / "os" / "packages" / "keys"
     keys.mkdir(parents=True)
     shutil.copy(key.public, keys / "test.asc")
-    archive = fakes.Archive(tmp_path / "archive")
+    archive = testkit.Archive(tmp_path / "archive")
     archive.add("tool", depends="libtool (>= 1), debconf", recommends="extra")
     archive.add("libtool", version="0.9")
     archive.add("libtool", version="1.0~rc1-1")
@@ -123,7 +123,7 @@ def test_tells_what_changed(world: World) -> None:
     world.lock()
     world.archive.add("libtool", version="1.11-1")
     world.archive.publish(world.key)
-    done = commands.lock(world.root, world.store, env=world.env, now=fakes.NOW)
+    done = commands.lock(world.root, world.store, env=world.env, now=testkit.NOW)
     assert [str(change) for change in done.changes] == ["libtool 1.10-1 -> 1.11-1"]
 
 
@@ -162,7 +162,7 @@ def _changed_index(world: World) -> None:
 
 
 def _expired(world: World) -> None:
-    world.archive.date = fakes.NOW - timedelta(days=8)
+    world.archive.date = testkit.NOW - timedelta(days=8)
     world.archive.publish(world.key)
 
 
@@ -247,7 +247,7 @@ def test_locks_of_other_releases_lie_beside_and_are_kept_too(world: World, tmp_p
     other.write_text(WANTED.replace('tool = ""', 'extra = ""'))
     ours = world.lock()
     locked = commands.lock(
-        world.root, world.store, wanted_file=other, env=world.env, now=fakes.NOW
+        world.root, world.store, wanted_file=other, env=world.env, now=testkit.NOW
     ).lock
     assert locks.load(other.with_suffix(".lock")) == locked
     assert locks.load(commands.lock_path(world.root)) == ours

@@ -9,14 +9,14 @@ from typing import IO
 
 import pytest
 
-from tools.debian import fakes, fetch, mirrors
+from tools.debian import fetch, mirrors, testkit
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError, PackageError, StoreError
 from tools.debian.lock import LockedPackage
 
 BASH = b"content of bash " * 70_000
 CURL = b"content of curl"
-PACKAGES = (fakes.locked("bash", BASH), fakes.locked("curl", CURL))
+PACKAGES = (testkit.locked("bash", BASH), testkit.locked("curl", CURL))
 
 
 @pytest.fixture(autouse=True)
@@ -105,18 +105,18 @@ def test_the_next_mirror_has_what_the_first_lacks(tmp_path: Path) -> None:
 
 
 def test_fetches_over_http(tmp_path: Path) -> None:
-    behaviour = fakes.Behaviour(_served({"bash": BASH, "curl": CURL}))
-    with fakes.http_server(behaviour) as url:
+    behaviour = testkit.Behaviour(_served({"bash": BASH, "curl": CURL}))
+    with testkit.http_server(behaviour) as url:
         found = fetch.ensure(PACKAGES, tmp_path, choice=_debian(url))
     assert found["bash"].read_bytes() == BASH
 
 
 @pytest.mark.parametrize("ranges", [True, False], ids=["resumes", "starts over"])
 def test_goes_on_after_a_broken_connection(ranges: bool, tmp_path: Path) -> None:
-    behaviour = fakes.Behaviour(
+    behaviour = testkit.Behaviour(
         _served({"bash": BASH, "curl": CURL}), cut=600_000, cuts_left=1, ranges=ranges
     )
-    with fakes.http_server(behaviour) as url:
+    with testkit.http_server(behaviour) as url:
         found = fetch.ensure(PACKAGES[:1], tmp_path, choice=_debian(url))
     assert found["bash"].read_bytes() == BASH
     assert behaviour.requests[1].endswith("bytes=600000-")
@@ -126,8 +126,8 @@ def test_goes_on_with_what_an_earlier_run_left(tmp_path: Path) -> None:
     target = stores.blob_path(tmp_path, PACKAGES[0].sha256)
     target.parent.mkdir(parents=True)
     (target.parent / f".unverified-{PACKAGES[0].sha256}").write_bytes(BASH[:1000])
-    behaviour = fakes.Behaviour(_served({"bash": BASH, "curl": CURL}))
-    with fakes.http_server(behaviour) as url:
+    behaviour = testkit.Behaviour(_served({"bash": BASH, "curl": CURL}))
+    with testkit.http_server(behaviour) as url:
         fetch.ensure(PACKAGES[:1], tmp_path, choice=_debian(url))
     assert behaviour.requests == [f"GET /{PACKAGES[0].pool} bytes=1000-"]
     assert target.read_bytes() == BASH
@@ -138,8 +138,8 @@ def test_what_an_earlier_run_left_may_be_junk(left: bytes, tmp_path: Path) -> No
     target = stores.blob_path(tmp_path, PACKAGES[0].sha256)
     target.parent.mkdir(parents=True)
     (target.parent / f".unverified-{PACKAGES[0].sha256}").write_bytes(left)
-    behaviour = fakes.Behaviour(_served({"bash": BASH, "curl": CURL}))
-    with fakes.http_server(behaviour) as url:
+    behaviour = testkit.Behaviour(_served({"bash": BASH, "curl": CURL}))
+    with testkit.http_server(behaviour) as url:
         found = fetch.ensure(PACKAGES[:1], tmp_path, choice=_debian(url))
     assert found["bash"].read_bytes() == BASH
 
@@ -156,14 +156,14 @@ def test_a_mirror_that_answers_with_an_error(
 ) -> None:
     files = {} if status == 404 else _served({"bash": BASH, "curl": CURL})
     with (
-        fakes.http_server(fakes.Behaviour(files, status=status)) as url,
+        testkit.http_server(testkit.Behaviour(files, status=status)) as url,
         pytest.raises(error, match=message),
     ):
         fetch.ensure(PACKAGES[:1], tmp_path, choice=_debian(url))
 
 
 def test_an_unreachable_mirror_names_the_variable_to_set(tmp_path: Path) -> None:
-    with fakes.http_server(fakes.Behaviour({})) as url:
+    with testkit.http_server(testkit.Behaviour({})) as url:
         pass
     with pytest.raises(MirrorError, match="cannot reach http://127") as caught:
         fetch.ensure(PACKAGES, tmp_path, choice=_debian(url))

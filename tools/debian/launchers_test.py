@@ -7,7 +7,7 @@ import pytest
 
 from tools.debian.launchers import launchers
 from tools.proc import ProgramFailed, run
-from tools.testprograms import tree
+from tools.testkit_programs import tree
 
 
 @pytest.fixture

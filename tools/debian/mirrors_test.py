@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import aptsources, fakes, mirrors, settings
+from tools.debian import aptsources, mirrors, settings, testkit
 from tools.debian.errors import MirrorError
 from tools.debian.mirrors import ContentMirror, DebianMirror
 from tools.debian.transport import Transport
 
-PACKAGE = fakes.locked("bash", b"")
+PACKAGE = testkit.locked("bash", b"")
 HOST = "Types: deb\nURIs: http://host/debian\nSuites: older older-updates\nComponents: main\n"
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fakes, release
+from tools.debian import release, testkit
 from tools.debian.errors import SignatureError
 
-ARCHIVE = fakes.Archive(Path("/nowhere"))
+ARCHIVE = testkit.Archive(Path("/nowhere"))
 TEXT = ARCHIVE.release(b"index")
 RELEASE = release.parse(TEXT)
 
@@ -50,9 +50,9 @@ def test_refuses_a_release_without_what_trust_needs(old: str, new: str, message:
 @pytest.mark.parametrize(
     ("suite", "now", "message"),
     [
-        ("testing", fakes.NOW, "answered with the release file of stable"),
-        ("stable", fakes.NOW - timedelta(days=3), "in the future"),
-        ("stable", fakes.NOW + timedelta(days=6, seconds=1), "expired on"),
+        ("testing", testkit.NOW, "answered with the release file of stable"),
+        ("stable", testkit.NOW - timedelta(days=3), "in the future"),
+        ("stable", testkit.NOW + timedelta(days=6, seconds=1), "expired on"),
     ],
 )
 def test_does_not_believe(suite: str, now: datetime, message: str) -> None:
@@ -62,7 +62,7 @@ def test_does_not_believe(suite: str, now: datetime, message: str) -> None:
 
 @pytest.mark.parametrize(
     "now",
-    [fakes.NOW, fakes.NOW + timedelta(days=6), fakes.NOW - timedelta(days=2)],
+    [testkit.NOW, testkit.NOW + timedelta(days=6), testkit.NOW - timedelta(days=2)],
     ids=["now", "last second", "clock a day behind"],
 )
 def test_believes_while_it_holds(now: datetime) -> None:
@@ -70,5 +70,5 @@ def test_believes_while_it_holds(now: datetime) -> None:
 
 
 def test_a_release_without_end_never_expires() -> None:
-    endless = fakes.Archive(Path("/nowhere"), valid_for=None).release(b"index")
+    endless = testkit.Archive(Path("/nowhere"), valid_for=None).release(b"index")
     release.check(release.parse(endless), "stable", datetime(2099, 1, 1, tzinfo=UTC))

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fakes, signature
+from tools.debian import signature, testkit
 from tools.debian.errors import SignatureError
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 TEXT = "Codename: stable\nDate: today\n"
 
@@ -20,33 +20,33 @@ def verify(signed: bytes, *keys: Path) -> str:
 
 
 @pytest.fixture(scope="module")
-def key(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fakes.Key]:
-    with fakes.signing_key(tmp_path_factory.mktemp("key")) as made:
+def key(tmp_path_factory: pytest.TempPathFactory) -> Iterator[testkit.Key]:
+    with testkit.signing_key(tmp_path_factory.mktemp("key")) as made:
         yield made
 
 
 @pytest.fixture(scope="module")
-def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[fakes.Key]:
-    with fakes.signing_key(tmp_path_factory.mktemp("other"), "Other") as made:
+def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[testkit.Key]:
+    with testkit.signing_key(tmp_path_factory.mktemp("other"), "Other") as made:
         yield made
 
 
-def test_returns_the_signed_text(key: fakes.Key) -> None:
-    assert verify(fakes.clear_sign(TEXT, key), key.public) == TEXT
+def test_returns_the_signed_text(key: testkit.Key) -> None:
+    assert verify(testkit.clear_sign(TEXT, key), key.public) == TEXT
 
 
-def test_one_pinned_key_of_several_is_enough(key: fakes.Key, other: fakes.Key) -> None:
-    signed = fakes.clear_sign(TEXT, key)
+def test_one_pinned_key_of_several_is_enough(key: testkit.Key, other: testkit.Key) -> None:
+    signed = testkit.clear_sign(TEXT, key)
     assert verify(signed, other.public, key.public) == TEXT
 
 
-def test_refuses_another_key(key: fakes.Key, other: fakes.Key) -> None:
+def test_refuses_another_key(key: testkit.Key, other: testkit.Key) -> None:
     with pytest.raises(SignatureError, match=f"not by a key in {key.public.parent}"):
-        verify(fakes.clear_sign(TEXT, other), key.public)
+        verify(testkit.clear_sign(TEXT, other), key.public)
 
 
-def test_refuses_a_changed_text(key: fakes.Key) -> None:
-    signed = fakes.clear_sign(TEXT, key).replace(b"today", b"never")
+def test_refuses_a_changed_text(key: testkit.Key) -> None:
+    signed = testkit.clear_sign(TEXT, key).replace(b"today", b"never")
     with pytest.raises(SignatureError, match="does not match the content"):
         verify(signed, key.public)
 
@@ -56,14 +56,14 @@ def test_refuses_a_changed_text(key: fakes.Key) -> None:
     [b"", TEXT.encode(), b"-----BEGIN PGP SIGNED MESSAGE-----\n\n" + TEXT.encode()],
     ids=["empty", "unsigned", "signature cut off"],
 )
-def test_refuses_what_is_not_signed(signed: bytes, key: fakes.Key) -> None:
+def test_refuses_what_is_not_signed(signed: bytes, key: testkit.Key) -> None:
     with pytest.raises(SignatureError):
         verify(signed, key.public)
 
 
 @pytest.mark.parametrize("before", [True, False], ids=["before", "after"])
-def test_text_outside_the_signature_means_nothing(before: bool, key: fakes.Key) -> None:
-    signed, extra = fakes.clear_sign(TEXT, key), b"Codename: evil\n"
+def test_text_outside_the_signature_means_nothing(before: bool, key: testkit.Key) -> None:
+    signed, extra = testkit.clear_sign(TEXT, key), b"Codename: evil\n"
     whole = extra + signed if before else signed + extra
     # Newer versions of gpgv refuse such a file altogether, which is as good.
     with contextlib.suppress(SignatureError):

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fakes, fetch, mirrors, sync
+from tools.debian import fetch, mirrors, sync, testkit
 from tools.debian import store as stores
 from tools.debian.errors import PackageError
 from tools.debian.lock import LockedPackage
 
 FILES = {"bash": b"content of bash" * 100, "curl": b"content of curl"}
-PACKAGES = tuple(fakes.locked(name, content) for name, content in FILES.items())
+PACKAGES = tuple(testkit.locked(name, content) for name, content in FILES.items())
 
 
 @pytest.fixture(autouse=True)

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fakes, manifest, toolstree, unpack
+from tools.debian import manifest, testkit, toolstree, unpack
 from tools.debian import store as stores
 from tools.debian.errors import DebError, PackageError, TreeError
-from tools.debian.fakes import Member, symlink
 from tools.debian.lock import LockedPackage
+from tools.debian.testkit import Member, symlink
 
 CONTENTS = {
     "base-files": [symlink("./bin", "usr/bin"), symlink("./lib", "usr/lib")],
@@ -26,7 +26,7 @@ CONTENTS = {
 def _fill(store: Path, contents: dict[str, list[Member]] = CONTENTS) -> tuple[LockedPackage, ...]:
     packages = []
     for name, members in contents.items():
-        package, content = fakes.package(name, members)
+        package, content = testkit.package(name, members)
         path = stores.blob_path(store, package.sha256)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)

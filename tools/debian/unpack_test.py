@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import fakes, unpack
+from tools.debian import testkit, unpack
 from tools.debian.deb import Deb
 from tools.debian.errors import DebError
-from tools.debian.fakes import Member, directory, hard_link, symlink
+from tools.debian.testkit import Member, directory, hard_link, symlink
 
 CONTROL = {"Package": "a", "Version": "1", "Architecture": "amd64"}
 
 
 def _deb(tmp_path: Path, members: list[Member], name: str = "a", suffix: str = ".xz") -> Deb:
     path = tmp_path / f"{name}.deb"
-    path.write_bytes(fakes.deb({**CONTROL, "Package": name}, members, suffix))
+    path.write_bytes(testkit.deb({**CONTROL, "Package": name}, members, suffix))
     return Deb(path)
 
 
@@ -141,7 +141,7 @@ def test_two_packages_may_hold_the_same(same: Member, tmp_path: Path) -> None:
     assert [entry.path for entry in unpacker.entries()] == ["x"]
 
 
-GOOD = fakes.deb(CONTROL, [Member("./usr/bin/a", os.urandom(5000))])
+GOOD = testkit.deb(CONTROL, [Member("./usr/bin/a", os.urandom(5000))])
 
 
 @pytest.mark.parametrize(
@@ -152,14 +152,14 @@ GOOD = fakes.deb(CONTROL, [Member("./usr/bin/a", os.urandom(5000))])
         (b"!<arch>\n", "no debian-binary"),
         (b"!<arch>\nxyz", "bad ar header"),
         (GOOD[:-100], "truncated inside data.tar.xz"),
-        (fakes.ar([("debian-binary", b"2.0\n")]), "0 data.tar members"),
-        (fakes.ar([("debian-binary", b""), ("data.tar.br", b"")]), "unknown way: .br"),
-        (fakes.ar([("debian-binary", b""), ("data.tar.xz", b"junk" * 9)]), "is damaged"),
+        (testkit.ar([("debian-binary", b"2.0\n")]), "0 data.tar members"),
+        (testkit.ar([("debian-binary", b""), ("data.tar.br", b"")]), "unknown way: .br"),
+        (testkit.ar([("debian-binary", b""), ("data.tar.xz", b"junk" * 9)]), "is damaged"),
         (
-            fakes.ar([("debian-binary", b""), ("data.tar.xz", lzma.compress(GOOD)[:-40])]),
+            testkit.ar([("debian-binary", b""), ("data.tar.xz", lzma.compress(GOOD)[:-40])]),
             "is damaged",
         ),
-        (fakes.ar([("debian-binary", b""), ("data.tar", b"x" * 1024)]), "is damaged"),
+        (testkit.ar([("debian-binary", b""), ("data.tar", b"x" * 1024)]), "is damaged"),
     ],
 )
 def test_a_damaged_file_is_named(content: bytes, message: str, tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from tools.elf.capability import capability_text
 from tools.elf.check import Report, check
 from tools.elf.errors import ElfError, PolicyError, TreeError
 from tools.elf.policy import Policy, parse_policy
-from tools.elf.sample import Sample, build
+from tools.elf.testkit import Sample, build
 from tools.elf.tree import Entry, Tree, file_entry, from_directory, from_tar, link_entry
 
 LOADER = "/lib64/ld-linux-x86-64.so.2"

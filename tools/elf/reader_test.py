@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tools.elf.errors import ElfError
 from tools.elf.model import ElfInfo, Kind, Relro, Stack
 from tools.elf.reader import DF_1_NOW, DF_1_PIE, DF_BIND_NOW, DF_TEXTREL, read_elf
-from tools.elf.sample import Sample, build
+from tools.elf.testkit import Sample, build
 
 
 def read(sample: Sample) -> ElfInfo:

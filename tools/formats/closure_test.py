@@ -4,7 +4,7 @@ import stat
 
 import pytest
 
-from tools.elf.sample import Sample, build
+from tools.elf.testkit import Sample, build
 from tools.elf.tree import Entry, Tree, file_entry, link_entry
 from tools.formats import closure
 from tools.formats.cpio import Member, directory, encode

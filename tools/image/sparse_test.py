@@ -7,7 +7,7 @@ import pytest
 
 from tools.image import sparse
 from tools.proc import run
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 MIXED = b"a" * 100 + bytes(2 * sparse.CHUNK) + b"b" * sparse.CHUNK + bytes(sparse.CHUNK) + b"c"
 

@@ -5,7 +5,7 @@ python_sources(
 
 python_test_utils(
     name="kit",
-    sources=["testkit.py", "testplugin.py"],
+    sources=["testkit*.py"],
 )
 
 python_tests(

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 DIRECTORY = "STRAKE_TEST_COMPILED"
-"""The variable that tells `testplugin` which directory `build` has filled."""
+"""The variable that tells `testkit_plugin` which directory `build` has filled."""
 
 
 def locked_packages(lock: Path, place: Path) -> Path:

@@ -14,12 +14,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from tools.ports import reserve
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 START_TIMEOUT_S = 60.0
 
 
-def originals() -> Path:
+def upstream_programs() -> Path:
     """The directory of upstream etcd's programs. Raises DebianError: they cannot be had."""
     return programs("peers")
 
@@ -106,7 +106,7 @@ def cluster(
 
     Upstream etcd does not wait for the disk: it is asked for its answers, not for durability.
     """
-    command = program or (str(originals() / "etcd"), "--unsafe-no-fsync")
+    command = program or (str(upstream_programs() / "etcd"), "--unsafe-no-fsync")
     ports = list(ports) or reserve(2 * size)
     peers = [f"http://127.0.0.1:{port}" for port in ports[size:]]
     names = [f"node{number}" for number in range(size)]

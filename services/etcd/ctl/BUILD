@@ -1,5 +1,5 @@
 python_sources(
-    sources=["*.py", "!*_test.py", "!testkit.py", "!testscenario.py"],
+    sources=["*.py", "!*_test.py", "!testkit*.py"],
     # Commands and formats are imported by name, when they are asked for.
     overrides={
         "app.py": {
@@ -12,7 +12,7 @@ python_sources(
     },
 )
 
-python_test_utils(name="kit", sources=["testkit.py", "testscenario.py"])
+python_test_utils(name="kit", sources=["testkit*.py"])
 
 python_tests(
     name="tests",

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 import services.etcd.server.__main__ as server
-from services.etcd.client.testkit import cluster, originals
+from services.etcd.client.testkit import cluster, upstream_programs
 from services.etcd.ctl.testkit import Outcome, Player
-from services.etcd.ctl.testscenario import SCENARIO, Step
+from services.etcd.ctl.testkit_scenario import SCENARIO, Step
 from tools.ports import reserve
 
 Record = dict[str, list[tuple[Step, Outcome]]]
@@ -24,7 +24,7 @@ OURS: tuple[str, ...] = ()
 
 
 def play(make: pytest.TempPathFactory, ports: list[int], ctl: str, etcd: str) -> Record:
-    command = (str(originals() / "etcdctl"),) if ctl == "upstream" else OURS
+    command = (str(upstream_programs() / "etcdctl"),) if ctl == "upstream" else OURS
     program = OUR_SERVER if etcd == "ours" else ()
     data, scratch = make.mktemp("data"), make.mktemp("scratch")
     with cluster(data, ports=ports, program=program) as running:

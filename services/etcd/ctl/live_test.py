@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from services.etcd.client.testkit import TestCluster, cluster, originals, python_env
+from services.etcd.client.testkit import TestCluster, cluster, python_env, upstream_programs
 from services.etcd.ctl.testkit import OURS, TIMEOUT_S
 
 
@@ -93,7 +93,7 @@ def test_an_election_is_won_observed_and_resigned(running: TestCluster) -> None:
 
 def test_observers_show_a_leader_alike(running: TestCluster) -> None:
     endpoint = running[0].endpoint
-    upstream = (str(originals() / "etcdctl"),)
+    upstream = (str(upstream_programs() / "etcdctl"),)
     with living(endpoint, "elect", "o", "first") as leader:
         lines(leader, 2)
         with living(endpoint, "elect", "o", "second"):
@@ -109,7 +109,7 @@ def test_observers_show_a_leader_alike(running: TestCluster) -> None:
 
 def test_passwords_come_from_a_pipe_too(running: TestCluster) -> None:
     told: list[str] = []
-    for program in ((str(originals() / "etcdctl"),), OURS):
+    for program in ((str(upstream_programs() / "etcdctl"),), OURS):
         done = subprocess.run(
             [*program, f"--endpoints={running[0].endpoint}", "user", "add", "piped"],
             input="secret\nsecret\n",
@@ -127,7 +127,7 @@ def test_passwords_come_from_a_pipe_too(running: TestCluster) -> None:
 
 def test_settings_are_shown_alike(running: TestCluster) -> None:
     shown: list[list[str]] = []
-    for program in ((str(originals() / "etcdctl"),), OURS):
+    for program in ((str(upstream_programs() / "etcdctl"),), OURS):
         done = subprocess.run(
             [*program, f"--endpoints={running[0].endpoint}", "--debug", "--hex", "get", "none"],
             capture_output=True,

@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from services.etcd.client.testkit import python_env
 from services.etcd.ctl.app import main
-from services.etcd.ctl.testscenario import SCENARIO, Step
+from services.etcd.ctl.testkit_scenario import SCENARIO, Step
 
 TIMEOUT_S = 60.0
 OURS = (sys.executable, "-m", "services.etcd.ctl")

@@ -1,8 +1,8 @@
-python_sources(sources=["*.py", "!*_test.py", "!testmodel.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit_model.py"])
 
 python_test_utils(
     name="kit",
-    sources=["testmodel.py"],
+    sources=["testkit_model.py"],
 )
 
 python_tests(

@@ -10,7 +10,7 @@ import pytest
 from services.etcd.mvcc import index
 from services.etcd.mvcc.index import TO_THE_END, KeyIndex
 from services.etcd.mvcc.record import first_version, tombstone
-from services.etcd.mvcc.testmodel import within
+from services.etcd.mvcc.testkit_model import within
 
 
 def name(number: int) -> bytes:

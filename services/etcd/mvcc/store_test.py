@@ -22,7 +22,7 @@ from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.mvcc.query import RangeQuery
 from services.etcd.mvcc.record import KeyValue, decode
 from services.etcd.mvcc.store import Store
-from services.etcd.mvcc.testmodel import Model
+from services.etcd.mvcc.testkit_model import Model
 from services.etcd.mvcc.tombstone import Tombstone
 
 

@@ -13,7 +13,7 @@ from services.etcd.mvcc import watch_hub as hubs
 from services.etcd.mvcc.events import Batch
 from services.etcd.mvcc.record import KeyValue, decode
 from services.etcd.mvcc.store import Store
-from services.etcd.mvcc.testmodel import Model, Row, within
+from services.etcd.mvcc.testkit_model import Model, Row, within
 from services.etcd.mvcc.watch_hub import WatchHub
 from services.etcd.mvcc.watcher import State, Watcher
 

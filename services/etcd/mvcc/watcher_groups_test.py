@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from services.etcd.mvcc.testmodel import within
+from services.etcd.mvcc.testkit_model import within
 from services.etcd.mvcc.watcher import Watcher
 from services.etcd.mvcc.watcher_groups import WatcherGroup, prefix_of
 

@@ -13,7 +13,7 @@ import pytest
 
 from services.etcd.bench.certificate import write_certificate
 from services.etcd.client.testkit import cluster
-from tools.testnpm import node, npm_packages
+from tools.testkit_npm import node, npm_packages
 
 HERE = Path(__file__).parent
 SUITES = ("grpc_js.test.mjs", "etcd3.test.mjs")

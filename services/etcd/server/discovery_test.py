@@ -16,7 +16,7 @@ from services.etcd.server.errors import BootstrapError, OptionError, PeerError
 from services.etcd.server.flags import parse
 from services.etcd.server.ids import cluster_id, member_id
 from services.etcd.storage.layout import DataDir, Identity
-from services.etcd.testsrv import name_server
+from services.etcd.testkit_dns import name_server
 
 PORTS = (23801, 23802, 23803)
 RECORDS = {"_etcd-server._tcp.example.test.": tuple(f"0 1 {port} localhost." for port in PORTS)}

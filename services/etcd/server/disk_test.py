@@ -18,7 +18,7 @@ from services.etcd.api import rpc_pb2 as p
 from services.etcd.api import rpc_pb2_grpc as rpc
 from services.etcd.torture.disks import small_disk
 from services.etcd.torture.processes import LocalCluster, Member, ours, wait_healthy
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 QUICK = ("--heartbeat-interval=50", "--election-timeout=500")
 PATIENCE = 60.0

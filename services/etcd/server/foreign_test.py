@@ -17,8 +17,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from services.etcd.client.testkit import TestCluster, cluster, originals, python_env
-from services.etcd.transport.testcerts import write_pem
+from services.etcd.client.testkit import TestCluster, cluster, python_env, upstream_programs
+from services.etcd.transport.testkit_certs import write_pem
 from tools.ports import reserve
 
 PROGRAMS: dict[str, tuple[str, ...]] = {
@@ -66,7 +66,7 @@ class Recorder:
         words = line.split()
         flags = () if "--endpoints" in words else (f"--endpoints={self._endpoints}",)
         done = subprocess.run(
-            [str(originals() / "etcdctl"), *PATIENT, *flags, *self._flags, *words],
+            [str(upstream_programs() / "etcdctl"), *PATIENT, *flags, *self._flags, *words],
             input=stdin,
             capture_output=True,
             text=True,
@@ -342,12 +342,12 @@ def test_a_mirror_follows(tmp_path: Path) -> None:
         for source, target in ((ours, theirs), (theirs, ours)):
             recorder, far = Recorder(source[0].endpoint), Recorder(target[0].endpoint)
             recorder.run("put m/before 1")
-            argv = [str(originals() / "etcdctl"), f"--endpoints={source[0].endpoint}"]
+            argv = [str(upstream_programs() / "etcdctl"), f"--endpoints={source[0].endpoint}"]
             argv += ["make-mirror", "--prefix=m/", "--dest-prefix=copy/", target[0].endpoint]
             with subprocess.Popen(argv, stdout=subprocess.DEVNULL, env=python_env()) as mirror:
                 try:
                     watch = [
-                        str(originals() / "etcdctl"),
+                        str(upstream_programs() / "etcdctl"),
                         f"--endpoints={target[0].endpoint}",
                     ]
                     watch += ["watch", "copy/", "--prefix", "--rev=1"]

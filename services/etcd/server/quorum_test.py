@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from services.etcd.api import election_pb2 as e
 from services.etcd.api import lock_pb2 as lock
 from services.etcd.api import rpc_pb2 as p
-from services.etcd.api.rpc.testupstream import RPCS, Metadata, Side
+from services.etcd.api.rpc.testkit_upstream import RPCS, Metadata, Side
 from services.etcd.client.testkit import START_TIMEOUT_S, TestCluster, cluster
 
 TIMEOUT = 30.0

@@ -18,7 +18,7 @@ from services.etcd.api import rpc_pb2, rpc_pb2_grpc
 from services.etcd.bench.certificate import write_certificate
 from services.etcd.torture.processes import LocalCluster, Member, ours, wait_healthy
 from tools import ports
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 QUICK = ("--heartbeat-interval=50", "--election-timeout=500")
 PATIENCE = 60.0

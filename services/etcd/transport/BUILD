@@ -1,10 +1,10 @@
 python_sources(
-    sources=["*.py", "!*_test.py", "!fuzz.py", "!testkit.py", "!testcerts.py", "!testtoy.py", "!conftest.py"],
+    sources=["*.py", "!*_test.py", "!fuzz.py", "!testkit*.py", "!conftest.py"],
 )
 
 python_test_utils(
     name="kit",
-    sources=["fuzz.py", "testkit.py", "testcerts.py", "testtoy.py", "conftest.py"],
+    sources=["fuzz.py", "testkit*.py", "conftest.py"],
 )
 
 files(

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import uvloop
 
-from services.etcd.transport.testtoy import Running, running
+from services.etcd.transport.testkit_service import Running, running
 
 
 @pytest.fixture(scope="module", params=[asyncio.new_event_loop, uvloop.new_event_loop])

@@ -14,10 +14,10 @@ from services.etcd.transport.calls import UnaryCall
 from services.etcd.transport.methods import Kind, Method, MethodTable
 from services.etcd.transport.server import Server
 from services.etcd.transport.stream_calls import StreamCall
-from services.etcd.transport.testcerts import write_pem
+from services.etcd.transport.testkit_certs import write_pem
 from services.etcd.transport.tls import TlsConfig
 from tools.proc import ProgramFailed, run
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 TIMEOUT = 30.0
 ENV = {

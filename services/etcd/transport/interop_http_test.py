@@ -10,9 +10,9 @@ import h2.config
 import h2.connection
 import h2.events
 
-from services.etcd.transport.testtoy import TIMEOUT, Running
+from services.etcd.transport.testkit_service import TIMEOUT, Running
 from tools.proc import run
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 
 def peer(name: str) -> str:

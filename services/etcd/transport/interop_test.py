@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 import pytest
 
-from services.etcd.transport.testtoy import SEEN, TIMEOUT, Running, channel, running, unary
+from services.etcd.transport.testkit_service import SEEN, TIMEOUT, Running, channel, running, unary
 
 
 @pytest.mark.parametrize("name", ["Echo", "SlowEcho"])

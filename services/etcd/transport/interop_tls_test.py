@@ -14,8 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from services.etcd.transport.testcerts import write_pem
-from services.etcd.transport.testtoy import TIMEOUT, channel, running, unary
+from services.etcd.transport.testkit_certs import write_pem
+from services.etcd.transport.testkit_service import TIMEOUT, channel, running, unary
 from services.etcd.transport.tls import TlsConfig
 
 

@@ -10,7 +10,7 @@ from hashlib import sha1, sha256
 
 import pytest
 
-from services.etcd.transport.testcerts import write_pem
+from services.etcd.transport.testkit_certs import write_pem
 from services.etcd.transport.tls import TlsConfig
 from services.fleet.api import access
 from services.fleet.api.access import Access, Role

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from services.etcd.transport.testcerts import write_pem
+from services.etcd.transport.testkit_certs import write_pem
 from services.etcd.transport.tls import TlsConfig
 from services.fleet.api.access import Access, Role
 from services.fleet.api.handler import Api

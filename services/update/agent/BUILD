@@ -1,6 +1,6 @@
-python_sources(sources=["*.py", "!*_test.py", "!testbus.py", "!testkit.py", "!testserver.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
-python_test_utils(name="kit", sources=["testbus.py", "testkit.py", "testserver.py"])
+python_test_utils(name="kit", sources=["testkit*.py"])
 
 python_tests(
     name="tests",

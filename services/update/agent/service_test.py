@@ -26,8 +26,8 @@ from services.update.agent.service import (
 )
 from services.update.agent.settings import Settings
 from services.update.agent.status import Operation, Status
-from services.update.agent.testbus import TestBus, on_test_bus
 from services.update.agent.testkit import NOW, TWO, FakeMachine
+from services.update.agent.testkit_bus import TestBus, on_test_bus
 from services.update.errors import UpdateError
 
 IDLE = (0, 0.0, "UPDATE_STATUS_IDLE", "0.0.0", 0)

@@ -33,8 +33,8 @@ from services.update.agent.installer import ThisMachine
 from services.update.agent.service import CONTROL, REFUSED, on_bus
 from services.update.agent.settings import Settings
 from services.update.agent.status import Status
-from services.update.agent.testbus import on_test_bus
-from services.update.agent.testserver import MirrorServer, serving
+from services.update.agent.testkit_bus import on_test_bus
+from services.update.agent.testkit_server import MirrorServer, serving
 from services.update.ctl import show
 from services.update.payload import Old, head, rebuild
 from services.update.payload.build import build

@@ -15,7 +15,7 @@ from services.update.payload.lz4 import Clusters
 from services.update.payload.testkit import finished, text
 from tools.image import slot_step
 from tools.proc import run
-from tools.testprograms import programs, tree
+from tools.testkit_programs import programs, tree
 
 PROGRAM = text(1, 700_000)
 LIBRARIES = "usr/lib/x86_64-linux-gnu"

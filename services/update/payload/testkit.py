@@ -13,7 +13,7 @@ from uuid import UUID
 from services.update.payload import Old
 from services.update.payload.hashtree import BLOCK, Verity
 from services.update.payload.lz4 import LIBRARY, Clusters, Lz4, Packer
-from tools.testprograms import tree
+from tools.testkit_programs import tree
 
 SALT = bytes(range(32))
 

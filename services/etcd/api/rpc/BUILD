@@ -1,8 +1,8 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py", "!testupstream.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
 python_test_utils(
     name="kit",
-    sources=["testkit.py", "testupstream.py"],
+    sources=["testkit*.py"],
 )
 
 python_tests(

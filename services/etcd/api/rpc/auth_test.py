@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from services.etcd.api import auth_pb2
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.backend import Settings
-from services.etcd.api.rpc.testupstream import Metadata, ServerPair, server_pair
+from services.etcd.api.rpc.testkit_upstream import Metadata, ServerPair, server_pair
 
 READ, WRITE, READWRITE = (
     auth_pb2.Permission.READ,

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from services.etcd.api.backend import Settings
-from services.etcd.api.rpc.testupstream import ServerPair, Side, server_pair
+from services.etcd.api.rpc.testkit_upstream import ServerPair, Side, server_pair
 from tools.proc import ProgramFailed, run
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 TIMEOUT = 30.0
 FORMATS = ("simple", "json", "fields", "table")

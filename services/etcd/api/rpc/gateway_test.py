@@ -13,7 +13,7 @@ import pytest
 
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.rpc.testkit import Running, serve
-from services.etcd.api.rpc.testupstream import TIMEOUT, ServerPair, Side, server_pair
+from services.etcd.api.rpc.testkit_upstream import TIMEOUT, ServerPair, Side, server_pair
 
 TYPE = "grpc-metadata-content-type"
 

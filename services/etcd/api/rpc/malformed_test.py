@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from services.etcd.api import rpc_pb2 as p
-from services.etcd.api.rpc.testupstream import RPCS, TIMEOUT, ServerPair, Side, server_pair
+from services.etcd.api.rpc.testkit_upstream import RPCS, TIMEOUT, ServerPair, Side, server_pair
 
 NO_BREAK = "\N{NO-BREAK SPACE}"
 """Go's own runtime for protobuf uses it in place of spaces, in some builds."""

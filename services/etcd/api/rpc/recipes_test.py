@@ -13,7 +13,7 @@ from services.etcd.api import election_pb2 as e
 from services.etcd.api import lock_pb2 as k
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.rpc.testkit import Running, serve
-from services.etcd.api.rpc.testupstream import (
+from services.etcd.api.rpc.testkit_upstream import (
     RPCS,
     TIMEOUT,
     Answer,

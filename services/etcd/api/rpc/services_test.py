@@ -15,7 +15,7 @@ from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.backend import Settings
 from services.etcd.api.cluster import Member
 from services.etcd.api.rpc.testkit import Running, serve
-from services.etcd.api.rpc.testupstream import Answer, ServerPair, Side, server_pair
+from services.etcd.api.rpc.testkit_upstream import Answer, ServerPair, Side, server_pair
 from services.etcd.api.state_machine import StateMachine
 from services.etcd.raft.model import ConfState
 

@@ -12,7 +12,7 @@ import pytest
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api.backend import Settings
 from services.etcd.api.rpc.testkit import Running, SingleNode, serve
-from services.etcd.api.rpc.testupstream import ServerPair, Side, comparable, server_pair
+from services.etcd.api.rpc.testkit_upstream import ServerPair, Side, comparable, server_pair
 from services.etcd.api.state_machine import Fields
 from services.etcd.api.wire import entry
 from services.etcd.auth.model import NOBODY

@@ -14,7 +14,7 @@ import click
 from services.etcd.bench.load import SHAPES, Sample, measure
 from services.etcd.transport.bench.servers import SERVERS
 from tools.errors import StrakeError
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 
 def start(name: str, stack: ExitStack) -> tuple[str, int]:

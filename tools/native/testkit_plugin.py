@@ -1,4 +1,4 @@
-"""For tests: `pytest -p tools.native.testplugin` runs them on compiled modules."""
+"""For tests: `pytest -p tools.native.testkit_plugin` runs them on compiled modules."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from pathlib import Path
 from tools.debian import deb822
 from tools.debian.lock import LockedPackage
 from tools.proc import run
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 NOW = datetime(2026, 11, 21, 12, 0, tzinfo=UTC)
 """The time at which fake archives are fresh."""

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from services.etcd.api import rpc_pb2 as p
-from services.etcd.api.rpc.testupstream import ServerPair, server_pair
+from services.etcd.api.rpc.testkit_upstream import ServerPair, server_pair
 
 Step = Callable[[ServerPair], object]
 
