@@ -77,7 +77,7 @@ def raft(seeds: int, first: int) -> None:
     A seed decides everything in its run: members, crashes, partitions, slow disks, changes of
     the membership. Ten thousand take about four minutes on two processors.
     """
-    from services.etcd.raft.sim.many import run_all
+    from services.etcd.raft.sim.parallel_runs import run_all
 
     failed = entries = checks = 0
     for outcome in run_all(range(first, first + seeds)):

@@ -155,6 +155,14 @@ class Cluster:
                 self._members[member_id], name=name, client_urls=client_urls
             )
 
+    def set_version(self, version: str) -> None:
+        """Record the version that the leader has decided on."""
+        self.version = version
+
+    def set_downgrade(self, target: str) -> None:
+        """Begin a downgrade; an empty target cancels it."""
+        self.downgrade_target = target
+
 
 def allowed_downgrade(version: str) -> str:
     """The cluster version that a cluster of `version` may go down to: one minor less."""

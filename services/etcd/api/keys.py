@@ -32,7 +32,7 @@ class Reader(Protocol):
         """The newest revision that is seen."""
 
     def range(self, query: RangeQuery) -> RangeResult:
-        """Read."""
+        """The records that a query selects."""
 
 
 def read(reader: Reader, query: RangeQuery) -> RangeResult:

@@ -67,7 +67,7 @@ def _fill(source: Iterator[bytes], buffer: bytes, size: int) -> bytes:
 
 
 def conf_state_to_proto(conf_state: ConfState) -> snapshot_pb2.ConfState:
-    """The message."""
+    """Raft's membership as snapshots store it."""
     return snapshot_pb2.ConfState(
         voters=conf_state.voters,
         learners=conf_state.learners,

@@ -273,7 +273,7 @@ class StateMachine:
         return b"".join(delimited(2, alarm.SerializeToString()) for alarm in about)
 
     def _cluster_version_set(self, info: AuthInfo, payload: bytes) -> bytes:
-        self.cluster.version = membership_pb2.ClusterVersionSetRequest.FromString(payload).ver
+        self.cluster.set_version(membership_pb2.ClusterVersionSetRequest.FromString(payload).ver)
         return b""
 
     def _cluster_member_attr_set(self, info: AuthInfo, payload: bytes) -> bytes:
@@ -284,7 +284,7 @@ class StateMachine:
 
     def _downgrade_info_set(self, info: AuthInfo, payload: bytes) -> bytes:
         request = membership_pb2.DowngradeInfoSetRequest.FromString(payload)
-        self.cluster.downgrade_target = request.ver if request.enabled else ""
+        self.cluster.set_downgrade(request.ver if request.enabled else "")
         return b""
 
     # --- snapshots
@@ -321,9 +321,13 @@ class StateMachine:
         yield from self.store.load_steps(rest)
         self.index, self.term = state.index, state.term
         self.cluster = Cluster(map(Member.from_proto, state.members), state.removed)
-        self.cluster.version = state.cluster_version
-        self.cluster.downgrade_target = state.downgrade_target
+        self.cluster.set_version(state.cluster_version)
+        self.cluster.set_downgrade(state.downgrade_target)
         self.alarms = Alarms(state.alarms)
-        self.auth = AuthStore.load(state.auth)
-        self.auth.on_invalidate = self.tokens.invalidate
+        self.load_auth(state.auth)
         return state_file.conf_state_from_proto(state.conf_state)
+
+    def load_auth(self, state: snapshot_pb2.AuthState) -> None:
+        """Replace users and roles by those of a snapshot."""
+        self.auth = AuthStore.load(state)
+        self.auth.on_invalidate = self.tokens.invalidate

@@ -261,7 +261,7 @@ def _read_put_slowly(raw: bytes) -> Put:
 
 
 def put_of(request: rpc_pb2.PutRequest, raw: bytes = b"") -> Put:
-    """The same of a message, such as those in transactions."""
+    """A put from a parsed request, such as those in transactions."""
     return Put(
         raw,
         request.key,
@@ -294,7 +294,7 @@ def read_range(raw: bytes) -> Range:
 
 
 def range_of(request: rpc_pb2.RangeRequest) -> Range:
-    """The same of a message."""
+    """A range from a parsed request."""
     query = RangeQuery(
         request.key,
         request.range_end,

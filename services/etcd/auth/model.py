@@ -48,7 +48,7 @@ class Permission:
         return self.range_end in (b"", OPEN_END) or self.key < self.range_end
 
     def to_proto(self) -> auth_pb2.Permission:
-        """The message."""
+        """Its protobuf form, for answers and snapshots."""
         return auth_pb2.Permission(permType=self.kind, key=self.key, range_end=self.range_end)
 
     @classmethod
@@ -65,7 +65,7 @@ class Role:
     permissions: tuple[Permission, ...] = ()
 
     def to_proto(self) -> auth_pb2.Role:
-        """The message."""
+        """Its protobuf form, for answers and snapshots."""
         return auth_pb2.Role(
             name=self.name.encode(), keyPermission=[p.to_proto() for p in self.permissions]
         )
@@ -94,7 +94,7 @@ class User:
         return ROOT in self.roles
 
     def to_proto(self) -> auth_pb2.User:
-        """The message."""
+        """Its protobuf form, for answers and snapshots."""
         return auth_pb2.User(
             name=self.name.encode(),
             password=self.password,

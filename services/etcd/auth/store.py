@@ -248,7 +248,7 @@ class AuthStore:
     # --- snapshots
 
     def dump(self) -> snapshot_pb2.AuthState:
-        """All of it."""
+        """Users, roles and the switch, for a snapshot."""
         return snapshot_pb2.AuthState(
             enabled=self.enabled,
             revision=self.revision,

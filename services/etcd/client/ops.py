@@ -114,7 +114,7 @@ class Get:
         )
 
     def request_op(self) -> pb.RequestOp:
-        """The same within a transaction."""
+        """The request as an operation of a transaction."""
         return pb.RequestOp(request_range=self.message())
 
 
@@ -142,7 +142,7 @@ class Put:
         )
 
     def request_op(self) -> pb.RequestOp:
-        """The same within a transaction."""
+        """The request as an operation of a transaction."""
         return pb.RequestOp(request_put=self.message())
 
 
@@ -162,7 +162,7 @@ class Delete:
         return pb.DeleteRangeRequest(key=start, range_end=end, prev_kv=self.prev_kv)
 
     def request_op(self) -> pb.RequestOp:
-        """The same within a transaction."""
+        """The request as an operation of a transaction."""
         return pb.RequestOp(request_delete_range=self.message())
 
 
@@ -297,7 +297,7 @@ class Txn:
         )
 
     def request_op(self) -> pb.RequestOp:
-        """The same within another transaction."""
+        """The request as an operation of an outer transaction."""
         return pb.RequestOp(request_txn=self.message())
 
 

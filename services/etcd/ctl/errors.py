@@ -45,7 +45,7 @@ class AlreadyToldError(CtlError):
         super().__init__("", code)
 
     def render(self) -> str:
-        """Nothing."""
+        """No text: only the exit code is left to give."""
         return ""
 
 

@@ -49,7 +49,7 @@ class LeaseView(NamedTuple):
     remaining: float
     """Seconds until it expires; infinite where this is not known."""
     keys: tuple[bytes, ...]
-    """In order."""
+    """The keys attached to the lease, sorted."""
 
 
 class Renewal(NamedTuple):

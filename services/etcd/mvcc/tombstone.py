@@ -1,4 +1,7 @@
-"""What tells the record of a deletion from that of a version (see `record`)."""
+"""What tells the record of a deletion from that of a version (see `record`).
+
+A module of its own because `record` is compiled, and mypyc derives no class from `bytes`.
+"""
 
 from __future__ import annotations
 

@@ -235,4 +235,4 @@ class WatchHub:
 
 
 def _nothing() -> None:
-    """Nobody needs to know."""
+    """The default of `on_lagging`."""

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from services.etcd.raft import election, follower, replication
+from services.etcd.raft import election, follower
 from services.etcd.raft.errors import ProposalDroppedError
-from services.etcd.raft.model import NONE, Message, MessageType, Role
-from services.etcd.raft.quorum import VoteResult
+from services.etcd.raft.model import Message, MessageType, Role
 from services.etcd.raft.state import Raft
 
 _FROM_LEADER = {
@@ -25,17 +24,4 @@ def step(r: Raft, m: Message) -> None:
         return
     pre = r.role is Role.PRE_CANDIDATE
     if m.type is (MessageType.PRE_VOTE_RESP if pre else MessageType.VOTE_RESP):
-        _count_vote(r, m)
-
-
-def _count_vote(r: Raft, m: Message) -> None:
-    r.tracker.record_vote(m.sender, not m.reject)
-    granted, refused, result = r.tracker.tally()
-    r.logger.info("%x has %d votes, %d rejections", r.id, granted, refused)
-    if result is VoteResult.LOST:
-        r.become_follower(r.term, NONE)
-    elif result is VoteResult.WON and r.role is Role.PRE_CANDIDATE:
-        election.campaign(r, election.Campaign.ELECTION)
-    elif result is VoteResult.WON:
-        r.become_leader()
-        replication.broadcast_append(r)
+        election.count_vote(r, m)

@@ -33,7 +33,7 @@ class Logger(Protocol):
 
 
 class NullLogger:
-    """Says nothing."""
+    """A logger that drops every message."""
 
     def debug(self, msg: str, *args: object) -> None: ...
     def info(self, msg: str, *args: object) -> None: ...

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from enum import Enum
 
+from services.etcd.raft import replication
 from services.etcd.raft.model import NONE, EntryType, Message, MessageType, Role
+from services.etcd.raft.quorum import VoteResult
 from services.etcd.raft.state import Raft
 
 TRANSFER_CONTEXT = b"CampaignTransfer"
@@ -96,6 +98,20 @@ def answer_vote(r: Raft, m: Message) -> None:
     if not pre:
         r.election_elapsed = 0
         r.vote = m.sender
+
+
+def count_vote(r: Raft, m: Message) -> None:
+    """Count an answer to this node's campaign, and end the campaign once it is decided."""
+    r.tracker.record_vote(m.sender, not m.reject)
+    granted, refused, result = r.tracker.tally()
+    r.logger.info("%x has %d votes, %d rejections", r.id, granted, refused)
+    if result is VoteResult.LOST:
+        r.become_follower(r.term, NONE)
+    elif result is VoteResult.WON and r.role is Role.PRE_CANDIDATE:
+        campaign(r, Campaign.ELECTION)
+    elif result is VoteResult.WON:
+        r.become_leader()
+        replication.broadcast_append(r)
 
 
 def accept_term(r: Raft, m: Message) -> bool:

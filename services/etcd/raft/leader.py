@@ -181,7 +181,7 @@ def _transfer(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _send_timeout_now(r: Raft, to: int) -> None:
-    r.reads.lease_void = True
+    r.reads.void_lease()
     r.send(MessageType.TIMEOUT_NOW, to)
 
 

@@ -18,7 +18,7 @@ def request(r: Raft, m: Message) -> None:
     request waits for it.
     """
     if r.log.term(r.log.committed) != r.term:
-        r.reads.early.append(m)
+        r.reads.postpone(m)
     elif _decides_alone(r) or _lease_holds(r):
         _answer(r, m, r.log.committed)
     else:
@@ -41,8 +41,7 @@ def _lease_holds(r: Raft) -> bool:
 
 def release_early(r: Raft) -> None:
     """Process the requests that waited for the first commit of the term."""
-    early, r.reads.early = r.reads.early, []
-    for message in early:
+    for message in r.reads.take_postponed():
         request(r, message)
 
 

@@ -38,8 +38,8 @@ class Reads:
         "_confirmed",
         "_round",
         "_sent",
-        "early",
-        "lease_void",
+        "_early",
+        "_lease_void",
         "waiting",
     )
 
@@ -49,13 +49,26 @@ class Reads:
         self._acks: dict[int, int] = {}
         self._sent: deque[tuple[int, int]] = deque(maxlen=_ROUNDS_KEPT)
         self.waiting: deque[PendingRead] = deque()
-        self.early: list[Message] = []
+        self._early: list[Message] = []
         """Requests that came before the first commit of the term."""
-        self.lease_void = False
+        self._lease_void = False
 
     def add(self, index: int, request: Message) -> None:
         """Let `request` wait for the next round."""
         self.waiting.append(PendingRead(self._round + 1, index, request))
+
+    def postpone(self, request: Message) -> None:
+        """Keep `request` until the first commit of the term."""
+        self._early.append(request)
+
+    def take_postponed(self) -> list[Message]:
+        """The postponed requests, which are forgotten here."""
+        early, self._early = self._early, []
+        return early
+
+    def void_lease(self) -> None:
+        """Give no lease for the rest of the term."""
+        self._lease_void = True
 
     def start_round(self, node: int, tick: int) -> bytes:
         """Begin a round at `tick` of leader `node`; returns the context to be echoed."""
@@ -86,6 +99,6 @@ class Reads:
 
     def lease_start(self) -> int | None:
         """Tick at which the newest confirmed round was sent; None when there is no lease."""
-        if self.lease_void or not self._sent or self._sent[0][0] > self._confirmed:
+        if self._lease_void or not self._sent or self._sent[0][0] > self._confirmed:
             return None
         return self._sent[0][1]

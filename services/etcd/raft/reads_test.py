@@ -61,5 +61,5 @@ def test_a_lease_counts_from_when_its_round_was_sent() -> None:
     reads.acknowledge(2, context)
     reads.confirm(THREE)
     assert reads.lease_start() == 10
-    reads.lease_void = True
+    reads.void_lease()
     assert reads.lease_start() is None

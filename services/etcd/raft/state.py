@@ -87,7 +87,7 @@ class Raft:
         low, high = self.log.committed, self.log.last_index()
         if not low <= state.commit <= high:
             raise InvariantError(f"saved commit {state.commit} is out of range [{low}, {high}]")
-        self.log.committed = state.commit
+        self.log.commit_to(state.commit)
         self.term, self.vote = state.term, state.vote
 
     # State

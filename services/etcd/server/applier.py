@@ -34,7 +34,7 @@ class MachineApplier:
         self.slow_applies = 0
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[Result]:
-        """See `replica.Applier`. Raises InvariantError when an entry is missing in between."""
+        """Raises InvariantError when an entry is missing in between."""
         if entries[0].index != self._machine.index + 1:
             raise InvariantError(
                 f"entry {entries[0].index} is to be applied after entry {self._machine.index}"
@@ -49,7 +49,6 @@ class MachineApplier:
         return results
 
     def refusal(self, change: ConfChange | ConfChangeV2) -> Refusal | None:
-        """See `replica.Applier`."""
         if isinstance(change, ConfChange):
             try:
                 members.check(self._machine.cluster, change)
@@ -60,7 +59,6 @@ class MachineApplier:
     def change(
         self, entry: Entry, change: ConfChange | ConfChangeV2, refusal: Refusal | None
     ) -> None:
-        """See `replica.Applier`."""
         self._machine.skip(entry.index, entry.term)
         if not isinstance(change, ConfChange):
             return

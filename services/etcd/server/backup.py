@@ -22,7 +22,6 @@ from services.etcd.api import kv_pb2, rpc_pb2
 from services.etcd.api.backend import SnapshotStream
 from services.etcd.api.cluster import Member
 from services.etcd.api.state_machine import StateMachine
-from services.etcd.auth.store import AuthStore
 from services.etcd.mvcc import dump
 from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.tombstone import Tombstone
@@ -194,8 +193,7 @@ def _read_auth(reader: BoltReader, machine: StateMachine) -> None:
         state.users.add().ParseFromString(raw)
     for _, raw in reader.items(b"authRoles"):
         state.roles.add().ParseFromString(raw)
-    machine.auth = AuthStore.load(state)
-    machine.auth.on_invalidate = machine.tokens.invalidate
+    machine.load_auth(state)
 
 
 def _dump(reader: BoltReader, meta: dict[bytes, bytes]) -> Iterator[bytes]:

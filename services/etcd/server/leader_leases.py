@@ -18,7 +18,7 @@ _FINAL = (Refusal.LEASE_NOT_FOUND,)
 
 
 class Leases:
-    """One node's answers about leases, its own or the leader's. All raise EtcdError."""
+    """Implements `backend.Leases` with this node's answers or the leader's. All raise EtcdError."""
 
     def __init__(
         self,
@@ -32,12 +32,10 @@ class Leases:
         self._leader, self._periodic, self._now = leader, periodic, now
 
     async def renew(self, lease_id: int) -> int:
-        """See `backend.Leases`."""
         answer = await self._leader.ask({"ask": "renew", "lease": lease_id}, _FINAL)
         return int(answer["ttl"])
 
     async def view(self, lease_id: int, keys: bool) -> LeaseView:
-        """See `backend.Leases`."""
         question = {"ask": "lease", "lease": lease_id, "keys": keys}
         a = await self._leader.ask(question, _FINAL)
         found = tuple(bytes.fromhex(key) for key in a["keys"])

@@ -69,7 +69,6 @@ class RotatedFile(logging.handlers.RotatingFileHandler):
         """What looks after old files, while it does."""
 
     def doRollover(self) -> None:
-        """See `logging.handlers.RotatingFileHandler`."""
         # What cannot be set aside goes on growing: better than to lose messages.
         with contextlib.suppress(OSError):
             self._set_aside(datetime.now(None if self._rotation.local_time else UTC))

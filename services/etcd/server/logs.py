@@ -31,7 +31,6 @@ class JsonFormatter(logging.Formatter):
     """One object per line."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """See `logging.Formatter`."""
         row = {
             "level": _NAMES.get(record.levelno, "info"),
             "ts": _stamp(record),
@@ -46,10 +45,9 @@ class JsonFormatter(logging.Formatter):
 
 
 class ConsoleFormatter(logging.Formatter):
-    """Text."""
+    """Records as text for people."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """See `logging.Formatter`."""
         fields = " ".join(f"{key}={value}" for key, value in getattr(record, "fields", {}).items())
         level = _NAMES.get(record.levelno, "info").upper()
         name = record.name.removeprefix(ROOT + ".")

@@ -115,11 +115,10 @@ class Registry:
         return observed
 
     def observe(self, name: str, value: float, *labels: str) -> None:
-        """See `Observer`."""
         self.observed[name].observe(value, labels)
 
     def render(self) -> str:
-        """The text."""
+        """All families in Prometheus' text format."""
         lines: list[str] = []
         for family in sorted(self.families, key=lambda f: f.name):
             found = family.value()

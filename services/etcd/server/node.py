@@ -155,7 +155,7 @@ class Node:
             "promote": self.membership.answer_promote,
         }
         self._periodic_timer: asyncio.TimerHandle | None = None
-        self.replica.journal.on_synced = self._synced
+        self.replica.wal_writer.on_synced = self._synced
         self.observe_sync: Callable[[float], None] = lambda seconds: None
 
     # --- life
@@ -241,20 +241,16 @@ class Node:
 
     @property
     def cluster_id(self) -> int:
-        """See `backend.Backend`."""
         return self.identity.cluster
 
     @property
     def member_id(self) -> int:
-        """See `backend.Backend`."""
         return self.identity.member
 
     def now(self) -> float:
-        """See `backend.Backend`."""
         return self._loop.time()
 
     def next_id(self) -> int:
-        """See `backend.Backend`."""
         return self._ids.next()
 
     # --- members
@@ -279,7 +275,6 @@ class Node:
     # --- upkeep
 
     async def defragment(self) -> None:
-        """See `backend.Backend`."""
         store = self.machine.store
         while store.sweeping and store.sweep():
             await asyncio.sleep(0)
@@ -287,7 +282,7 @@ class Node:
             ctypes.CDLL(None).malloc_trim(0)  # only the GNU C library has it
 
     async def snapshot(self) -> SnapshotStream:
-        """See `backend.Backend`: a file of upstream's format, which is deleted when it was sent."""
+        """A file of upstream's format, which is deleted when it was sent."""
         conf_state = self.replica.node.conf_state
         return await backup.stream(self.machine, conf_state, self._data.member)
 

@@ -101,7 +101,7 @@ def _node(node: Node, health: HealthCounts) -> Iterable[Family]:
         Family("etcd_debugging_mvcc_slow_watcher_total", GAUGE, "Watchers that lag.", lambda: hub.slow),
         Family("etcd_debugging_mvcc_events_total", COUNTER, "Events sent.", lambda: hub.events_sent),
         Family("etcd_debugging_auth_revision", GAUGE, "Revision of the users and roles.", lambda: machine.auth.revision),
-        Family("etcd_disk_wal_write_bytes_total", GAUGE, "Bytes written to the log.", lambda: replica.journal.bytes_written),
+        Family("etcd_disk_wal_write_bytes_total", GAUGE, "Bytes written to the log.", lambda: replica.wal_writer.bytes_written),
         Family("etcd_debugging_snapshots_made_total", GAUGE, "Snapshots made since the start.", lambda: snapshotter.made),
     )
     # fmt: on

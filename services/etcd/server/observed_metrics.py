@@ -16,7 +16,7 @@ _PROXY = "Of upstream's gRPC proxy, which is not here."
 
 
 def register(registry: Registry) -> None:
-    """Add all of them."""
+    """Add the observed families to a registry."""
     add, observe = registry.observable, registry.observe
     # fmt: off
     add("etcd_debugging_lease_granted_total", COUNTER, "Leases that were granted.")

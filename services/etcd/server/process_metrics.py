@@ -31,7 +31,7 @@ _KIBIBYTE = 1024
 
 
 def register(registry: Registry) -> None:
-    """All of them."""
+    """Add the families of the process to a registry."""
     born, version = time.time(), {"version": platform.python_version()}
     collections = _Collections()
     gc.callbacks.append(collections)

@@ -31,7 +31,7 @@ _FINAL = (
 
 
 class Reconfiguration:
-    """Checks changes, proposes them and waits until they are applied here."""
+    """Implements `backend.Membership`: checks changes, proposes them, waits until applied."""
 
     def __init__(
         self,
@@ -58,7 +58,6 @@ class Reconfiguration:
     # --- requests; all raise EtcdError
 
     async def add(self, peer_urls: tuple[str, ...], learner: bool) -> Member:
-        """See `backend.Membership`."""
         self._rules.check_add(learner)
         member = Member(member_id(peer_urls, "", int(time.time())), peer_urls, learner)
         most = self._config.extra["experimental_max_learners"]
@@ -66,22 +65,19 @@ class Reconfiguration:
         return member
 
     async def remove(self, member_id: int) -> None:
-        """See `backend.Membership`."""
         self._rules.check_remove(member_id)
         await self._change(members.removal(member_id))
 
     async def update(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
-        """See `backend.Membership`."""
         await self._change(members.update(Member(member_id, peer_urls)))
 
     async def promote(self, member_id: int) -> None:
-        """See `backend.Membership`. Only the leader knows how far a learner is."""
+        """Only the leader knows how far a learner is."""
         question = {"ask": "promote", "member": member_id}
         answer = await self._leader.ask(question, _FINAL)
         await settled(lambda done: self._replica.wait_applied(int(answer["applied"]), done))
 
     async def move_leader(self, target: int) -> None:
-        """See `backend.Membership`."""
         replica = self._replica
         if not replica.leads:
             raise EtcdError(Refusal.NOT_LEADER)

@@ -44,7 +44,7 @@ from services.etcd.server.commit_delay import CommitDelay
 from services.etcd.server.interfaces import Applier, Hooks, Network, Pace
 from services.etcd.server.step_down import resignation
 from services.etcd.server.waiters import AppliedWaits, Calls, Pipeline, Proposals, Reads
-from services.etcd.server.wal_writer import IN_FLIGHT, Journal, LogStorage
+from services.etcd.server.wal_writer import IN_FLIGHT, LogStorage, WalWriter
 from services.etcd.storage.errors import StorageFailed
 from services.etcd.storage.wal import Wal
 
@@ -58,7 +58,7 @@ _NO_CHANGE = ConfChange(ChangeType.ADD_NODE, NONE)
 
 
 class Replica:
-    """Used from the loop only; `start` begins."""
+    """Implements `backend.Consensus`. Used from the loop only; `start` begins."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class Replica:
             )
         )
         self.storage = storage
-        self.journal = Journal(
+        self.wal_writer = WalWriter(
             self._loop, wal, storage, self._durable, self.pump, self._disk_failed
         )
         self.frozen = False
@@ -120,7 +120,7 @@ class Replica:
 
     def start(self) -> None:
         """Begin to tick and to write."""
-        self.journal.start()
+        self.wal_writer.start()
         self._ticker = self._loop.call_later(self.pace.heartbeat, self._tick)
         if self.node.conf_state.voters == (self.member,):
             self.node.campaign()  # nobody else to wait for
@@ -132,7 +132,7 @@ class Replica:
             self._ticker.cancel()
         self.frozen = True
         self._refuse_all(Refusal.STOPPED)
-        self.journal.stop()
+        self.wal_writer.stop()
 
     def _refuse_all(self, refusal: Refusal) -> None:
         self.proposals.refuse_all(refusal)
@@ -142,7 +142,6 @@ class Replica:
     # --- what services ask for
 
     def propose(self, data: bytes, request_id: int, done: Done) -> None:
-        """See `backend.Consensus`."""
         if self.frozen:
             done(Result(request_id, refusal=Refusal.STOPPED))
             return
@@ -151,7 +150,6 @@ class Replica:
             self.schedule()
 
     def read_barrier(self, done: BarrierDone) -> None:
-        """See `backend.Consensus`."""
         if self.frozen:
             done(Refusal.STOPPED)
             return
@@ -160,14 +158,12 @@ class Replica:
             self.schedule()
 
     def wait_applied(self, index: int, done: BarrierDone) -> None:
-        """See `backend.Consensus`."""
         if index <= self.applied:
             done(None)
         else:
             self._waits.add(index, done, self._loop.time() + self._patience)
 
     def on_leader_lost(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """See `backend.Consensus`."""
         return self._leader_lost.add(callback)
 
     def propose_change(self, change: ConfChange) -> None:
@@ -227,8 +223,7 @@ class Replica:
         self._commit_delay.tick()
         if not self.frozen:
             self.node.tick()
-        if self.storage.wanted:
-            self.storage.wanted = False
+        if self.storage.take_snapshot_request():
             self._hooks.snapshot_wanted()
         self.reads_repeated += self._reads.retry(now - _RETRY_READ)
         self.proposals_failed += self.proposals.expire(now, self.leader != 0, self._replaced)
@@ -279,14 +274,14 @@ class Replica:
 
     def _turn(self) -> None:
         self._feed()
-        node, journal = self.node, self.journal
+        node, writer = self.node, self.wal_writer
         left, self._sent = _APPLY_BYTES, False
         while left > 0:
             if node.has_ready():
                 left -= self._carry_out(node.ready())
-            elif not journal.waiting or not self._write():
+            elif not writer.waiting or not self._write():
                 return
-        if journal.waiting:
+        if writer.waiting:
             self._write()
         self.schedule()
 
@@ -295,7 +290,7 @@ class Replica:
         leaves at its end, so that writing in the loop must wait for the next: other members
         shall write at the same time."""
         if not self._sent:
-            return self.journal.flush(in_loop=True)
+            return self.wal_writer.flush(in_loop=True)
         if not self._late_write:
             self._late_write = True
             self._loop.call_soon(self._write_late)
@@ -305,13 +300,13 @@ class Replica:
         self._late_write = False
         if self.frozen:
             return
-        self._wholly(lambda: self.journal.flush(in_loop=True))
+        self._wholly(lambda: self.wal_writer.flush(in_loop=True))
         self.pump()
 
     def _feed(self) -> None:
         """Put in what waits, unless the disk or a majority is behind: then more of it can go
         together."""
-        full = self.journal.busy or (self.leads and self._pipeline.full(self.committed))
+        full = self.wal_writer.busy or (self.leads and self._pipeline.full(self.committed))
         fresh = self.proposals.fresh
         if fresh and self.leader and not full:
             with suppress(ProposalDroppedError):  # then they are for later
@@ -339,7 +334,7 @@ class Replica:
         applies: list[Message] = []
         for message in ready.messages:
             if message.to == APPEND_THREAD:
-                self.journal.take(message)
+                self.wal_writer.take(message)
             elif message.to == APPLY_THREAD:
                 applies.append(message)
             else:
@@ -361,9 +356,9 @@ class Replica:
         """The state of a received snapshot is in place."""
         assert message.snapshot is not None
         self.applied = message.snapshot.index
-        self.storage.last_change = message.snapshot.index
+        self.storage.membership_changed(message.snapshot.index)
         self.storage.append(message.entries)
-        self.journal.resume()
+        self.wal_writer.resume()
         self._respond(message)
         self._waits.reached(self.applied)
         self.schedule()
@@ -411,7 +406,7 @@ class Replica:
         assert change is not None
         refusal = self._applier.refusal(change)
         self.node.apply_conf_change(change if refusal is None else _NO_CHANGE, entry.index)
-        self.storage.last_change = entry.index
+        self.storage.membership_changed(entry.index)
         self._applier.change(entry, change, refusal)
 
     def _note_leader(self, state: SoftState) -> None:

@@ -63,7 +63,7 @@ class Snapshotter:
         if self._replica.frozen:
             return
         entries = self._replica.applied - self._last_index
-        grown = self._replica.journal.bytes_written - self._last_bytes
+        grown = self._replica.wal_writer.bytes_written - self._last_bytes
         enough = max(_LEAST_LOG_BYTES, self._machine.store.size // _LOG_SHARE)
         if grown >= enough and (entries >= self._count or grown >= _MUCH_LOG_BYTES):
             self.start()
@@ -105,7 +105,7 @@ class Snapshotter:
         self._restored += 1
         self._replica.storage.start_at(mark)
         self._last_index = mark.index
-        self._last_bytes = self._replica.journal.bytes_written
+        self._last_bytes = self._replica.wal_writer.bytes_written
         took = time.perf_counter() - started
         fields = {"index": mark.index, "took": f"{took:.3f}s"}
         log.info("took the leader's snapshot", extra={"fields": fields})
@@ -124,7 +124,7 @@ class Snapshotter:
         except StorageError as error:
             # The log is still whole, so this is no reason to stop serving.
             log.warning("cannot make a snapshot: %s (%s)", error.message, error.hint)
-            self._last_bytes = self._replica.journal.bytes_written
+            self._last_bytes = self._replica.wal_writer.bytes_written
         finally:
             self._task = None
 
@@ -132,7 +132,7 @@ class Snapshotter:
         started = time.perf_counter()
         machine, replica = self._machine, self._replica
         mark = SnapshotMark(machine.index, machine.term, replica.node.conf_state)
-        written, restored = replica.journal.bytes_written, self._restored
+        written, restored = replica.wal_writer.bytes_written, self._restored
         chunks = machine.dump(mark.conf_state)
         writer = await asyncio.to_thread(self._store.write, mark)
         try:
@@ -153,8 +153,8 @@ class Snapshotter:
             raise
         if replica.applied < mark.index or replica.frozen:
             return
-        replica.journal.mark(mark, lambda: self._marked(mark))
-        replica.journal.flush()
+        replica.wal_writer.mark(mark, lambda: self._marked(mark))
+        replica.wal_writer.flush()
         self._last_index, self._last_bytes = mark.index, written
         self.made += 1
         took = time.perf_counter() - started
@@ -164,11 +164,9 @@ class Snapshotter:
 
     def _marked(self, mark: SnapshotMark) -> None:
         """The log knows of the snapshot; older ones, and the log before them, may go."""
-        storage = self._replica.storage
-        if storage.file is None or storage.file.index < mark.index:
-            storage.file = mark
+        self._replica.storage.snapshot_saved(mark)
         oldest = self._store.retain(self._kept)
-        gone = self._replica.journal.release(oldest + 1)
+        gone = self._replica.wal_writer.release(oldest + 1)
         if gone:
             asyncio.get_running_loop().run_in_executor(None, self._remove, gone)
 

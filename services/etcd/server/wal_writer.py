@@ -30,22 +30,36 @@ class LogStorage(MemoryStorage):
     """The tail of the log in memory, for the core to read.
 
     A snapshot for a member that lags is the newest file, if it holds every membership change
-    and the log continues from it; otherwise `wanted` is set, and somebody makes a new one.
+    and the log continues from it; otherwise a new one is requested.
     """
 
     def __init__(self) -> None:
         super().__init__()
         self.file: SnapshotMark | None = None
-        self.last_change = 0
+        self._last_change = 0
         """Index of the last membership change that was applied."""
-        self.wanted = False
+        self._wanted = False
 
     def snapshot(self) -> Snapshot:
         file = self.file
-        if file is None or file.index < max(self.last_change, self.first_index() - 1):
-            self.wanted = True
+        if file is None or file.index < max(self._last_change, self.first_index() - 1):
+            self._wanted = True
             raise SnapshotUnavailableError
         return Snapshot(b"", file.conf_state, file.index, file.term)
+
+    def take_snapshot_request(self) -> bool:
+        """Whether a newer file was needed since the last call."""
+        wanted, self._wanted = self._wanted, False
+        return wanted
+
+    def membership_changed(self, index: int) -> None:
+        """Offer no file that is older than this entry."""
+        self._last_change = index
+
+    def snapshot_saved(self, mark: SnapshotMark) -> None:
+        """Offer this file from now on, unless a newer one was received meanwhile."""
+        if self.file is None or self.file.index < mark.index:
+            self.file = mark
 
     def start_at(self, mark: SnapshotMark) -> None:
         """Begin behind a snapshot."""
@@ -64,7 +78,7 @@ class _Batch(NamedTuple):
     done: Callable[[], None] | None
 
 
-class Journal:
+class WalWriter:
     """Used from the loop only. `durable` gets the messages whose work is done, in order."""
 
     def __init__(
@@ -137,11 +151,10 @@ class Journal:
         self._held = True
 
     def resume(self) -> None:
-        """Go on."""
+        """Write again, once a received snapshot is in place."""
         self._held = False
 
     def release(self, index: int) -> list[str]:
-        """See `Wal.release`."""
         return self._wal.release(index)
 
     def stop(self) -> None:

@@ -80,7 +80,7 @@ class DataDir:
         self._lock = fd
 
     def unlock(self) -> None:
-        """Let others in."""
+        """Release the lock, so that another process may use the directory."""
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None

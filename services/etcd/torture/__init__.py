@@ -2,7 +2,7 @@
 
     processes    members as real processes, ours or upstream etcd
     history      what clients did and saw, with times
-    linear       whether a history could have happened on one register after another; pure
+    linearizability  whether a history could have happened one operation at a time; pure
     stubs        the methods that clients call
     workload     clients that write, read, compare and watch all the time
     nemesis      what is done to the members meanwhile
@@ -11,5 +11,5 @@
     run          all together, and the verdict
 
 No acknowledged write may be lost and no linearizable read may be stale, whatever happens to a
-minority; that is what `linear` decides, and it is tested against histories known to be wrong.
+minority; that is what `linearizability` decides, tested against histories known to be wrong.
 """

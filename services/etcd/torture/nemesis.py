@@ -90,7 +90,7 @@ class Nemesis:
             await self._wait(0.3)
 
     async def power_cut(self) -> None:
-        """All at once."""
+        """Kill all members at once."""
         for member in self._cluster.members:
             member.signal(signal.SIGKILL)
         for member in self._cluster.members:

@@ -43,7 +43,7 @@ def ours() -> Program:
 
 
 def from_work_tree() -> Program:
-    """The same through `./strake run`, which also finds the generated modules."""
+    """Our server through `./strake run`, which also finds the generated modules."""
     program = ours()
     argv = (sys.executable, "-s", "-B", "-m", "cli", "run", "etcd")
     return Program("strake", argv, {**program.env, **_kept("HOME", "XDG_CACHE_HOME")})

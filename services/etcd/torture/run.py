@@ -17,7 +17,7 @@ from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
 from services.etcd.torture import namespaces
 from services.etcd.torture.history import Kind, Outcome, save
-from services.etcd.torture.linear import Violation, check
+from services.etcd.torture.linearizability import Violation, check
 from services.etcd.torture.nemesis import Nemesis
 from services.etcd.torture.processes import ClusterError, LocalCluster, Program
 from services.etcd.torture.stubs import Stub, channel

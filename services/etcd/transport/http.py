@@ -44,7 +44,7 @@ class Body:
         """Bytes waiting to be read."""
 
     def feed(self, data: bytes, ended: bool) -> None:
-        """More is here."""
+        """Append bytes that have arrived; `ended` with the last of them."""
         if data:
             self._chunks.append(data)
             self.size += len(data)

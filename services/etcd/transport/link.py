@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
 from services.etcd.transport.connection import Connection
 from services.etcd.transport.http1_session import Http1Session
@@ -13,16 +14,24 @@ from services.etcd.transport.router import Router
 from services.etcd.transport.sniff import Wire, sniff
 from services.etcd.transport.tls import TlsError, TlsLayer, TlsSource
 
-if TYPE_CHECKING:
-    from services.etcd.transport.server import Server
+log = logging.getLogger("strake.etcd.transport")
 
 _PLAIN_ON_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+
+
+class LinkOwner(Protocol):
+    """Keeps track of the open connections: the server."""
+
+    def admit(self, link: Link) -> bool: ...
+    def forget(self, link: Link) -> None: ...
 
 
 class Link(asyncio.Protocol):
     """A peer's connection. `tls` is the port's TLS; `plain` whether it may be left out."""
 
-    def __init__(self, owner: Server, router: Router, tls: TlsSource | None, plain: bool) -> None:
+    def __init__(
+        self, owner: LinkOwner, router: Router, tls: TlsSource | None, plain: bool
+    ) -> None:
         self._owner = owner
         self._router = router
         self._dispatcher = router.dispatcher
@@ -164,7 +173,8 @@ class Link(asyncio.Protocol):
         try:
             plain = tls.receive(data)
         except TlsError as error:
-            self._owner.note_tls_failure(self._address, error)
+            why = {"fields": {"remote-addr": self._address, "error": error.message}}
+            log.warning("rejected connection on client endpoint", extra=why)
             if self._transport is not None:
                 self._transport.write(tls.take())
                 self._transport.close()

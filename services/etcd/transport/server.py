@@ -12,7 +12,6 @@ turn of the loop later.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Mapping
 from functools import partial
 
@@ -24,9 +23,7 @@ from services.etcd.transport.link import Link
 from services.etcd.transport.methods import MethodTable
 from services.etcd.transport.router import Router
 from services.etcd.transport.sockets import Sockets, accept, bind
-from services.etcd.transport.tls import TlsConfig, TlsError, TlsSource
-
-log = logging.getLogger("strake.etcd.transport")
+from services.etcd.transport.tls import TlsConfig, TlsSource
 
 BACKLOG = 1024
 """Connections that may wait to be served."""
@@ -139,11 +136,6 @@ class Server:
         self._links.pop(link, None)
         if not self._links and self._empty is not None and not self._empty.done():
             self._empty.set_result(None)
-
-    def note_tls_failure(self, address: str, error: TlsError) -> None:
-        """A handshake failed."""
-        why = {"fields": {"remote-addr": address, "error": error.message}}
-        log.warning("rejected connection on client endpoint", extra=why)
 
     def _check(self) -> None:
         """Once a second, while there are connections: timeouts and keepalive."""

@@ -35,7 +35,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What was made."""
+    """The outcome of a restore."""
 
     identity: Identity
     members: tuple[Member, ...]

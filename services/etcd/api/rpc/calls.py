@@ -12,7 +12,7 @@ Request = TypeVar("Request", covariant=True)
 
 
 class StreamCaller(Caller, Protocol[Request]):
-    """See `transport.StreamCall`, which is one."""
+    """A streaming call, of gRPC (`transport.StreamCall`) or of the gateway."""
 
     @property
     def active(self) -> bool:

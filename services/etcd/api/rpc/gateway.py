@@ -147,7 +147,7 @@ class GatewayCall:
     # --- one answer
 
     def reply(self, response: bytes) -> None:
-        """Answer."""
+        """End the call with this serialised response."""
         if not self.answer.done():
             self.answer.set_result(response)
 

@@ -163,7 +163,6 @@ class _Said(Body):
     __slots__ = ()
 
     async def read(self) -> bytes:
-        """See `Body.read`."""
         async for chunk in self:
             return chunk
         return b""

@@ -34,7 +34,7 @@ class HealthService:
         self._base = base
 
     async def check(self, request: health_pb2.HealthCheckRequest, call: Caller) -> bytes:
-        """Check."""
+        """Whether the server is serving."""
         self._base.admit(call)
         if request.service:
             raise GrpcError(Status.NOT_FOUND, "unknown service")

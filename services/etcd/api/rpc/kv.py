@@ -26,10 +26,10 @@ class Call(Caller, Protocol):
     """A call of a batch, of gRPC or of the gateway."""
 
     def reply(self, response: bytes) -> None:
-        """Answer."""
+        """End the call with this serialised response."""
 
     def fail(self, status: Status, message: str = "") -> None:
-        """Refuse."""
+        """End the call with an error status."""
 
 
 class PutCall(Call, Protocol):

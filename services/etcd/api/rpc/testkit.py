@@ -53,7 +53,7 @@ class SingleNode:
         self._ids = itertools.count(1)
         me = Member(self.member_id, ("http://localhost:2380",), False, "default", ("http://x",))
         self.machine.cluster.add(me)
-        self.machine.cluster.version = "3.5.0"
+        self.machine.cluster.set_version("3.5.0")
         self.machine.store.lessor.promote(self.now())
 
     def now(self) -> float:

@@ -17,7 +17,7 @@ _MODULES = {
     "simple": "simple",
     "json": "as_json",
     "fields": "fields",
-    "table": "grid",
+    "table": "table",
     "protobuf": "protobuf",
 }
 

@@ -19,7 +19,7 @@ from services.etcd.ctl.output.gojson import encode, fields_of
 
 
 def render(answer: object, about: About) -> bytes:
-    """See `Format.render`."""
+    """The answer as a line of JSON."""
     if about.hex and isinstance(answer, pb.MemberListResponse):
         return f"{_members_in_hex(answer)}\n".encode()
     return f"{_render(answer)}\n".encode(errors="surrogateescape")

@@ -38,7 +38,7 @@ HEADER_ONLY = (
 
 
 def render(answer: object, about: About) -> bytes:
-    """See `Format.render`."""
+    """The answer with one field on each line."""
     return "".join(f"{line}\n" for line in _render(answer)).encode(errors="surrogateescape")
 
 

@@ -17,7 +17,7 @@ _HEADER_ONLY = (
 
 
 def render(answer: object, about: About) -> bytes:
-    """See `Format.render`."""
+    """The answer as it came over the wire."""
     if isinstance(answer, _HEADER_ONLY):
         return answer.header.SerializeToString(deterministic=True)
     if not isinstance(answer, Message):

@@ -18,7 +18,7 @@ from services.etcd.ctl.output.answers import (
     StatusList,
     unsupported,
 )
-from services.etcd.ctl.output.grid import rows_of
+from services.etcd.ctl.output.table import rows_of
 
 Lines = Iterable[bytes | str]
 
@@ -44,7 +44,7 @@ _LINES: dict[type, str] = {
 
 
 def render(answer: object, about: About) -> bytes:
-    """See `Format.render`."""
+    """The answer as plain text."""
     lines = _render(answer, about)
     return b"".join(
         (line if isinstance(line, bytes) else line.encode(errors="surrogateescape")) + b"\n"

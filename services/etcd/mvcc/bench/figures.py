@@ -92,7 +92,7 @@ class Subject:
         return [key_of(self.random.randrange(self.count)) for _ in range(self.count // share + 1)]
 
     def figures(self) -> Iterator[Figure]:
-        """Everything."""
+        """Take each measurement in turn."""
         yield from self.filling()
         yield from self.reading()
         yield from self.watching()

@@ -56,7 +56,7 @@ class ConfChangeV2:
     context: bytes = b""
 
     def as_v2(self) -> ConfChangeV2:
-        """Itself."""
+        """This change, which has the second version's form already."""
         return self
 
     @property

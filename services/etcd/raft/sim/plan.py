@@ -215,7 +215,7 @@ _LEASES = {
     "spite": (0.0,),
     "ambush": (0.04,),
 }
-"""The same with leases."""
+"""Many reads of such leaders, served by their leases."""
 
 _THEMES: tuple[Mapping[str, Sequence[Any]], ...] = (
     *({},) * 4,

@@ -7,7 +7,7 @@ import pytest
 from services.etcd.raft.errors import RaftError
 from services.etcd.raft.sim.broken_rules import SABOTAGES, Sabotage
 from services.etcd.raft.sim.invariants import SafetyError
-from services.etcd.raft.sim.many import TICKS
+from services.etcd.raft.sim.parallel_runs import TICKS
 from services.etcd.raft.sim.run import run_seed
 
 SEEDS = 10_000

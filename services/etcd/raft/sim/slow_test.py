@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from services.etcd.raft.sim.many import run_short
+from services.etcd.raft.sim.parallel_runs import run_short
 
 SEEDS = 3000
 """Each fault of `broken_rules.SABOTAGES` shows in the first six hundred."""

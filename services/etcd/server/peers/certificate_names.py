@@ -15,7 +15,6 @@ class LoggedHandshake(ssl.SSLObject):
     """The listening end of a connection; says why it does not come about."""
 
     def do_handshake(self) -> None:
-        """See `ssl.SSLObject`."""
         try:
             super().do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError):

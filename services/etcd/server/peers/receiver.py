@@ -7,7 +7,7 @@ import json
 import logging
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, Protocol, cast
 
 from services.etcd.api.observer import Observer
 from services.etcd.raft.model import Message
@@ -28,9 +28,6 @@ from services.etcd.server.peers.wire import (
 from services.etcd.storage.errors import StorageError
 from services.etcd.storage.files import PosixFiles
 from services.etcd.storage.snapshots import read_chunks
-
-if TYPE_CHECKING:
-    from services.etcd.server.peers.hub import Hub
 
 log = logging.getLogger("strake.etcd.peers")
 
@@ -83,20 +80,31 @@ class IncomingFile:
         return synced
 
     def abandon(self) -> None:
-        """It will never be."""
+        """Remove the part that has arrived."""
         self._observe("etcd_network_snapshot_receive_failures", 1, self._sender)
         self._observe("etcd_network_snapshot_receive_inflights_total", -1, self._sender)
         self._handle.close()
         self._files.remove(self._name)
 
 
+class Inbox(Protocol):
+    """Where a connection hands over what arrives: the hub."""
+
+    def check_hello(self, hello: Hello) -> None: ...
+    def receive(self, messages: list[Message], size: int) -> None: ...
+    def begin_snapshot(self, message: Message) -> IncomingFile: ...
+    async def answer(self, question: dict[str, Any]) -> dict[str, Any]: ...
+    def failed(self, member: int) -> None: ...
+    def gone(self, receiver: Receiver) -> None: ...
+
+
 class Receiver(asyncio.Protocol):
     """A connection that somebody has dialled."""
 
-    def __init__(self, hub: Hub) -> None:
+    def __init__(self, inbox: Inbox) -> None:
         self.sender = 0
         """The member at the other end; 0 while nobody has said so."""
-        self._hub = hub
+        self._inbox = inbox
         self._frames = FrameReader()
         self._transport: asyncio.Transport | None = None
         self._take: Callable[[list[tuple[FrameKind, bytes]]], None] = self._take_hello
@@ -114,7 +122,7 @@ class Receiver(asyncio.Protocol):
                 self._take(frames)
         except (PeerError, StorageError, OSError) as error:
             log.warning("a member's connection is closed: %s", error)
-            self._hub.failed(self.sender)
+            self._inbox.failed(self.sender)
             self.close()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -124,7 +132,7 @@ class Receiver(asyncio.Protocol):
             self._incoming = None
         for task in self._tasks:
             task.cancel()
-        self._hub.gone(self)
+        self._inbox.gone(self)
 
     def close(self) -> None:
         """Hang up."""
@@ -140,7 +148,7 @@ class Receiver(asyncio.Protocol):
         hello = Hello.decode(body)
         try:
             self._check_names()
-            self._hub.check_hello(hello)
+            self._inbox.check_hello(hello)
         except PeerError as refusal:
             log.warning("refused member %x: %s", hello.sender, refusal.message)
             gone = isinstance(refusal, RemovedError)
@@ -167,7 +175,7 @@ class Receiver(asyncio.Protocol):
 
     def _take_messages(self, frames: list[tuple[FrameKind, bytes]]) -> None:
         messages = [decode_message(body) for kind, body in frames if kind is FrameKind.MESSAGE]
-        self._hub.receive(messages, sum(len(body) for _, body in frames))
+        self._inbox.receive(messages, sum(len(body) for _, body in frames))
 
     def _serve_rpc(self, frames: list[tuple[FrameKind, bytes]]) -> None:
         for kind, body in frames:
@@ -180,7 +188,7 @@ class Receiver(asyncio.Protocol):
         except ValueError:
             self.close()
             return
-        self._write(FrameKind.ANSWER, json.dumps(await self._hub.answer(question)).encode())
+        self._write(FrameKind.ANSWER, json.dumps(await self._inbox.answer(question)).encode())
 
     def _take_snapshot(self, frames: list[tuple[FrameKind, bytes]]) -> None:
         for kind, body in frames:
@@ -188,7 +196,7 @@ class Receiver(asyncio.Protocol):
                 message = decode_message(body)
                 if message.snapshot is None:
                     raise PeerError("expected a snapshot")
-                self._incoming, self._message = self._hub.begin_snapshot(message), message
+                self._incoming, self._message = self._inbox.begin_snapshot(message), message
             elif self._incoming is None:
                 raise PeerError("expected a snapshot")
             elif kind is FrameKind.CHUNK:
@@ -200,7 +208,7 @@ class Receiver(asyncio.Protocol):
     async def _finish(self, incoming: IncomingFile, message: Message, size: int) -> None:
         await incoming.finish()
         self._write(FrameKind.END, b"")
-        self._hub.receive([message], size)
+        self._inbox.receive([message], size)
 
     def _spawn(self, work: Any) -> None:
         task = asyncio.get_running_loop().create_task(work)

@@ -64,7 +64,7 @@ class Stream:
         return not self._reader.at_eof() and not self.writer.is_closing()
 
     def close(self) -> None:
-        """Let go."""
+        """Close the connection."""
         self.writer.close()
 
 

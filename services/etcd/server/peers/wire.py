@@ -93,7 +93,7 @@ def encode_welcome(version: int) -> bytes:
 
 
 def decode_welcome(body: bytes) -> int:
-    """The inverse. Raises PeerError."""
+    """The protocol version that a welcome names. Raises PeerError."""
     try:
         (version,) = _WELCOME.unpack(body)
     except error:

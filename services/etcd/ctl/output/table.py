@@ -24,7 +24,7 @@ Rows = tuple[Sequence[str], Sequence[Sequence[str]]]
 
 
 def render(answer: object, about: About) -> bytes:
-    """See `Format.render`."""
+    """The answer as a table."""
     return draw(*rows_of(answer)).encode(errors="surrogateescape")
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from services.etcd.ctl.output.grid import MAX_WIDTH, draw, wrap
+from services.etcd.ctl.output.table import MAX_WIDTH, draw, wrap
 
 words = st.lists(st.text("abc", min_size=1, max_size=12), min_size=1, max_size=9)
 

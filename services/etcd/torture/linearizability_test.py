@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from services.etcd.torture.history import Kind, Operation, Outcome, load, save
-from services.etcd.torture.linear import check, check_key, step
+from services.etcd.torture.linearizability import check, check_key, step
 
 OK, REFUSED, UNKNOWN = Outcome.OK, Outcome.REFUSED, Outcome.UNKNOWN
 
