@@ -4,8 +4,7 @@
 
 Steps of the build tool run pip without its variables and without the person's pip.conf; of all
 settings they see those of the machine alone. What else decides where packages come from is
-written to FILE, a pip.conf for these steps. Without such settings there is no FILE, so that most
-people's steps are the same.
+written to FILE, a pip.conf for these steps. Without such settings there is no FILE.
 
 Any CPython since 3.6 runs this, with its standard library alone.
 """

@@ -115,17 +115,21 @@ certificates() {
   done
 }
 
+# trust_machine_certificates: has pip trust what the machine trusts, unless it was told otherwise.
+# By itself each copy of pip has a list of its own, which lacks the authority of a company's proxy.
+trust_machine_certificates() {
+  [[ -z ${PIP_CERT:-} ]] || return 0
+  ! grep -qsE '^cert *[=:]' /etc/pip.conf /etc/xdg/pip/pip.conf "$HOME/.pip/pip.conf" \
+    "${XDG_CONFIG_HOME:-$HOME/.config}/pip/pip.conf" "${PIP_CONFIG_FILE:-}" || return 0
+  export PIP_CERT="${REQUESTS_CA_BUNDLE:-${CURL_CA_BUNDLE:-$(certificates)}}"
+}
+
 # install_packages PYTHON LOCK OPTION...: installs what a lock holds.
 install_packages() {
   local python=$1 lock=$2
   local -x PIP_USER=0 PIP_REQUIRE_VIRTUALENV=0
   shift 2
-  # Debian's pip trusts this file alone, and a minimal Debian has none.
-  if [[ ! -e /etc/ssl/certs/ca-certificates.crt && -z ${PIP_CERT:-} ]] &&
-    [[ "$("$python" -m pip config list)" != *.cert=* ]]; then
-    local -x PIP_CERT
-    PIP_CERT="$(certificates)"
-  fi
+  trust_machine_certificates
   "$python" -m pip "$@" -qq --disable-pip-version-check --require-hashes --no-deps \
     --only-binary :all: -r "$lock" || die \
     "the packages in $lock could not be installed" \

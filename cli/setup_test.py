@@ -158,6 +158,26 @@ def test_steps_use_the_index_of_a_persons_pip(
     assert (made.read_text() if made.exists() else "") == (written and f"[global]\n{written}\n")
 
 
+@pytest.mark.parametrize(
+    ("env", "config", "trusted"),
+    [
+        pytest.param({}, "", "{}/etc/ssl/cert.pem", id="the machine's"),
+        pytest.param({}, "client-cert = /k\n", "{}/etc/ssl/cert.pem", id="another setting"),
+        pytest.param({"PIP_CERT": "/c"}, "", "/c", id="pip's variable"),
+        pytest.param({"REQUESTS_CA_BUNDLE": "/r"}, "", "/r", id="the variable of requests"),
+        pytest.param({}, "cert = /d\n", "", id="left to pip.conf"),
+    ],
+)
+def test_whom_pip_trusts(env: dict[str, str], config: str, trusted: str, tmp_path: Path) -> None:
+    (tmp_path / "etc/ssl").mkdir(parents=True)
+    (tmp_path / "etc/ssl/cert.pem").touch()
+    (tmp_path / "etc/pip.conf").write_text(f"[global]\n{config}")
+    setup = SETUP.read_text().replace(" /etc/", ' "$HOME"/etc/')
+    script = f"{setup}\nSTORE=$HOME; trust_machine_certificates; printenv PIP_CERT"
+    _, said, errors = run("bash", "-euc", script, env={"HOME": str(tmp_path), **env}, cwd=tmp_path)
+    assert (said.strip(), errors) == (trusted.format(tmp_path), "")
+
+
 def test_a_mirror_that_is_not_there(tmp_path: Path) -> None:
     (tmp_path / "here").mkdir()
     text = (ROOT / "pants").read_text()

@@ -83,5 +83,5 @@ def installed(lock: Path, place: Path, what: str) -> Path:
 
 def pip_env() -> dict[str, str]:
     """The user's own settings of pip, its index among them."""
-    names = ("PIP_", "_PIP_", "HOME")
+    names = ("PIP_", "HOME")
     return {name: value for name, value in os.environ.items() if name.startswith(names)}
