@@ -1,5 +1,7 @@
 python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
+python_test_utils(name="browser", sources=["testkit_browser.py"])
+
 python_test_utils(name="npm", sources=["testkit_npm.py"], dependencies=["3rdparty/python:locks"])
 
 # Whoever imports it has the locks that it takes programs from.

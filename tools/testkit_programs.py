@@ -10,7 +10,11 @@ from tools.debian.launchers import launchers
 from tools.workspace import store_dir
 
 _ROOT = Path(__file__).resolve().parents[1]
-_LOCKS = ("os/packages/packages.lock", "3rdparty/debian/bookworm.lock")
+_LOCKS = (
+    "os/packages/packages.lock",
+    "3rdparty/debian/bookworm.lock",
+    "3rdparty/debian/browser.lock",
+)
 
 
 @functools.cache

@@ -2,4 +2,7 @@ python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
 
 python_test_utils(name="kit", sources=["testkit.py"])
 
-python_tests(name="tests")
+python_tests(
+    name="tests",
+    overrides={"web_page_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]}},
+)

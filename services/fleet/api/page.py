@@ -20,7 +20,7 @@ h1 { font-size: 1.3rem; margin: 0; }
 h2 { font-size: 1.1rem; margin: 1.5rem 0 .3rem; }
 table { border-collapse: collapse; width: 100%; }
 th, td { border-bottom: 1px solid var(--line); padding: .25rem .8rem .25rem 0; text-align: left; }
-td, pre { overflow-wrap: anywhere; }
+h2, td, pre { overflow-wrap: anywhere; }
 button { font: inherit; }
 td button { background: none; border: 0; color: inherit; cursor: pointer; padding: 0;
   text-align: left; text-decoration: underline dotted; }
@@ -29,6 +29,7 @@ pre { border: 1px solid var(--line); margin: .3rem 0; max-height: 24rem; overflo
 .bad { color: #c33; font-weight: 600; }
 .waits { color: #b70; font-weight: 600; }
 .quiet { opacity: .65; }
+@media (max-width: 30rem) { table { font-size: .75rem; } th, td { padding-right: .4rem; } }
 """
 
 SCRIPT = """

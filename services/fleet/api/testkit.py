@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from services.etcd.transport.http import HttpRequest, HttpResponse
 from services.fleet.api import answers
+from services.fleet.api.access import Access
 from services.fleet.api.cluster import Question
 from services.fleet.api.handler import Api
 from services.fleet.api.memory import MemoryCluster
@@ -44,11 +45,11 @@ async def running(
 class Everything(Api):
     """A cluster with its API. It starts with the first request, in the loop that serves."""
 
-    def __init__(self, *machines: Machine) -> None:
+    def __init__(self, *machines: Machine, access: Callable[[], Access] = Access) -> None:
         self._started: AbstractAsyncContextManager[StoredCluster] | None = None
         self._members = machines
         self.journal: list[str] = []
-        super().__init__(MemoryCluster(()))
+        super().__init__(MemoryCluster(()), access)
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         """Answer one request."""

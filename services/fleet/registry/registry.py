@@ -185,7 +185,7 @@ class Registry:
 
     async def _get_all(self, asked: Sequence[Sequence[str]]) -> Sequence[Mapping[str, Item]]:
         found = await self.store.get([key for keys in asked for key in keys])
-        return [found] * len(asked)
+        return [{key: found[key] for key in keys if key in found} for keys in asked]
 
     async def _commit(self, change: Change) -> bool:
         if sum(len(value) for _, value in change.puts) <= _SMALL:

@@ -237,6 +237,16 @@ def test_what_somebody_wrote_wrongly_is_passed_over(play):
     play(test)
 
 
+def test_who_reads_with_others_gets_only_its_own_keys(play):
+    async def test(registry):
+        await registry.put(WEB)
+        keys = ("version", f"units/{WEB.name}")
+        found = await asyncio.gather(*map(registry.get, keys))
+        assert [list(one) for one in found] == [[key] for key in keys]
+
+    play(test)
+
+
 async def until(condition):
     while not await condition():
         await asyncio.sleep(0.01)

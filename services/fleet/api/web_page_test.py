@@ -1,0 +1,90 @@
+"""The web page in Chromium, on a cluster with the real engine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from services.fleet.api import access
+from services.fleet.api.inprocess import serving
+from services.fleet.api.testkit import BAD, Everything
+from services.fleet.ctl.__main__ import main as fleetctl
+from services.fleet.model import Machine
+from tools.testkit_browser import Browser, chromium
+
+MACHINES = (Machine("a" * 32, "192.0.2.1", {"disk": "ssd"}), Machine("b" * 32, "192.0.2.2"))
+MARKUP = "<img src=x onerror=alert(1)>"
+ANY_PORT = "http://127.0.0.1:0"
+
+Start = Callable[[str, str], None]
+
+
+@pytest.fixture(scope="module")
+def browser() -> Iterator[Browser]:
+    with chromium() as opened:
+        yield opened
+
+
+@pytest.fixture
+def url() -> Iterator[str]:
+    api = Everything(*MACHINES)
+    api.journal += ["listening on port 80", MARKUP]
+    with serving(api, ANY_PORT) as found:
+        yield found
+
+
+@pytest.fixture
+def start(url: str, tmp_path: Path) -> Start:
+    def start(name: str, more: str) -> None:
+        (tmp_path / name).write_text(f"[Service]\nExecStart=/bin/true\n{more}\n")
+        assert fleetctl([f"--endpoint={url}", "start", "--no-block", str(tmp_path / name)]) == 0
+
+    return start
+
+
+def test_it_follows_the_cluster(browser: Browser, url: str, start: Start) -> None:
+    browser.open(url)
+    browser.wait_for_text("#machines", "aaaaaaaa\t192.0.2.1\tdisk=ssd")
+    start("web.service", "[X-Fleet]\nMachineMetadata=disk=ssd")
+    start("broken.service", f"User={BAD}")
+    browser.wait_for_text("#units", "web.service\tlaunched\tactive\taaaaaaaa 192.0.2.1")
+    browser.wait_for_text("#sum", "2 machines, 2 units, 1 failed, 0 waiting")
+    browser.type("#filter", "WEB")
+    browser.wait_for("document.querySelectorAll('#units tr').length === 1")
+    assert fleetctl([f"--endpoint={url}", "destroy", "web", "broken"]) == 0
+    browser.wait_for_text("#sum", "0 units, 0 failed")
+    assert browser.errors == []
+
+
+def test_a_link_tells_why_a_unit_waits(browser: Browser, url: str, start: Start) -> None:
+    start("db@1.service", "[X-Fleet]\nMachineMetadata=disk=tape")
+    browser.open(f"{url}/#db%401.service")
+    browser.wait_for_text("#reasons", "without disk=tape")
+    browser.wait_for_text("#sum", "1 waiting")
+    assert browser.errors == []
+
+
+@pytest.mark.parametrize("width", [400, 1280])
+def test_logs_are_shown_as_text(browser: Browser, url: str, start: Start, width: int) -> None:
+    start(f"{'long' * 40}.service", f"Environment={MARKUP}")
+    browser.open(url, width=width)
+    browser.wait_for_text("#units", "\tactive")
+    browser.click("#units button")
+    browser.wait_for_text("#journal", f"listening on port 80\n{MARKUP}")
+    assert MARKUP in browser.text("#text")
+    assert not browser.scrolls_sideways()
+    assert browser.errors == []
+
+
+def test_it_asks_for_a_token(browser: Browser, tmp_path: Path) -> None:
+    roles = tmp_path / "roles"
+    roles.write_text("viewer token sesame\n")
+    with serving(Everything(*MACHINES, access=lambda: access.read(roles)), ANY_PORT) as url:
+        browser.open(url)
+        browser.wait_for_text("#trouble", "role viewer")
+        assert browser.text("#machines") == ""
+        browser.type("#token", "sesame")
+        browser.click("#login button")
+        browser.wait_for_text("#sum", "2 machines")
