@@ -192,12 +192,12 @@ def _made_up(machines: int | None, units: int) -> list[Row]:
 def _real() -> list[Row]:
     from cli.trial import containers
     from tools.lab import Lab
-    from tools.trials import cluster, pace
+    from tools.trials import cluster, cluster_bench
 
     with Lab(containers()) as lab:
-        config = cluster.with_fleet(pace.SYSTEMS, pace.TTL_S)
-        systems = cluster.start(lab, pace.SYSTEMS, config, _say).systems
-        return list(pace.follow(systems, _say))
+        config = cluster.with_fleet(cluster_bench.SYSTEMS, cluster_bench.TTL_S)
+        systems = cluster.start(lab, cluster_bench.SYSTEMS, config, _say).systems
+        return list(cluster_bench.follow(systems, _say))
 
 
 def _say(text: str) -> None:

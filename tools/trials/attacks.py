@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from tools.bench import Row
 from tools.errors import StrakeError
 from tools.lab import System
-from tools.trials import history
-from tools.trials.history import Run
+from tools.trials import unit_history
+from tools.trials.unit_history import Run
 
 LEAST = 3
 """Systems that an attack takes: etcd goes on without one of them."""
@@ -85,14 +85,14 @@ class Siege:
 
     def runs(self) -> list[Run]:
         """Everything that ever ran."""
-        found = (*self._dead, *history.gather(self.systems))
+        found = (*self._dead, *unit_history.gather(self.systems))
         return [run for run in found if run.unit in self.units]
 
     def settle(self) -> list[Run]:
         """Wait until each unit runs once; what ran until then. Raises AttackError."""
 
         def restless(found: list[Run]) -> dict[str, list[str]]:
-            places = history.running(found)
+            places = unit_history.running(found)
             return {unit: sorted(places[unit]) for unit in self.units if len(places[unit]) != 1}
 
         found = self._until(lambda found: not restless(found))
@@ -121,10 +121,10 @@ class Siege:
             ]
 
         def moved(found: list[Run]) -> bool:
-            return history.elsewhere(found, moving, victim.name, since) < _GIVE_UP_S
+            return unit_history.elsewhere(found, moving, victim.name, since) < _GIVE_UP_S
 
         found = self._until(moved)
-        took = history.elsewhere(found, moving, victim.name, since)
+        took = unit_history.elsewhere(found, moving, victim.name, since)
         if loss.mend:
             victim.run(loss.mend)
             found = self.settle()
@@ -180,10 +180,10 @@ class Siege:
         """Units of a kind may have stopped, on the machine `where` or on any."""
         stopped = {
             unit
-            for unit, machine in history.stopped(found, since)
+            for unit, machine in unit_history.stopped(found, since)
             if not (unit.startswith(may_stop) and machine.startswith(where))
         }
-        twice = history.twice(run for run in found if run.end >= since)
+        twice = unit_history.twice(run for run in found if run.end >= since)
         twice = {unit for unit in twice if not unit.startswith("keep@")}
         for about, units in (("healthy units stopped", stopped), ("single writers twice", twice)):
             yield Row(f"{what}: {about}", len(units), "", 0, " ".join(sorted(units)))

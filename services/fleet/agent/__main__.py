@@ -16,21 +16,21 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from services.fleet.agent import member, settings, watchdog
+from services.fleet.agent import host, settings, watchdog
 from services.fleet.agent.agent import PAUSE_S, Agent
-from services.fleet.agent.files import Files
+from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.systemd import connected
-from services.fleet.agent.units import Units
-from services.fleet.api import access, answers
+from services.fleet.agent.unit_manager import UnitManager
+from services.fleet.api import access, journal_relay
 from services.fleet.api.handler import Api
-from services.fleet.api.server import Place, handed, place, serve
-from services.fleet.api.stored import StoredCluster
+from services.fleet.api.server import Listener, activated_sockets, listen, serve
+from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.engine.leader import TTL_S, Engine
 from services.fleet.model import VERSION, Machine
 from services.fleet.registry import Registry, Store, StoreError
-from services.fleet.registry.asking import Cluster
+from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.gateway import GatewayStore
-from services.fleet.registry.takeover import PREFIX as OLD
+from services.fleet.registry.migration import PREFIX as OLD
 from services.update.agent.bus import notify
 from tools.errors import StrakeError
 
@@ -45,7 +45,7 @@ class Daemon:
     """Everything that one process does."""
 
     def __init__(self, file: Path | None) -> None:
-        self._file, self._number = file, member.number()
+        self._file, self._number = file, host.number()
         self._read()
 
     def _read(self) -> None:
@@ -63,7 +63,7 @@ class Daemon:
 
     def machine(self) -> Machine:
         """This machine as it is now."""
-        return member.machine(self._number, self.settings)
+        return host.machine(self._number, self.settings)
 
     async def run(self) -> None:
         """Serve until a signal comes. Raises StrakeError, also in groups."""
@@ -71,23 +71,23 @@ class Daemon:
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self.reload)
-        etcd = Cluster(self.settings.etcd)
+        etcd = GatewayClient(self.settings.etcd)
         store, old = GatewayStore(etcd, self.settings.etcd_key_prefix), GatewayStore(etcd, OLD)
         registry = Registry(store)
-        sockets = handed()
-        places = [Place(sockets)] if sockets else [place(SOCKET)]
+        sockets = activated_sockets()
+        listeners = [Listener(sockets)] if sockets else [listen(SOCKET)]
         async with connected() as systemd:
-            files = Files()
-            units = Units(self._number, files, systemd)
+            files = UnitFiles()
+            units = UnitManager(self._number, files, systemd)
             await units.open()
             agent = Agent(registry, self.machine, units, files, self.settings.agent_ttl)
-            api = Api(StoredCluster(registry), lambda: self._access, fault=lambda: agent.fault)
+            api = Api(RegistryCluster(registry), lambda: self._access, fault=lambda: agent.fault)
             notify("READY=1")
             async with asyncio.TaskGroup() as group:
                 following = group.create_task(units.follow())
-                answering = answers.answer(store, self._number, answers.from_systemd)
-                speaking = _speak(api, places, agent.tried)
-                parts = (agent.run(), answering, speaking, watchdog.feed(os.environ))
+                answering = journal_relay.answer(store, self._number, journal_relay.from_systemd)
+                serving = _serve_api(api, listeners, agent.tried)
+                parts = (agent.run(), answering, serving, watchdog.feed(os.environ))
                 work = [group.create_task(one) for one in parts]
                 if not self.settings.disable_engine:
                     engine = Engine(registry, self._number, self._engine_ttl())
@@ -106,10 +106,10 @@ class Daemon:
         return min(TTL_S, math.ceil(self.settings.agent_ttl / 2))
 
 
-async def _speak(api: Api, places: list[Place], tried: asyncio.Event) -> None:
+async def _serve_api(api: Api, listeners: list[Listener], tried: asyncio.Event) -> None:
     """Serve the API, once it is known whether this machine takes part."""
     await tried.wait()
-    server = await serve(api, places)
+    server = await serve(api, listeners)
     try:
         await asyncio.Event().wait()
     finally:

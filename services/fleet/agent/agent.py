@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from services.fleet.agent.files import now
+from services.fleet.agent.unit_files import now
 from services.fleet.agent.reconcile import (
     STOP_SHARE,
     Contact,
@@ -47,8 +47,8 @@ _AGAIN_S = 5.0
 """After systemd refused something."""
 
 
-class Here(Protocol):
-    """The units on this machine; see `services.fleet.agent.units.Units`."""
+class LocalUnits(Protocol):
+    """The units on this machine; see `services.fleet.agent.unit_manager.UnitManager`."""
 
     changed: Callable[[], None]
 
@@ -69,7 +69,7 @@ class Here(Protocol):
         """Have systemd forget a unit."""
 
 
-class Kept(Protocol):
+class LeaseRecord(Protocol):
     """What outlives the agent: when the machine's lease is over."""
 
     lease: float
@@ -82,18 +82,18 @@ class Agent:
         self,
         registry: Registry,
         machine: Callable[[], Machine],
-        here: Here,
-        kept: Kept,
+        units: LocalUnits,
+        record: LeaseRecord,
         ttl: float = 30.0,
     ) -> None:
         self._registry, self._store = registry, registry.store
-        self._machine, self._here, self._kept = machine, here, kept
+        self._machine, self._units, self._record = machine, units, record
         self._ttl = math.ceil(_LEASE * ttl)
         self.fault = ""
         """Why the machine cannot take part, though the registry is there."""
         self.tried = asyncio.Event()
         """Set when it takes part, or cannot for now."""
-        self._until = kept.lease
+        self._until = record.lease
         self._joined = machine()
         self._lease = 0
         self._current = False
@@ -104,9 +104,9 @@ class Agent:
         self._released: dict[str, int] = {}
         """Orders to let go of a unit that were answered, by their revision."""
         self._busy: set[str] = set()
-        self._telling = False
-        self._news = asyncio.Event()
-        here.changed = self._news.set
+        self._reporting = False
+        self._wakeup = asyncio.Event()
+        units.changed = self._wakeup.set
 
     async def run(self) -> None:
         """Take part until this is cancelled."""
@@ -124,13 +124,13 @@ class Agent:
         The loop's clock stands still while the machine sleeps, so that the other one is looked at
         now and then.
         """
-        bound = any(one.cut_off is CutOff.STOP for one in self._here.local.values())
+        bound = any(one.cut_off is CutOff.STOP for one in self._units.local.values())
         bound = bound and self._left() > 0
-        while not self._news.is_set() and not (bound and self._left() <= 0):
+        while not self._wakeup.is_set() and not (bound and self._left() <= 0):
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(self._left(), _GLANCE_S) if bound else None):
-                    await self._news.wait()
-        self._news.clear()
+                    await self._wakeup.wait()
+        self._wakeup.clear()
 
     def _left(self) -> float:
         """Seconds until units have to stop that may not outlive the lease."""
@@ -159,7 +159,7 @@ class Agent:
                 away = True
             self.tried.set()
             self._current = False
-            self._news.set()
+            self._wakeup.set()
             await asyncio.sleep(PAUSE_S)
 
     async def _keep(self) -> None:
@@ -185,8 +185,8 @@ class Agent:
             await self._registry.join(machine, self._lease)
             self._joined = machine
         if self._left() <= 0:
-            self._news.set()  # What was in doubt is not any more.
-        self._until = self._kept.lease = max(self._until, asked + self._ttl)
+            self._wakeup.set()  # What was in doubt is not any more.
+        self._until = self._record.lease = max(self._until, asked + self._ttl)
 
     async def _follow(self) -> None:
         """Read the machine's orders, and hear of changes."""
@@ -196,7 +196,7 @@ class Agent:
             del self._wanted[name]
         self._take(orders)
         self._current = True
-        self._news.set()
+        self._wakeup.set()
         async for items in self._store.watch(prefix, revision + 1):
             self._take(items)
         raise StoreError("nobody tells of orders any more")
@@ -214,7 +214,7 @@ class Agent:
             self._wanted[name] = Wanted(unit, order, item.revision)
             if order.desired is not Desired.INACTIVE and unit.hash != order.hash:
                 self._unread.add(name)
-        (self._unknown if self._unread else self._news).set()
+        (self._unknown if self._unread else self._wakeup).set()
 
     async def _read(self) -> None:
         """Read texts that are not known yet: those of orders that come meanwhile go together."""
@@ -226,21 +226,21 @@ class Agent:
             for unit, _ in readable(found.values()):
                 if wanted := self._wanted.get(unit.name):
                     self._wanted[unit.name] = Wanted(unit, wanted.order, wanted.revision)
-            self._news.set()
+            self._wakeup.set()
 
     # What is to be done
 
     def _act(self, group: asyncio.TaskGroup) -> None:
         contact = Contact(self._until, self._ttl, self._current)
-        local = self._here.local
+        local = self._units.local
         todo = reconcile(self._wanted, local, self._reported, self._busy, contact, now())
         self._busy.update(todo.steps)
         for name, steps in todo.steps.items():
             group.create_task(self._do(name, steps), name=f"fleet-{name}")
         ended = todo.releases.items() - self._released.items()
-        if (todo.reports or ended) and not self._telling:
-            self._telling = True
-            group.create_task(self._tell(todo.reports, dict(ended)), name="fleet-tell")
+        if (todo.reports or ended) and not self._reporting:
+            self._reporting = True
+            group.create_task(self._report(todo.reports, dict(ended)), name="fleet-tell")
 
     async def _do(self, name: str, steps: Sequence[Step]) -> None:
         """What is to be done about one unit, one after another."""
@@ -248,22 +248,22 @@ class Agent:
             for step in steps:
                 match step:
                     case Load(unit):
-                        await self._here.load(unit)
+                        await self._units.load(unit)
                     case Start():
                         wanted = self._wanted.get(name)
-                        await self._here.start(name, wanted.order.restarted if wanted else 0.0)
+                        await self._units.start(name, wanted.order.restarted if wanted else 0.0)
                     case Stop(by):
-                        await self._here.stop(name, by)
+                        await self._units.stop(name, by)
                     case Unload():
-                        await self._here.unload(name)
+                        await self._units.unload(name)
         except (SystemdError, OSError) as error:
             log.warning("%s: %s", name, error)
             await asyncio.sleep(_AGAIN_S)
         finally:
             self._busy.discard(name)
-            self._news.set()
+            self._wakeup.set()
 
-    async def _tell(self, reports: Sequence[UnitState], ended: Mapping[str, int]) -> None:
+    async def _report(self, reports: Sequence[UnitState], ended: Mapping[str, int]) -> None:
         """Tell the registry how units are, and which have ended as ordered."""
         lease = self._lease
         try:
@@ -283,8 +283,8 @@ class Agent:
             log.info("cannot report: %s", error)
             await asyncio.sleep(PAUSE_S)
         finally:
-            self._telling = False
-            self._news.set()
+            self._reporting = False
+            self._wakeup.set()
 
 
 def _name(order: Item) -> str:

@@ -11,7 +11,7 @@ import pytest
 from services.fleet import unit as units
 from services.fleet.agent import agent as module
 from services.fleet.agent.agent import Agent
-from services.fleet.agent.files import now
+from services.fleet.agent.unit_files import now
 from services.fleet.agent.reconcile import Local
 from services.fleet.model import Desired, Machine, Order, Placement, UnitState
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
@@ -26,30 +26,30 @@ def unit(cut_off="keep", name="web.service"):
 
 
 @dataclass
-class Kept:
+class LeaseRecord:
     lease: float = 0.0
 
 
-class Here:
+class LocalUnits:
     """Notes what is done, and tells who waits for it."""
 
     def __init__(self):
         self.local, self.done = {}, []
         self.changed = lambda: None
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     def _set(self, name, what, **fields):
         if fields:
             before = self.local[name]
             self.local[name] = replace(before, state=replace(before.state, **fields))
         self.done.append(what)
-        self._news.set()
+        self._wakeup.set()
         self.changed()
 
     async def until(self, *done):
         while self.done != list(done):
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
 
     async def load(self, unit):
         state = UnitState(unit.name, ME.number, unit.hash, "loaded", "inactive", "dead")
@@ -85,7 +85,7 @@ class Store(MemoryStore):
 
 @asynccontextmanager
 async def playing(store, here, ttl=TTL_S):
-    agent = Agent(Registry(store), lambda: ME, here, Kept(), ttl)
+    agent = Agent(Registry(store), lambda: ME, here, LeaseRecord(), ttl)
     running = asyncio.create_task(agent.run())
     try:
         yield
@@ -120,7 +120,7 @@ def sleep(monkeypatch):
 def run(test):
     async def body():
         async with asyncio.timeout(60):
-            await test(Store(), Here())
+            await test(Store(), LocalUnits())
 
     asyncio.run(body())
 
@@ -160,7 +160,7 @@ def test_a_machine_with_a_number_that_another_has():
         lease = await store.grant(60)
         await registry.join(replace(ME, address="10.0.0.2"), lease)
         await placed(store, unit())
-        agent = Agent(registry, lambda: ME, here, Kept(), TTL_S)
+        agent = Agent(registry, lambda: ME, here, LeaseRecord(), TTL_S)
         running = asyncio.create_task(agent.run())
         while not agent.fault:
             await asyncio.sleep(0.01)

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from services.etcd.compat.gotext import parse_bool, parse_span
-from services.fleet.registry.asking import Access
+from services.fleet.registry.gateway_client import Access
 from services.fleet.registry.store import PREFIX
 from tools import textfile
 from tools.errors import StrakeError

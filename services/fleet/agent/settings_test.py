@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from services.fleet.agent.settings import Settings, SettingsError, load, read
-from services.fleet.registry.asking import Access
+from services.fleet.registry.gateway_client import Access
 
 CASES = {
     "nothing": ("", {}, Settings()),

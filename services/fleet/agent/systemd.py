@@ -35,7 +35,7 @@ class BusError(StrakeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class UnitStatus:
     """What systemd says of a unit."""
 
     load: str
@@ -51,13 +51,13 @@ class Systemd:
         self._reloading = asyncio.Lock()
         self._asked = self._done = 0
 
-    async def look(self, names: Iterable[str]) -> Mapping[str, Said]:
+    async def status(self, names: Iterable[str]) -> Mapping[str, UnitStatus]:
         """How units are. One that waits for its turn to start counts as starting."""
         (rows,) = await self._call("ListUnitsByNames", "as", list(names))
         found = {}
         for name, _, load, active, sub, _, _, job, job_type, _ in rows:
             starts = job and job_type in ("start", "restart")
-            found[name] = Said(load, "activating" if starts else active, sub)
+            found[name] = UnitStatus(load, "activating" if starts else active, sub)
         return found
 
     async def ends(self, name: str) -> bool:

@@ -12,8 +12,8 @@ from pathlib import Path
 from services.etcd.transport.tls import TlsConfig
 from services.fleet.api.access import Access, read
 from services.fleet.api.handler import Api
-from services.fleet.api.memory import MemoryCluster
-from services.fleet.api.server import Place, handed, place, serve
+from services.fleet.api.memory_cluster import MemoryCluster
+from services.fleet.api.server import Listener, activated_sockets, listen, serve
 from services.fleet.model import Machine
 from tools.errors import StrakeError
 
@@ -39,16 +39,16 @@ def made_up(count: int) -> list[Machine]:
 async def run(wanted: argparse.Namespace) -> None:
     """Serve until a signal comes. Raises StrakeError."""
     access = read(wanted.access) if wanted.access else Access()
-    places = [place(url) for url in wanted.listen]
-    if sockets := handed():
-        places.append(Place(sockets))
-    if not places:
+    listeners = [listen(url) for url in wanted.listen]
+    if sockets := activated_sockets():
+        listeners.append(Listener(sockets))
+    if not listeners:
         raise StrakeError("nowhere to listen", "give --listen unix:///tmp/fleet.sock")
     tls = None
     if wanted.cert_file:
         tls = TlsConfig(wanted.cert_file, wanted.key_file, wanted.ca_file)
     api = Api(MemoryCluster(made_up(wanted.machines)), lambda: access)
-    server = await serve(api, places, tls)
+    server = await serve(api, listeners, tls)
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)

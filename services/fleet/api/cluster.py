@@ -19,7 +19,7 @@ class Silent(StrakeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class ScheduledUnit:
     """A unit, and how far the cluster is with it."""
 
     unit: Unit
@@ -38,7 +38,7 @@ class Event:
     """`unit`, `machine` or `state`."""
     name: str
     """A unit's name, or a machine's number."""
-    value: Known | Machine | UnitState | None
+    value: ScheduledUnit | Machine | UnitState | None
     """None when it is gone."""
     machine: str = ""
     """For a state, where."""
@@ -85,10 +85,10 @@ class Cluster(Protocol):
     async def machines(self) -> Sequence[Machine]:
         """Who takes part now."""
 
-    async def units(self) -> Sequence[Known]:
+    async def units(self) -> Sequence[ScheduledUnit]:
         """All units."""
 
-    async def unit(self, name: str) -> Known | None:
+    async def unit(self, name: str) -> ScheduledUnit | None:
         """One of them."""
 
     async def states(self, unit: str = "") -> Sequence[UnitState]:
@@ -97,7 +97,7 @@ class Cluster(Protocol):
     async def put(self, unit: Unit) -> None:
         """Take a new unit, or another text for a known one."""
 
-    async def set_desired(self, name: str, desired: Desired, known: Known | None = None) -> None:
+    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
         """Want a unit to run, to be loaded, or to be nowhere.
 
         `known` is how it was a moment ago, for who knows it.

@@ -16,12 +16,12 @@ from urllib.parse import parse_qs
 
 from services.etcd.transport.errors import HttpError
 from services.etcd.transport.http import HttpRequest, HttpResponse
-from services.fleet.api import page, shapes
+from services.fleet.api import web_page, schema
 from services.fleet.api.access import Access, Role
 from services.fleet.api.cluster import (
     Cluster,
     Event,
-    Known,
+    ScheduledUnit,
     Label,
     Question,
     Silent,
@@ -29,8 +29,8 @@ from services.fleet.api.cluster import (
 )
 from services.fleet.api.discovery import document
 from services.fleet.api.metrics import Metrics
-from services.fleet.api.pages import cut
-from services.fleet.api.shapes import BodyError, Json
+from services.fleet.api.pagination import cut
+from services.fleet.api.schema import BodyError, Json
 from services.fleet.model import VERSION, Desired, Machine, Unit
 from services.fleet.unit import UnitError, check_name, dump, parse, unit, wants
 
@@ -51,7 +51,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class Request:
     """A request with its whole body."""
 
     query: Mapping[str, Sequence[str]]
@@ -65,7 +65,7 @@ _PATIENCE = 64 << 20
 """Up to here a larger body is read to its end, so that its sender gets to hear what is wrong."""
 
 
-Call = Callable[["Api", Asked, str], Awaitable[HttpResponse]]
+Call = Callable[["Api", Request, str], Awaitable[HttpResponse]]
 
 
 class Refusal(Exception):
@@ -127,7 +127,7 @@ class Api:
     async def _answer(self, request: HttpRequest) -> HttpResponse:
         body = await _read(request)
         if request.path == "/" and request.method == "GET" and _is_browser(request):
-            return page.response()
+            return web_page.response()
         path, name = _split(request.path)
         routes = {route.method: route for route in ROUTES if route.path == path}
         if not routes:
@@ -143,21 +143,21 @@ class Api:
             raise Refusal(403 if role else 401, message)
         if fault := self._fault():
             raise Unavailable(fault)
-        asked = Asked(parse_qs(request.query), request.header("content-type"), body)
-        return await route.call(self, asked, name)
+        parsed = Request(parse_qs(request.query), request.header("content-type"), body)
+        return await route.call(self, parsed, name)
 
     # --- units
 
-    async def _list_units(self, asked: Asked, name: str) -> HttpResponse:
+    async def _list_units(self, request: Request, name: str) -> HttpResponse:
         units = sorted(await self._cluster.units(), key=lambda known: known.unit.name)
-        return _page(asked, "units", units, shapes.unit_json)
+        return _page(request, "units", units, schema.unit_json)
 
-    async def _get_unit(self, asked: Asked, name: str) -> HttpResponse:
-        return _reply(shapes.unit_json(await self._known(name)))
+    async def _get_unit(self, request: Request, name: str) -> HttpResponse:
+        return _reply(schema.unit_json(await self._known(name)))
 
-    async def _set_unit(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
-        said, options, desired = shapes.read_unit(asked.body)
+    async def _set_unit(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
+        said, options, desired = schema.read_unit(request.body)
         if said not in ("", name):
             message = f'name in URL "{name}" differs from unit name in request body "{said}"'
             raise Refusal(400, message)
@@ -183,7 +183,7 @@ class Api:
         """Start what a unit that starts has in `Wants=`, as far as the cluster knows it."""
         if first.desired is not Desired.LAUNCHED:
             return
-        found, seen = list[Known](), {first.name}
+        found, seen = list[ScheduledUnit](), {first.name}
         units = [first]
         for one in units:  # It grows meanwhile.
             for name in wants(one):
@@ -196,38 +196,38 @@ class Api:
             if known.unit.desired is not Desired.LAUNCHED:
                 await self._cluster.set_desired(known.unit.name, Desired.LAUNCHED, known)
 
-    async def _delete_unit(self, asked: Asked, name: str) -> HttpResponse:
+    async def _delete_unit(self, request: Request, name: str) -> HttpResponse:
         await self._known(name)
         await self._cluster.destroy(name)
         return HttpResponse(204)
 
-    async def _restart_unit(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
+    async def _restart_unit(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
         if (await self._known(name)).unit.desired is not Desired.LAUNCHED:
             raise Refusal(409, "unit is not started")
         await self._cluster.restart(name)
         return _reply({"restarted": (await self._known(name)).unit.restarted})
 
-    async def _explain_unit(self, asked: Asked, name: str) -> HttpResponse:
+    async def _explain_unit(self, request: Request, name: str) -> HttpResponse:
         await self._known(name)
         return _reply({"reasons": list(await self._cluster.explain(name))})
 
-    async def _show_journal(self, asked: Asked, name: str) -> HttpResponse:
+    async def _show_journal(self, request: Request, name: str) -> HttpResponse:
         lines, output, after = (
-            asked.query.get(key, [""])[0] for key in ("lines", "output", "after")
+            request.query.get(key, [""])[0] for key in ("lines", "output", "after")
         )
         if lines and not lines.isdecimal():
             raise BodyError("lines wants a number")
         if output and output not in OUTPUTS:
             raise BodyError(f"output wants one of {', '.join(OUTPUTS)}")
         question = Question(name, int(lines or _LINES), output or OUTPUTS[0], after)
-        return await self._ask_machine(asked, question)
+        return await self._ask_machine(request, question)
 
-    async def _show_status(self, asked: Asked, name: str) -> HttpResponse:
-        return await self._ask_machine(asked, Question(name))
+    async def _show_status(self, request: Request, name: str) -> HttpResponse:
+        return await self._ask_machine(request, Question(name))
 
-    async def _ask_machine(self, asked: Asked, question: Question) -> HttpResponse:
-        name, machine = question.unit, asked.query.get("machineID", [""])[0]
+    async def _ask_machine(self, request: Request, question: Question) -> HttpResponse:
+        name, machine = question.unit, request.query.get("machineID", [""])[0]
         known = await self._known(name)
         places = [state.machine for state in await self._cluster.states(name)]
         if (machine or known.machine) not in places:
@@ -243,7 +243,7 @@ class Api:
         )
         return HttpResponse(200, headers, answer.text.encode())
 
-    async def _known(self, name: str) -> Known:
+    async def _known(self, name: str) -> ScheduledUnit:
         known = await self._cluster.unit(name)
         if known is None:
             raise Refusal(404, "unit does not exist")
@@ -251,28 +251,28 @@ class Api:
 
     # --- states
 
-    async def _list_states(self, asked: Asked, name: str) -> HttpResponse:
-        machine, wanted = (asked.query.get(key, [""])[0] for key in ("machineID", "unitName"))
+    async def _list_states(self, request: Request, name: str) -> HttpResponse:
+        machine, wanted = (request.query.get(key, [""])[0] for key in ("machineID", "unitName"))
         states = [
             state for state in await self._cluster.states(wanted) if machine in ("", state.machine)
         ]
         states.sort(key=lambda state: (state.name, state.machine))
-        return _page(asked, "states", states, shapes.state_json)
+        return _page(request, "states", states, schema.state_json)
 
-    async def _get_state(self, asked: Asked, name: str) -> HttpResponse:
+    async def _get_state(self, request: Request, name: str) -> HttpResponse:
         found = await self._cluster.states(name)
         if not found:
             raise Refusal(404, "unit state does not exist")
-        return _reply(shapes.state_json(min(found, key=lambda state: state.machine)))
+        return _reply(schema.state_json(min(found, key=lambda state: state.machine)))
 
     # --- machines
 
-    async def _list_machines(self, asked: Asked, name: str) -> HttpResponse:
+    async def _list_machines(self, request: Request, name: str) -> HttpResponse:
         machines = sorted(await self._cluster.machines(), key=lambda machine: machine.number)
-        return _page(asked, "machines", machines, shapes.machine_json)
+        return _page(request, "machines", machines, schema.machine_json)
 
-    async def _label_machines(self, asked: Asked, name: str) -> HttpResponse:
-        operations = shapes.read_json(asked.body)
+    async def _label_machines(self, request: Request, name: str) -> HttpResponse:
+        operations = schema.read_json(request.body)
         if not isinstance(operations, list):
             raise BodyError("unable to decode body: want a list of operations")
         changes = [_label(operation) for operation in operations]
@@ -283,23 +283,23 @@ class Api:
         await self._cluster.label(changes)
         return HttpResponse(204, _JSON)
 
-    async def _cordon(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
+    async def _cordon(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
         await self._cluster.cordon((await self._machine(name)).number, True)
         return HttpResponse(204)
 
-    async def _uncordon(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
+    async def _uncordon(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
         await self._cluster.cordon((await self._machine(name)).number, False)
         return HttpResponse(204)
 
-    async def _drain(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
+    async def _drain(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
         await self._cluster.drain((await self._machine(name)).number)
         return HttpResponse(204)
 
-    async def _rebalance(self, asked: Asked, name: str) -> HttpResponse:
-        _want_json(asked)
+    async def _rebalance(self, request: Request, name: str) -> HttpResponse:
+        _want_json(request)
         moves = await self._cluster.rebalance()
         rows = [{"name": m.unit, "machineID": m.machine, "reason": m.reason} for m in moves]
         return _reply({"moves": rows})
@@ -312,10 +312,10 @@ class Api:
 
     # --- the rest
 
-    async def _discovery(self, asked: Asked, name: str) -> HttpResponse:
+    async def _discovery(self, request: Request, name: str) -> HttpResponse:
         return _reply(document())
 
-    async def _show_metrics(self, asked: Asked, name: str) -> HttpResponse:
+    async def _show_metrics(self, request: Request, name: str) -> HttpResponse:
         metrics = self._metrics
         metrics.set("fleet_machines", len(await self._cluster.machines()))
         metrics.clear("fleet_units")
@@ -327,7 +327,7 @@ class Api:
         kind = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
         return HttpResponse(200, (kind,), metrics.text().encode())
 
-    async def _events(self, asked: Asked, name: str) -> HttpResponse:
+    async def _events(self, request: Request, name: str) -> HttpResponse:
         headers = (("content-type", "text/event-stream"), ("cache-control", "no-cache"))
         return HttpResponse(200, headers, _stream(await self._cluster.events()))
 
@@ -390,8 +390,8 @@ def _refuse(status: int, message: str) -> HttpResponse:
     return HttpResponse(status, (*reply.headers, *login), reply.body)
 
 
-def _page(asked: Asked, name: str, rows: Sequence[T], show: Callable[[T], Json]) -> HttpResponse:
-    page, token = cut(rows, asked.query)
+def _page(request: Request, name: str, rows: Sequence[T], show: Callable[[T], Json]) -> HttpResponse:
+    page, token = cut(rows, request.query)
     found: Json = {name: [show(row) for row in page]} if page else {}
     return _reply({**found, "nextPageToken": token} if token else found)
 
@@ -410,9 +410,9 @@ async def _read(request: HttpRequest) -> bytes:
     return b"".join(chunks)
 
 
-def _want_json(asked: Asked) -> None:
+def _want_json(request: Request) -> None:
     """No web page of others can make a browser send this without being asked."""
-    if asked.content_type.partition(";")[0].strip().lower() != "application/json":
+    if request.content_type.partition(";")[0].strip().lower() != "application/json":
         raise Refusal(415, "only acceptable Content-Type is application/json")
 
 
@@ -447,5 +447,5 @@ async def _stream(events: AsyncIterator[Event]) -> AsyncIterator[bytes]:
         event = coming.result()
         if event is None:
             return
-        shown = json.dumps(shapes.event_json(event), separators=(",", ":"))
+        shown = json.dumps(schema.event_json(event), separators=(",", ":"))
         yield f"event: {event.kind}\ndata: {shown}\n\n".encode()

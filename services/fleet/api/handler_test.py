@@ -17,7 +17,7 @@ from services.fleet.api.access import Access, Role
 from services.fleet.api.cluster import Unavailable
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
-from services.fleet.api.memory import MemoryCluster
+from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.model import Machine
 
 ONE, TWO = "1" * 32, "2" * 32

@@ -11,7 +11,7 @@ from threading import Thread
 
 from services.etcd.transport.http import HttpHandler
 from services.etcd.transport.tls import TlsConfig
-from services.fleet.api.server import place, serve
+from services.fleet.api.server import listen, serve
 
 
 @contextmanager
@@ -39,7 +39,7 @@ def _run(
     async def run() -> None:
         stop = asyncio.Event()
         try:
-            found = place(url)
+            found = listen(url)
             server = await serve(handler, [found], tls)
         except Exception as error:  # noqa: BLE001 - the other thread raises it
             ready.set_exception(error)

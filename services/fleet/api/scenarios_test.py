@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from services.fleet.api.inprocess import serving
-from services.fleet.api.testkit import Everything
+from services.fleet.api.testkit import ClusterApi
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.ctl.testkit import converse, programs
 from services.fleet.model import Machine
@@ -23,7 +23,7 @@ def cluster(tmp_path, monkeypatch, capfd):
     """Two machines behind an API on TCP, and a directory of units."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
-    api = Everything(ONE, TWO)
+    api = ClusterApi(ONE, TWO)
     with suppress(asyncio.CancelledError), serving(api, "http://127.0.0.1:0") as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         yield api

@@ -15,7 +15,7 @@ from services.etcd.transport.sockets import Sockets, bind, bind_unix
 from services.etcd.transport.tls import TlsConfig
 from tools.errors import StrakeError
 
-_FIRST_HANDED = 3
+_LISTEN_FDS_START = 3
 _MODE = 0o660
 
 
@@ -24,14 +24,14 @@ class ListenError(StrakeError):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Listener:
     """Sockets, and whether TLS is spoken on them."""
 
     sockets: Sockets
     tls: bool = False
 
 
-def place(url: str) -> Place:
+def listen(url: str) -> Listener:
     """The sockets of `unix:///run/fleet.sock`, `http://HOST:PORT` or `https://…`.
 
     Raises ListenError: it is none, or is taken.
@@ -46,28 +46,28 @@ def place(url: str) -> Place:
         if parts.scheme == "unix" and not parts.netloc and parts.path:
             sockets = bind_unix(parts.path)
             os.chmod(parts.path, _MODE)
-            return Place(sockets)
+            return Listener(sockets)
         if parts.scheme in ("http", "https") and port is not None:
-            return Place(bind(parts.hostname or "", port), parts.scheme == "https")
+            return Listener(bind(parts.hostname or "", port), parts.scheme == "https")
     except TransportError as error:
         raise ListenError(error.message, error.hint) from error
     raise ListenError(f"cannot listen on {url}", hint)
 
 
-def handed() -> Sockets:
+def activated_sockets() -> Sockets:
     """What systemd listens on for this process (sd_listen_fds(3))."""
     count = os.environ.pop("LISTEN_FDS", "0")
     if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
         return ()
-    numbers = range(_FIRST_HANDED, _FIRST_HANDED + int(count))
+    numbers = range(_LISTEN_FDS_START, _LISTEN_FDS_START + int(count))
     return tuple(socket.socket(fileno=number) for number in numbers)
 
 
-async def serve(handler: HttpHandler, places: list[Place], tls: TlsConfig | None = None) -> Server:
+async def serve(handler: HttpHandler, listeners: list[Listener], tls: TlsConfig | None = None) -> Server:
     """Answer on all of them. Raises ListenError, and TlsError: see `TlsConfig`."""
-    if tls is None and any(place.tls for place in places):
+    if tls is None and any(one.tls for one in listeners):
         raise ListenError("https needs a certificate", "give --cert-file and --key-file")
     server = Server(MethodTable(()), handler)
-    for found in places:
+    for found in listeners:
         await server.serve(found.sockets, tls if found.tls else None)
     return server

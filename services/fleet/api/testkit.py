@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 
 from services.etcd.transport.http import HttpRequest, HttpResponse
-from services.fleet.api import answers
+from services.fleet.api import journal_relay
 from services.fleet.api.access import Access
 from services.fleet.api.cluster import Question
 from services.fleet.api.handler import Api
-from services.fleet.api.memory import MemoryCluster
-from services.fleet.api.stored import StoredCluster
+from services.fleet.api.memory_cluster import MemoryCluster
+from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.engine.leader import Engine
 from services.fleet.model import Desired, Machine, UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
@@ -25,7 +25,7 @@ BAD = "fails-here"
 @asynccontextmanager
 async def running(
     *machines: Machine, store: Store | None = None, journal: Sequence[str] = ()
-) -> AsyncIterator[StoredCluster]:
+) -> AsyncIterator[RegistryCluster]:
     """A cluster that works, without its API. Every unit logs these lines, which may become more."""
     registry = Registry(store or MemoryStore())
     await registry.open()
@@ -35,18 +35,18 @@ async def running(
     while len(await registry.machines()) < len(machines):
         await asyncio.sleep(0.01)
     try:
-        yield StoredCluster(registry)
+        yield RegistryCluster(registry)
     finally:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-class Everything(Api):
+class ClusterApi(Api):
     """A cluster with its API. It starts with the first request, in the loop that serves."""
 
     def __init__(self, *machines: Machine, access: Callable[[], Access] = Access) -> None:
-        self._started: AbstractAsyncContextManager[StoredCluster] | None = None
+        self._started: AbstractAsyncContextManager[RegistryCluster] | None = None
         self._members = machines
         self.journal: list[str] = []
         super().__init__(MemoryCluster(()), access)
@@ -68,7 +68,7 @@ async def _talk(store: Store, machine: Machine, journal: Sequence[str]) -> None:
         lines = (*journal[start:end], f"-- cursor: i={end}")
         return "".join(f"{line}\n" for line in lines).encode()
 
-    await answers.answer(store, machine.number, read)
+    await journal_relay.answer(store, machine.number, read)
 
 
 async def obey(registry: Registry, machine: Machine) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from services.fleet.api import access
 from services.fleet.api.inprocess import serving
-from services.fleet.api.testkit import BAD, Everything
+from services.fleet.api.testkit import BAD, ClusterApi
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.model import Machine
 from tools.testkit_browser import Browser, chromium
@@ -29,7 +29,7 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def url() -> Iterator[str]:
-    api = Everything(*MACHINES)
+    api = ClusterApi(*MACHINES)
     api.journal += ["listening on port 80", MARKUP]
     with serving(api, ANY_PORT) as found:
         yield found
@@ -81,7 +81,7 @@ def test_logs_are_shown_as_text(browser: Browser, url: str, start: Start, width:
 def test_it_asks_for_a_token(browser: Browser, tmp_path: Path) -> None:
     roles = tmp_path / "roles"
     roles.write_text("viewer token sesame\n")
-    with serving(Everything(*MACHINES, access=lambda: access.read(roles)), ANY_PORT) as url:
+    with serving(ClusterApi(*MACHINES, access=lambda: access.read(roles)), ANY_PORT) as url:
         browser.open(url)
         browser.wait_for_text("#trouble", "role viewer")
         assert browser.text("#machines") == ""

@@ -4,12 +4,12 @@ python_sources(
     overrides={
         "__main__.py": {
             "dependencies": [
-                "./change.py",
+                "./lifecycle.py",
                 "./containers.py",
                 "./help.py",
                 "./lists.py",
-                "./look.py",
-                "./nurse.py",
+                "./inspection.py",
+                "./maintenance.py",
                 "./remote.py",
             ],
         },

@@ -11,7 +11,7 @@ from importlib import import_module
 from services.fleet.ctl import flags as flagged
 from services.fleet.ctl.errors import CommandError, UsageError
 from services.fleet.ctl.flags import GLOBAL, HELP, VERSION
-from services.fleet.ctl.table import COMMANDS, Command, command
+from services.fleet.ctl.command_table import COMMANDS, Command, command
 
 _OLD = {"etcd_keyfile": "key_file", "etcd_certfile": "cert_file", "etcd_cafile": "ca_file"}
 
@@ -50,7 +50,7 @@ def run(found: Command, flags: Namespace) -> int:
     function = getattr(import_module(f"services.fleet.ctl.{module}"), name)
     if not found.needs_api:
         return int(function(flags))
-    from services.fleet.ctl.connect import connect
+    from services.fleet.ctl.endpoint import connect
 
     with connect(flags) as client:
         return int(function(client, flags))

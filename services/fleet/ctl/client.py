@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode
 
 from services.fleet.ctl.errors import ApiError
-from services.fleet.ctl.line import Dial, Line
+from services.fleet.ctl.connection import Dial, Connection
 
 if TYPE_CHECKING:
-    from services.fleet.ctl.sight import Sight
-    from services.fleet.ctl.stream import Stream
+    from services.fleet.ctl.cache import Cache
+    from services.fleet.ctl.event_stream import Stream
 
 Json = dict[str, Any]
 Headers = Mapping[str, str]
 
 _PAGE = 10_000
 """Rows asked for at once; a server of fleet 1.0 ignores it and gives 100."""
-_PER_LINE = 4
+_PER_CONNECTION = 4
 """Requests that are worth a connection."""
 _MACHINE_S = 10.0
 """For an answer that the server has to get from a machine."""
@@ -36,17 +36,17 @@ class Client:
         self, dial: Dial, host: str = "fleet", token: str = "", debug: bool = False, most: int = 1
     ) -> None:
         self._dial, self._most = dial, most
-        self._lines = [Line(dial)]
+        self._connections = [Connection(dial)]
         self._host = host
         self._token = token
         self._debug = debug
 
     @cached_property
-    def sight(self) -> Sight:
+    def cache(self) -> Cache:
         """Units that a command acts on, and waits for."""
-        from services.fleet.ctl.sight import Sight
+        from services.fleet.ctl.cache import Cache
 
-        return Sight(self)
+        return Cache(self)
 
     # --- units
 
@@ -76,26 +76,26 @@ class Client:
         self, method: str, calls: Sequence[tuple[str, Json | None]], in_order: bool = False
     ) -> Iterator[ApiError | None]:
         """Ask about units. Who stops listening may leave later ones undone."""
-        count = 1 if in_order else max(1, min(self._most, len(calls) // _PER_LINE))
-        self._lines += [Line(self._dial) for _ in range(count - len(self._lines))]
-        flying: deque[tuple[Line, str, float]] = deque()
+        count = 1 if in_order else max(1, min(self._most, len(calls) // _PER_CONNECTION))
+        self._connections += [Connection(self._dial) for _ in range(count - len(self._connections))]
+        flying: deque[tuple[Connection, str, float]] = deque()
         try:
             for at, (name, body) in enumerate(calls):
                 path = f"units/{quote(name)}"
                 if len(flying) == count:
                     yield self._outcome(method, *flying.popleft())
-                line = self._lines[at % count]
-                flying.append((line, path, time.monotonic()))
-                line.send(self.request(method, path, body))
+                connection = self._connections[at % count]
+                flying.append((connection, path, time.monotonic()))
+                connection.send(self.request(method, path, body))
             while flying:
                 yield self._outcome(method, *flying.popleft())
         finally:
-            for line, _, _ in flying:
-                line.close()
+            for connection, _, _ in flying:
+                connection.close()
 
-    def _outcome(self, method: str, line: Line, path: str, begun: float) -> ApiError | None:
+    def _outcome(self, method: str, connection: Connection, path: str, begun: float) -> ApiError | None:
         try:
-            self._answer(method, line, path, begun)
+            self._answer(method, connection, path, begun)
         except ApiError as error:
             return error
         return None
@@ -117,7 +117,7 @@ class Client:
 
     def ask_machine(self, path: str, number: str, **query: object) -> tuple[str, str]:
         """What a machine says of a unit, and the API's note on it. Raises ApiError."""
-        self._lines[0].have_patience(_MACHINE_S)
+        self._connections[0].extend_timeout(_MACHINE_S)
         words = urlencode({"machineID": number, **query})
         headers, answer = self._ask("GET", f"{path}?{words}")
         return answer.decode("utf-8", "replace"), headers.get("fleet-note", "")
@@ -129,12 +129,12 @@ class Client:
         return _object(self._ask(method, path, body)[1])
 
     def _ask(self, method: str, path: str, body: Json | None = None) -> tuple[Headers, bytes]:
-        line, begun = self._lines[0], time.monotonic()
-        line.send(self.request(method, path, body))
-        return self._answer(method, line, path, begun)
+        connection, begun = self._connections[0], time.monotonic()
+        connection.send(self.request(method, path, body))
+        return self._answer(method, connection, path, begun)
 
-    def _answer(self, method: str, line: Line, path: str, begun: float) -> tuple[Headers, bytes]:
-        status, headers, answer = line.receive()
+    def _answer(self, method: str, connection: Connection, path: str, begun: float) -> tuple[Headers, bytes]:
+        status, headers, answer = connection.receive()
         if self._debug:
             took = time.monotonic() - begun
             print(f"{method} {path}: {status} after {took * 1000:.0f} ms", file=sys.stderr)
@@ -145,7 +145,7 @@ class Client:
 
     def stream(self, path: str) -> Stream | None:
         """What a server tells as it happens; None if it does not, or if connections are dear."""
-        from services.fleet.ctl.stream import Stream
+        from services.fleet.ctl.event_stream import Stream
 
         if self._most == 1:
             return None
@@ -156,10 +156,10 @@ class Client:
 
     def close(self) -> None:
         """Give the connections back."""
-        for line in self._lines:
-            line.close()
-        if "sight" in self.__dict__:
-            self.sight.close()
+        for connection in self._connections:
+            connection.close()
+        if "cache" in self.__dict__:
+            self.cache.close()
 
     def _found(self, path: str) -> Json | None:
         try:
@@ -180,8 +180,8 @@ class Client:
 
     def request(self, method: str, path: str, body: Json | None = None) -> bytes:
         """A request as it is sent."""
-        if method != "GET" and "sight" in self.__dict__:
-            self.sight.changed()
+        if method != "GET" and "cache" in self.__dict__:
+            self.cache.changed()
         data = b"" if body is None else json.dumps(body).encode()
         target = f"{method} /fleet/v1/{path} HTTP/1.1"
         lines = [target, f"Host: {self._host}", "User-Agent: fleetctl"]

@@ -7,7 +7,7 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterator
 
-from services.fleet.ctl.change import await_started
+from services.fleet.ctl.lifecycle import await_started
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.units import rows

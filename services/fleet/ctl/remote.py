@@ -12,7 +12,7 @@ from pathlib import Path
 
 from services.fleet.ctl import ssh
 from services.fleet.ctl.client import Client, Json
-from services.fleet.ctl.connect import forward
+from services.fleet.ctl.endpoint import forward
 from services.fleet.ctl.errors import ApiError, CommandError
 from services.fleet.ctl.units import is_global
 from services.fleet.unit import from_argument

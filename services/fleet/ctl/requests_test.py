@@ -8,15 +8,15 @@ import pytest
 
 from services.fleet.api import handler
 from services.fleet.api.inprocess import serving
-from services.fleet.api.testkit import Everything
-from services.fleet.ctl import sight, waiting
+from services.fleet.api.testkit import ClusterApi
+from services.fleet.ctl import cache, waiting
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.model import Machine
 
 MACHINES = [Machine(f"{number:x}" * 32, f"10.0.0.{number}") for number in range(1, 6)]
 
 
-class Counting(Everything):
+class Counting(ClusterApi):
     """A cluster that works, and counts what it is asked."""
 
     def __init__(self):
@@ -32,7 +32,7 @@ class Counting(Everything):
 @pytest.fixture
 def cluster(tmp_path, monkeypatch):
     """It is never asked again only because time has passed."""
-    monkeypatch.setattr(sight, "_AGAIN_S", float("inf"))
+    monkeypatch.setattr(cache, "_AGAIN_S", float("inf"))
     monkeypatch.setattr(waiting, "ATTEMPT_S", 1e9)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "web@.service").write_text("[Service]\nExecStart=/bin/web\n")

@@ -46,7 +46,7 @@ def is_global(unit: Json) -> bool:
     return wanted(unit).everywhere
 
 
-def minds_others(unit: Json) -> bool:
+def depends_on_order(unit: Json) -> bool:
     """Whether it matters which units there are before it."""
     found = wanted(unit)
     return bool(found.conflicts or found.replaces or found.machine_of or found.after)
@@ -85,7 +85,7 @@ def find(client: Client, arguments: Sequence[str]) -> list[Json]:
     """
     names = dict.fromkeys(map(from_argument, arguments))
     everything = client.units() if any(map(is_pattern, names)) else []
-    known = client.sight.units([name for name in names if not is_pattern(name)])
+    known = client.cache.units([name for name in names if not is_pattern(name)])
     found: dict[str, Json] = {}
     for name in names:
         if is_pattern(name):

@@ -25,7 +25,7 @@ class Deadline:
     """Pauses between looks, until the attempts are used up."""
 
     def __init__(self, client: Client, flags: Namespace) -> None:
-        self._sight = client.sight
+        self._cache = client.cache
         attempts = getattr(flags, "block_attempts", 0)
         self._begun = time.monotonic()
         self._end = self._begun + attempts * ATTEMPT_S if attempts > 0 else None
@@ -40,7 +40,7 @@ class Deadline:
         """Wait for news, or a moment; False when there is no time left."""
         if self._end is not None and time.monotonic() >= self._end:
             return False
-        self._sight.wait(self._pause)
+        self._cache.wait(self._pause)
         self._pause = min(self._pause * 1.5, _LATEST)
         return True
 
@@ -49,7 +49,7 @@ def for_current(client: Client, flags: Namespace, names: Sequence[str], wanted: 
     """Wait until units are `wanted`, and print where. Raises CommandError: not in time."""
     deadline, waiting, told, moved = Deadline(client, flags), dict.fromkeys(names), False, 0.0
     while waiting:
-        for name, unit in client.sight.units(waiting).items():
+        for name, unit in client.cache.units(waiting).items():
             if unit is None:
                 raise CommandError(f"Error waiting for units: unit {name} was destroyed")
             if unit.get("currentState", "inactive") == wanted:
@@ -70,7 +70,7 @@ def for_current(client: Client, flags: Namespace, names: Sequence[str], wanted: 
 def for_ordered(client: Client, flags: Namespace, names: Sequence[str], wanted: str) -> None:
     """The same for what machines have yet to do. Raises CommandError."""
     if names:
-        client.sight.open()
+        client.cache.open()
         for_current(client, flags, names, wanted)
 
 
@@ -95,7 +95,7 @@ Starts = Mapping[tuple[str, str], float]
 
 def starts(client: Client, names: Collection[str]) -> Starts:
     """To be asked before units are started: what they say of a start before that is old."""
-    states = chain.from_iterable(client.sight.states(names).values())
+    states = chain.from_iterable(client.cache.states(names).values())
     return {(state["name"], state.get("machineID", "")): state.get("since", 0) for state in states}
 
 
@@ -114,7 +114,7 @@ def for_active(
     """
     deadline, waiting, told = Deadline(client, flags), dict.fromkeys(names), False
     while waiting:
-        for name, states in client.sight.states(waiting).items():
+        for name, states in client.cache.states(waiting).items():
             # All are looked at: one that failed is to be heard of, however many are not done.
             done = [_is_done(state, before, again, digest, deadline) for state in states]
             if done and all(done):

@@ -6,13 +6,13 @@
             ...  # write it; what is refused comes back as Held
     explain(cluster, "web@1.service")
 
-`events` are what happens, `decide` has the rules. `cluster` holds the indices, `choice` finds the
-best machine by looking at a few, on `ranking` and `patterns`; `rollout` changes global units on one
-machine after another; `explain` gives the reasons.
+`events` are what happens, `scheduler` has the rules. `cluster` holds the indices, `machine_index`
+finds the best machine by looking at a few, on `ranking` and `patterns`; `rollout` changes global
+units on one machine after another; `explain` gives the reasons.
 """
 
 from services.fleet.engine.cluster import Cluster
-from services.fleet.engine.decide import Decision, step
+from services.fleet.engine.scheduler import Decision, step
 from services.fleet.engine.events import (
     Event,
     Held,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from services.fleet.engine.choice import Choice, Key
+from services.fleet.engine.machine_index import MachineIndex, Key
 from services.fleet.engine.events import Steady
-from services.fleet.engine.parts import Host, Job, Shape, count
+from services.fleet.engine.records import Host, Job, Shape, count
 from services.fleet.engine.patterns import Patterns, is_wild
 from services.fleet.model import Machine, Need, Order, Unit
 
@@ -33,7 +33,7 @@ class Cluster:
         """What the engine is to be told again in a while. Whoever feeds it empties this."""
         self.waiting: dict[object, dict[str, None]] = {}
         """Units that fit nowhere, by what they have in common."""
-        self._choice = Choice()
+        self._index = MachineIndex()
         self._patterns = Patterns()
         self._exact: dict[str, set[str]] = {}
         """By unit: those that name it, and no pattern, in `Conflicts=` or `Replaces=`."""
@@ -171,8 +171,8 @@ class Cluster:
         """A machine; one that was never seen counts as away."""
         host = self.hosts.get(number)
         if host is None:
-            host = self.hosts[number] = Host(len(self._choice.hosts), Machine(number))
-            self._choice.hosts.append(host)
+            host = self.hosts[number] = Host(len(self._index.hosts), Machine(number))
+            self._index.hosts.append(host)
             self._short.setdefault(number[:SHORT], number)
         return host
 
@@ -190,7 +190,7 @@ class Cluster:
         for job, _ in counted:
             self._count_spread(host, job, 1)
         host.weigh()
-        self._choice.offer(host)
+        self._index.offer(host)
         return host
 
     def enter(self, host: Host, job: Job, order: Order) -> None:
@@ -224,27 +224,27 @@ class Cluster:
         self._take(host, job, -1)
         host.jobs[job.unit.name] = now
         self._take(host, job, 1)
-        self._choice.offer(host)
+        self._index.offer(host)
         return True
 
     def _enter(self, host: Host, job: Job) -> None:
         host.jobs[job.unit.name] = job.unit.requirements.need
         self._take(host, job, 1)
         self._note(host, job, 1)
-        self._choice.offer(host, more_room=False)
+        self._index.offer(host, more_room=False)
 
     def _leave(self, host: Host, job: Job) -> None:
         self._take(host, job, -1)
         self._note(host, job, -1)
         del host.jobs[job.unit.name]
         host.weigh()
-        self._choice.offer(host)
+        self._index.offer(host)
 
     def _take(self, host: Host, job: Job, sign: int) -> None:
         need = host.jobs[job.unit.name]
         host.take(need, sign)
         for port in need.ports:
-            users = self._choice.ports.setdefault(port, set())
+            users = self._index.ports.setdefault(port, set())
             (users.add if sign > 0 else users.discard)(host.index)
 
     def _note(self, host: Host, job: Job, sign: int) -> None:
@@ -258,7 +258,7 @@ class Cluster:
     def _count_spread(self, host: Host, job: Job, sign: int) -> None:
         spread = job.unit.requirements.spread
         if spread:
-            self._choice.count(template(job.unit.name), spread, host, sign)
+            self._index.count(template(job.unit.name), spread, host, sign)
 
     # Choosing and waiting
 
@@ -269,7 +269,7 @@ class Cluster:
         if besides is not None:
             shunned |= {besides.index}
         key: Key = (self.shape(job), ports, wanted.spread)
-        return self._choice.best(key, template(job.unit.name) if wanted.spread else "", shunned)
+        return self._index.best(key, template(job.unit.name) if wanted.spread else "", shunned)
 
     def shunned(self, job: Job) -> tuple[frozenset[int], frozenset[int]]:
         """Machines that do not fit this very unit, and those of its ports that are crowded."""
@@ -279,7 +279,7 @@ class Cluster:
         shunned = {self.hosts[number].index for one in rivals for number in one.orders}
         crowded = []
         for port in ports:
-            users = self._choice.ports.get(port, NOWHERE)
+            users = self._index.ports.get(port, NOWHERE)
             if len(users) > CROWDED:
                 crowded.append(port)
             else:
@@ -292,7 +292,7 @@ class Cluster:
         if found:
             return found
         for port in sorted(job.unit.requirements.need.ports):
-            if host.index in self._choice.ports.get(port, ()):
+            if host.index in self._index.ports.get(port, ()):
                 return f"with port {port} taken"
         for rival in self.rivals(job):
             if host.machine.number in rival.orders:

@@ -10,7 +10,7 @@ import logging
 from contextlib import suppress
 
 from services.fleet.engine.cluster import Cluster
-from services.fleet.engine.decide import Decision, step
+from services.fleet.engine.scheduler import Decision, step
 from services.fleet.registry import Change, Guard, Registry, StoreError
 
 log = logging.getLogger("strake.fleet.engine")
@@ -20,7 +20,7 @@ PATIENCE_S = 0.1
 """Before a decision that was refused is thought over: what changed is on its way."""
 STEADY_S = 3.0
 """A unit that goes on for so long after its start counts as well."""
-_BREATH = 100
+_YIELD_EVERY = 100
 """Events after which the rest of the daemon gets a turn."""
 PAUSE_S = 1.0
 """After the registry could not be reached."""
@@ -38,12 +38,12 @@ class Engine:
         """Lead whenever nobody else does."""
         while True:
             try:
-                await self._stand()
+                await self._campaign()
             except StoreError as error:
                 log.warning("the engine pauses: %s", error)
                 await asyncio.sleep(PAUSE_S)
 
-    async def _stand(self) -> None:
+    async def _campaign(self) -> None:
         """Wait until nobody leads, then lead until the lease is lost."""
         store = self._registry.store
         items, revision = await store.read("engine")
@@ -60,12 +60,12 @@ class Engine:
         bid = Change((Guard("engine", exists=False),), (("engine", mine.value or b""),), (), lease)
         try:
             if (await store.commit([bid]))[0]:
-                await self._reign(lease, mine)
+                await self._hold_office(lease, mine)
         finally:
             with suppress(StoreError):  # Whoever is being cancelled has to end all the same.
                 await store.revoke(lease)
 
-    async def _reign(self, lease: int, mine: Guard) -> None:
+    async def _hold_office(self, lease: int, mine: Guard) -> None:
         """Lead until the lease is lost. Raises StoreError."""
         keeping = asyncio.create_task(self._keep(lease))
         leading = asyncio.create_task(self._lead(mine))
@@ -91,7 +91,7 @@ class Engine:
                 decisions = list[Decision]()
                 for count, event in enumerate(events, 1):
                     decisions += step(cluster, event)
-                    if count % _BREATH == 0:
+                    if count % _YIELD_EVERY == 0:
                         await asyncio.sleep(0)  # Leases are kept meanwhile.
                 refused = await self._registry.write(decisions, mine)
                 if refused:

@@ -28,7 +28,7 @@ from services.fleet.registry.store import Item, Store, StoreError
 log = logging.getLogger("strake.fleet.registry")
 
 KINDS = ("units/", "machines/", "changed/", "states/", "placed/")
-WRONG = (ValueError, KeyError, TypeError, AttributeError, units.UnitError)
+DECODE_ERRORS = (ValueError, KeyError, TypeError, AttributeError, units.UnitError)
 """What reading a key may raise that others wrote wrongly."""
 _AFTER_INSTANCE = re.compile(r"^After=(?:[^\n]*\\\n)*[^\n]*%", re.MULTILINE)
 
@@ -46,7 +46,7 @@ class Reader:
             kind, _, name = item.key.partition("/")
             try:
                 event = self._event(kind, name, item.value)
-            except WRONG as error:
+            except DECODE_ERRORS as error:
                 log.warning("cannot read %s: %s", item.key, error)
                 continue
             if event is not None:
@@ -82,7 +82,7 @@ def readable(items: Iterable[Item]) -> Iterator[tuple[Unit, Item]]:
     for item in items:
         try:
             yield unit_from(item.key.partition("/")[2], item.value or b""), item
-        except WRONG as error:
+        except DECODE_ERRORS as error:
             log.warning("cannot read %s: %s", item.key, error)
 
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import aclosing
 
 from services.fleet.registry import batches
-from services.fleet.registry.asking import Cluster, Json, Refused
+from services.fleet.registry.gateway_client import GatewayClient, Json, Refused
 from services.fleet.registry.store import PREFIX, Change, Guard, Item, StoreError
 
 _NOT_FOUND = 404
@@ -16,12 +16,12 @@ _NOT_FOUND = 404
 class GatewayStore:
     """See `services.fleet.registry.store.Store`."""
 
-    def __init__(self, cluster: Cluster, prefix: str = PREFIX) -> None:
-        self._cluster, self._prefix = cluster, prefix
+    def __init__(self, client: GatewayClient, prefix: str = PREFIX) -> None:
+        self._client, self._prefix = client, prefix
 
     async def read(self, prefix: str) -> tuple[Sequence[Item], int]:
         """All keys that begin so."""
-        found = await self._cluster.ask("kv/range", self._range(prefix))
+        found = await self._client.ask("kv/range", self._range(prefix))
         items = [self._item(kv) for kv in found.get("kvs", ())]
         return items, int(found["header"]["revision"])
 
@@ -31,7 +31,7 @@ class GatewayStore:
 
     async def _get(self, keys: Sequence[str]) -> Sequence[Item]:
         wanted = [{"request_range": {"key": self._key(key)}} for key in keys]
-        found = await self._cluster.ask("kv/txn", {"success": wanted})
+        found = await self._client.ask("kv/txn", {"success": wanted})
         answers = [one["response_range"] for one in found["responses"]]
         return [self._item(kv) for answer in answers for kv in answer.get("kvs", ())]
 
@@ -48,7 +48,7 @@ class GatewayStore:
                 wanted.append({"request_put": put})
             wanted += [{"request_delete_range": {"key": self._key(k)}} for k in change.deletes]
         question = {"compare": [self._compare(guard) for guard in guards], "success": wanted}
-        done = await self._cluster.ask("kv/txn", question, changes=True)
+        done = await self._client.ask("kv/txn", question, changes=True)
         return bool(done.get("succeeded"))
 
     async def watch(
@@ -58,7 +58,7 @@ class GatewayStore:
         wanted = {**self._range(prefix), "start_revision": str(revision)}
         if only_deletes:
             wanted["filters"] = ["NOPUT"]
-        async with aclosing(self._cluster.listen("watch", {"create_request": wanted})) as answers:
+        async with aclosing(self._client.listen("watch", {"create_request": wanted})) as answers:
             async for answer in answers:
                 if answer.get("canceled"):
                     reason = answer.get("cancel_reason") or "what was asked for is compacted"
@@ -68,17 +68,17 @@ class GatewayStore:
 
     async def grant(self, ttl: int) -> int:
         """A lease of so many seconds."""
-        return int((await self._cluster.ask("lease/grant", {"TTL": str(ttl)}))["ID"])
+        return int((await self._client.ask("lease/grant", {"TTL": str(ttl)}))["ID"])
 
     async def renew(self, lease: int) -> bool:
         """Begin a lease's time anew."""
-        answer = await self._cluster.ask("lease/keepalive", {"ID": str(lease)})
+        answer = await self._client.ask("lease/keepalive", {"ID": str(lease)})
         return int(answer["result"].get("TTL", 0)) > 0
 
     async def revoke(self, lease: int) -> None:
         """End a lease."""
         try:
-            await self._cluster.ask("lease/revoke", {"ID": str(lease)})
+            await self._client.ask("lease/revoke", {"ID": str(lease)})
         except Refused as error:
             if error.status != _NOT_FOUND:
                 raise

@@ -10,9 +10,9 @@ from services.fleet.engine.events import Held, MachineSet
 from services.fleet.model import Desired, Machine, Placement, Removal, Unit, UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.feed import Feed, Reader, held, readable, refusals, unit_from
-from services.fleet.registry.joined import Joined
+from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
-from services.fleet.registry.takeover import take_over
+from services.fleet.registry.migration import take_over
 
 log = logging.getLogger("strake.fleet.registry")
 
@@ -30,8 +30,8 @@ class Registry:
 
     def __init__(self, store: Store) -> None:
         self.store = store
-        self._join = Joined(store.commit)
-        self._ask = Joined(self._get_all)
+        self._join = Coalescer(store.commit)
+        self._ask = Coalescer(self._get_all)
 
     async def open(self, old: Store | None = None) -> None:
         """Write the version of the keys, or check it. `old` has those of fleet 1.0, if any."""

@@ -21,7 +21,7 @@ from services.etcd.server.flags import parse
 from services.etcd.server.node import Node
 from services.etcd.server.peers.hub import Contexts
 from services.etcd.storage.layout import DataDir
-from services.fleet.registry.asking import Access, Cluster
+from services.fleet.registry.gateway_client import Access, GatewayClient
 from services.fleet.registry.etcd import EtcdStore
 from services.fleet.registry.gateway import GatewayStore
 from tools import ports
@@ -40,7 +40,7 @@ async def etcd(directory: Path) -> AsyncIterator[EtcdStore]:
 async def gateway(directory: Path) -> AsyncIterator[GatewayStore]:
     """The same by way of its JSON gateway."""
     async with node(directory) as url:
-        cluster = Cluster(Access((url,), request_timeout=30.0))
+        cluster = GatewayClient(Access((url,), request_timeout=30.0))
         try:
             yield GatewayStore(cluster)
         finally:

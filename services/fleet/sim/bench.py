@@ -30,7 +30,7 @@ from tools.bench import Row
 GB = 1 << 30
 BATCH = 480
 """Units whose placements are written together, while the next ones are decided."""
-BREATH = 40
+YIELD_EVERY = 40
 """Units after which what is written gets a turn."""
 TENTHS = 10
 MOST_MEMORY = 1.5 * GB
@@ -118,7 +118,7 @@ async def _measure(size: Size, endpoint: str, pid: int) -> Measured:
                 placed += len(decisions)
                 writing = asyncio.create_task(registry.write(decisions))
                 decisions = []
-            if number % BREATH == 0:
+            if number % YIELD_EVERY == 0:
                 await asyncio.sleep(0)
             if last and writing is not None:
                 await writing

@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from services.fleet.model import CutOff, Need, Option, Requirements, Wish
-from services.fleet.unit import amounts
+from services.fleet.unit import quantities
 from services.fleet.unit.errors import UnitError
 from services.fleet.unit.names import Name
 
@@ -138,14 +138,14 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         replaces=tuple(_glob(value) for value in section.all("Replaces")),
         everywhere=_everywhere(section),
         need=Need(
-            section.last("CPU", amounts.processors, 0.0),
-            section.last("Memory", amounts.size, 0),
-            section.last("Disk", amounts.size, 0),
+            section.last("CPU", quantities.processors, 0.0),
+            section.last("Memory", quantities.size, 0),
+            section.last("Disk", quantities.size, 0),
             frozenset[int]().union(*_ports(section)),
         ),
         wishes=tuple(_wishes(section)),
         spread=section.last("Spread", str, ""),
-        pack=section.last("Pack", amounts.truth, False),
+        pack=section.last("Pack", quantities.truth, False),
         cut_off=_cut_off(section),
         after=after,
     )
@@ -203,7 +203,7 @@ def _glob(pattern: str) -> str:
 
 
 def _everywhere(section: _Section) -> bool:
-    return section.last("Global", lambda text: text.lower() in amounts.YES, False)
+    return section.last("Global", lambda text: text.lower() in quantities.YES, False)
 
 
 def _check_together(section: _Section) -> None:
@@ -227,7 +227,7 @@ def _check_together(section: _Section) -> None:
 def _ports(section: _Section) -> Iterator[frozenset[int]]:
     for option, value in section.pairs("Ports"):
         try:
-            yield amounts.ports(value)
+            yield quantities.ports(value)
         except ValueError as error:
             raise OptionError(option, str(error)) from error
 
@@ -244,7 +244,7 @@ def _wishes(section: _Section) -> Iterator[Wish]:
             yield Wish(name, value, sign * int(weight))
 
 
-def _choice(text: str) -> CutOff | None:
+def _index(text: str) -> CutOff | None:
     try:
         return CutOff(text.lower())
     except ValueError:
@@ -252,8 +252,8 @@ def _choice(text: str) -> CutOff | None:
 
 
 def _cut_off(section: _Section) -> CutOff:
-    found = section.last("CutOff", _choice, None)
-    if not section.last("SingleWriter", amounts.truth, False):
+    found = section.last("CutOff", _index, None)
+    if not section.last("SingleWriter", quantities.truth, False):
         return found or CutOff.KEEP
     if found is CutOff.KEEP:
         option, _ = section.pairs("CutOff")[0]

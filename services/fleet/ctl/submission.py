@@ -9,7 +9,7 @@ from enum import Enum, auto
 from itertools import groupby
 from pathlib import Path
 
-from services.fleet.ctl import sources, waiting
+from services.fleet.ctl import unit_sources, waiting
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.units import find, is_pattern, options, rows
@@ -33,7 +33,7 @@ def create(client: Client, flags: Namespace, command: str) -> dict[str, Sent]:
     """Send what is new; returns those units."""
     again = getattr(flags, "replace", False)
     arguments = [one for word in flags.words for one in _files(client, word, again)]
-    found = sources.fresh(client, arguments, command, again)
+    found = unit_sources.fresh(client, arguments, command, again)
     if len(arguments) == 1 and found and found[0].before is None and command != "submit":
         return _order(client, found[0], STATES[command])
     sent: dict[str, Sent] = {}
@@ -55,20 +55,20 @@ def create(client: Client, flags: Namespace, command: str) -> dict[str, Sent]:
     return sent
 
 
-def _order(client: Client, unit: sources.Fresh, state: str) -> dict[str, Sent]:
+def _order(client: Client, unit: unit_sources.Fresh, state: str) -> dict[str, Sent]:
     """Write the only unit of a command, and say at once what is wanted of it."""
     _send(client, [unit], state)
     written = {"name": unit.name, "options": rows(parse(unit.text)), "desiredState": state}
-    client.sight.note(written)
+    client.cache.note(written)
     print(f"Unit {unit.name} inactive", flush=True)
     return {unit.name: Sent.ORDERED}
 
 
-def _runs(unit: sources.Fresh) -> bool:
+def _runs(unit: unit_sources.Fresh) -> bool:
     return unit.before is not None and unit.before.get("desiredState", "inactive") != "inactive"
 
 
-def _send(client: Client, units: Sequence[sources.Fresh], state: str) -> None:
+def _send(client: Client, units: Sequence[unit_sources.Fresh], state: str) -> None:
     """Write units, side by side if they are many. Raises CommandError about the first refused."""
     calls = [
         (unit.name, {"options": rows(parse(unit.text)), "desiredState": state}) for unit in units
@@ -88,7 +88,7 @@ def _files(client: Client, word: str, again: bool) -> list[str]:
     )
 
 
-def _replace(client: Client, flags: Namespace, unit: sources.Fresh, state: str) -> None:
+def _replace(client: Client, flags: Namespace, unit: unit_sources.Fresh, state: str) -> None:
     """Have a unit run from another text, or from the old one again if that does not work."""
     starts = waiting.starts(client, [unit.name])
     _send(client, [unit], state)

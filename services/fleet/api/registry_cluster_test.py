@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from services.fleet.api import answers
+from services.fleet.api import journal_relay
 from services.fleet.api.cluster import Answer, Event, Question, Silent, Unavailable
 from services.fleet.api.inprocess import serving
-from services.fleet.api.stored import StoredCluster
-from services.fleet.api.testkit import BAD, Everything, running
+from services.fleet.api.registry_cluster import RegistryCluster
+from services.fleet.api.testkit import BAD, ClusterApi, running
 from services.fleet.ctl.testkit import converse
 from services.fleet.engine import leader
 from services.fleet.model import Desired, Machine, Placement, Removal, UnitState
@@ -68,7 +68,7 @@ def test_a_unit_that_has_to_leave_its_machine_first():
 
     async def body():
         registry, name = Registry(MemoryStore()), "a.service"
-        cluster, lease = StoredCluster(registry), await registry.store.grant(60)
+        cluster, lease = RegistryCluster(registry), await registry.store.grant(60)
         await registry.join(ONE, lease)
         await cluster.put(unit(name, HELLO, Desired.LAUNCHED))
         state = UnitState(name, ONE.number, "1" * 40, "loaded", "active", "running", 5.0)
@@ -162,8 +162,8 @@ def test_a_slow_answer_holds_up_no_other():
                 await may.wait()
             return f"{question.unit}\n-- status: 0\n".encode()
 
-        answering = asyncio.create_task(answers.answer(store, ONE.number, read))
-        cluster = StoredCluster(Registry(store))
+        answering = asyncio.create_task(journal_relay.answer(store, ONE.number, read))
+        cluster = RegistryCluster(Registry(store))
         await asyncio.sleep(0)  # It listens.
         slow = asyncio.create_task(cluster.ask(ONE.number, Question("slow.service")))
         await asked.wait()
@@ -176,11 +176,11 @@ def test_a_slow_answer_holds_up_no_other():
 
 
 def test_a_machine_that_is_silent(monkeypatch):
-    monkeypatch.setattr(answers, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(journal_relay, "PATIENCE_S", 0.01)
 
     async def body():
         with pytest.raises(Silent, match="does not answer"):
-            await StoredCluster(Registry(MemoryStore())).ask(ONE.number, Question("a.service", 7))
+            await RegistryCluster(Registry(MemoryStore())).ask(ONE.number, Question("a.service", 7))
 
     asyncio.run(body())
 
@@ -250,7 +250,7 @@ class Away(MemoryStore):
 
 def test_without_etcd():
     async def body():
-        cluster = StoredCluster(Registry(Away()))
+        cluster = RegistryCluster(Registry(Away()))
         for call in (cluster.units, cluster.machines, cluster.states, cluster.events):
             with pytest.raises(Unavailable):
                 await call()
@@ -264,7 +264,7 @@ def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
     everywhere = f"{HELLO}[X-Fleet]\nGlobal=true\n"
     (tmp_path / "hello.service").write_text(HELLO)
     (tmp_path / "all.service").write_text(everywhere)
-    with suppress(asyncio.CancelledError), serving(Everything(ONE, TWO)) as url:
+    with suppress(asyncio.CancelledError), serving(ClusterApi(ONE, TWO)) as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         converse(
             """
@@ -314,7 +314,7 @@ def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
 def test_fleetctl(tmp_path, monkeypatch, capfd):
     (tmp_path / "hello.service").write_text(HELLO)
     monkeypatch.chdir(tmp_path)
-    with suppress(asyncio.CancelledError), serving(Everything(ONE, TWO)) as url:
+    with suppress(asyncio.CancelledError), serving(ClusterApi(ONE, TWO)) as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         converse(
             """

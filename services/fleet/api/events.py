@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from services.fleet.api.cluster import Event, Known
+from services.fleet.api.cluster import Event, ScheduledUnit
 from services.fleet.model import Desired, Order, Unit, UnitState
 from services.fleet.registry import Item, Registry, changes
-from services.fleet.registry.feed import WRONG, unit_from
+from services.fleet.registry.feed import DECODE_ERRORS, unit_from
 
 _RUNS = ("active", "activating", "deactivating", "reloading")
 _OF_UNITS = ("units", "holder", "placed", "states")
@@ -32,29 +32,29 @@ def there(name: str, keys: Mapping[str, Item]) -> Sequence[str]:
     return f"placed/{machine}/{name}", f"states/{machine}/{name}"
 
 
-def as_known(unit: Unit, revision: int, keys: Mapping[str, Item]) -> Known:
-    """A unit, from the key of its holder and those of that machine. Raises one of WRONG."""
+def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> ScheduledUnit:
+    """A unit, from the key of its holder and those of that machine. Raises one of DECODE_ERRORS."""
     if unit.requirements.everywhere:
-        return Known(unit, unit.desired, revision=revision)
+        return ScheduledUnit(unit, unit.desired, revision=revision)
     where = there(unit.name, keys)
     if not where:
-        return Known(unit, revision=revision)
+        return ScheduledUnit(unit, revision=revision)
     told, said = (keys[key].value if key in keys else None for key in where)
     machine = where[0].split("/", 2)[1]
     order = changes.order_from(told) if told else None
     state = changes.state_from(machine, unit.name, said) if said else None
     if order and order.desired is Desired.INACTIVE is not unit.desired:
-        return Known(unit, revision=revision)  # It has to leave there before it is anywhere.
-    return Known(unit, current(order, state), machine, revision)
+        return ScheduledUnit(unit, revision=revision)  # It has to leave there before it is anywhere.
+    return ScheduledUnit(unit, current(order, state), machine, revision)
 
 
-class News:
+class EventTranslator:
     """What is lacking to tell of a unit is read once, and kept up to date by what is heard."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._keys: dict[str, Item] = {}
-        self._told: dict[str, Known] = {}
+        self._told: dict[str, ScheduledUnit] = {}
 
     async def hear(self, items: Sequence[Item]) -> Sequence[Event]:
         """What a change of these keys means: for units first. Raises StoreError."""
@@ -100,8 +100,8 @@ class News:
                 yield Event("unit", name, None)
                 continue
             try:
-                now = as_known(unit_from(name, item.value), item.revision, self._keys)
-            except WRONG:
+                now = as_scheduled(unit_from(name, item.value), item.revision, self._keys)
+            except DECODE_ERRORS:
                 continue  # Others wrote it.
             if self._told.get(name) != now:
                 self._told[name] = now

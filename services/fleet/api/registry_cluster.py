@@ -11,17 +11,17 @@ from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager
 
-from services.fleet.api import answers
+from services.fleet.api import journal_relay
 from services.fleet.api.cluster import (
     Answer,
     Event,
-    Known,
+    ScheduledUnit,
     Label,
     Question,
     Silent,
     Unavailable,
 )
-from services.fleet.api.news import News, as_known, there
+from services.fleet.api.events import EventTranslator, as_scheduled, there
 from services.fleet.engine import Cluster as View
 from services.fleet.engine import Ready, explain, step
 from services.fleet.model import Desired, Machine, Removal, Unit, UnitState
@@ -41,7 +41,7 @@ def _reaching() -> Iterator[None]:
         raise Unavailable(error.message, error.hint) from error
 
 
-class StoredCluster:
+class RegistryCluster:
     """See `services.fleet.api.cluster.Cluster`."""
 
     def __init__(self, registry: Registry) -> None:
@@ -55,15 +55,15 @@ class StoredCluster:
         with _reaching():
             return await self._registry.machines()
 
-    async def units(self) -> Sequence[Known]:
+    async def units(self) -> Sequence[ScheduledUnit]:
         """All units."""
         kinds = ("units/", "holder/", "placed/", "states/")
         with _reaching():
             units, *others = await asyncio.gather(*map(self._registry.store.read, kinds))
         keys = {item.key: item for items, _ in others for item in items}
-        return [as_known(unit, item.revision, keys) for unit, item in readable(units[0])]
+        return [as_scheduled(unit, item.revision, keys) for unit, item in readable(units[0])]
 
-    async def unit(self, name: str) -> Known | None:
+    async def unit(self, name: str) -> ScheduledUnit | None:
         """One of them."""
         with _reaching():
             keys = dict(await self._registry.get(f"units/{name}", f"holder/{name}"))
@@ -71,7 +71,7 @@ class StoredCluster:
             if item is None:
                 return None
             keys.update(await self._registry.get(*there(name, keys)))
-        return as_known(unit_from(name, item.value or b""), item.revision, keys)
+        return as_scheduled(unit_from(name, item.value or b""), item.revision, keys)
 
     async def states(self, unit: str = "") -> Sequence[UnitState]:
         """What machines say of their units, or of one."""
@@ -85,7 +85,7 @@ class StoredCluster:
         with _reaching():
             await self._registry.put(unit)
 
-    async def set_desired(self, name: str, desired: Desired, known: Known | None = None) -> None:
+    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
         """Want a unit to run, to be loaded, or to be nowhere."""
         with _reaching():
             stored = (known.unit, known.revision) if known else None
@@ -127,7 +127,7 @@ class StoredCluster:
         """What a machine has to say of a unit."""
         with _reaching():
             try:
-                return await answers.ask(self._registry.store, machine, question)
+                return await journal_relay.ask(self._registry.store, machine, question)
             except TimeoutError:
                 hint = "is fleet running there?"
                 raise Silent(f"machine {machine} does not answer", hint) from None
@@ -197,10 +197,10 @@ class StoredCluster:
         return self._follow(revision + 1)
 
     async def _follow(self, revision: int) -> AsyncIterator[Event]:
-        news = News(self._registry)
+        translator = EventTranslator(self._registry)
         try:
             async for items in self._registry.store.watch("", revision):
-                for event in await news.hear(items):
+                for event in await translator.hear(items):
                     yield event
         except StoreError:
             return  # Its reader asks again.

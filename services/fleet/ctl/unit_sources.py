@@ -47,9 +47,9 @@ def fresh(client: Client, arguments: list[str], command: str, replace: bool) -> 
     Raises CommandError: a unit is nowhere, or its file is not right.
     """
     named = {name: _template(name) for name in map(units.from_argument, arguments)}
-    known = dict(client.sight.units([name for name in named if named[name] is not None]))
+    known = dict(client.cache.units([name for name in named if named[name] is not None]))
     templates = {named[name] or name for name, unit in known.items() if unit is None}
-    known.update(client.sight.units(templates - known.keys()))
+    known.update(client.cache.units(templates - known.keys()))
     found = [_fresh(known, argument, command, replace) for argument in dict.fromkeys(arguments)]
     return [unit for unit in found if unit is not None]
 

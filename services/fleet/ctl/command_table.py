@@ -34,16 +34,16 @@ def _fields(default: str) -> Flag:
 
 
 COMMANDS = (
-    Command("cat", "UNIT", "print a unit's text as the cluster has it", "look:cat"),
-    Command("cordon", "MACHINE...", "have machines take no further unit", "nurse:cordon"),
+    Command("cat", "UNIT", "print a unit's text as the cluster has it", "inspection:cat"),
+    Command("cordon", "MACHINE...", "have machines take no further unit", "maintenance:cordon"),
     Command(
-        "destroy", "UNIT...", "stop units and forget them", "change:destroy", (ATTEMPTS, NO_BLOCK)
+        "destroy", "UNIT...", "stop units and forget them", "lifecycle:destroy", (ATTEMPTS, NO_BLOCK)
     ),
     Command(
-        *("drain", "MACHINE...", "move all units off machines, for service", "nurse:drain"),
+        *("drain", "MACHINE...", "move all units off machines, for service", "maintenance:drain"),
         (ATTEMPTS, NO_BLOCK),
     ),
-    Command("explain", "UNIT...", "why a unit is where it is, or why it waits", "look:explain"),
+    Command("explain", "UNIT...", "why a unit is where it is, or why it waits", "inspection:explain"),
     Command(
         *("fd-forward", "SOCKET", "carry standard input and output to a Unix socket"),
         "remote:fd_forward",
@@ -75,17 +75,17 @@ COMMANDS = (
         (FULL, NO_LEGEND, _fields("unit,machine,active,sub")),
     ),
     Command(
-        *("load", "UNIT...", "have units on machines, not started", "change:load"),
+        *("load", "UNIT...", "have units on machines, not started", "lifecycle:load"),
         (ATTEMPTS, NO_BLOCK, REPLACE, SIGN),
     ),
-    Command("rebalance", "", "move units from full machines to empty ones", "nurse:rebalance"),
+    Command("rebalance", "", "move units from full machines to empty ones", "maintenance:rebalance"),
     Command(
-        *("restart", "UNIT...", "stop and start units where they are", "change:restart"),
+        *("restart", "UNIT...", "stop and start units where they are", "lifecycle:restart"),
         (ATTEMPTS, NO_BLOCK),
     ),
     Command(
         *("rolling-restart", "UNIT...", "restart one after another; web@ is all its instances"),
-        *("nurse:rolling_restart", (ATTEMPTS,)),
+        *("maintenance:rolling_restart", (ATTEMPTS,)),
     ),
     Command(
         *("run", "--image IMAGE [-- COMMAND...]", "run a container somewhere", "containers:run"),
@@ -116,7 +116,7 @@ COMMANDS = (
         verbatim=2,
     ),
     Command(
-        *("start", "UNIT...", "have units run, sending them first if need be", "change:start"),
+        *("start", "UNIT...", "have units run, sending them first if need be", "lifecycle:start"),
         (ATTEMPTS, NO_BLOCK, REPLACE, SIGN),
     ),
     Command(
@@ -124,20 +124,20 @@ COMMANDS = (
         (SSH_PORT, Flag("no-block", False)),
     ),
     Command(
-        *("stop", "UNIT...", "have units stop where they are", "change:stop"),
+        *("stop", "UNIT...", "have units stop where they are", "lifecycle:stop"),
         (ATTEMPTS, NO_BLOCK),
     ),
     Command(
-        *("submit", "UNIT...", "send units without starting them", "change:submit"),
+        *("submit", "UNIT...", "send units without starting them", "lifecycle:submit"),
         (REPLACE, SIGN),
     ),
     Command(
-        *("top", "", "what machines have, and what their units ask for", "look:top"),
+        *("top", "", "what machines have, and what their units ask for", "inspection:top"),
         (Flag("once", False, "print it once"),),
     ),
-    Command("uncordon", "MACHINE...", "have machines take units again", "nurse:uncordon"),
+    Command("uncordon", "MACHINE...", "have machines take units again", "maintenance:uncordon"),
     Command(
-        *("unload", "UNIT...", "take units off their machines", "change:unload"),
+        *("unload", "UNIT...", "take units off their machines", "lifecycle:unload"),
         (ATTEMPTS, NO_BLOCK),
     ),
     Command("verify", "UNIT", "", "help:verify", needs_api=False),

@@ -16,7 +16,7 @@ from typing import Any
 from services.fleet.api.cluster import Answer, Question
 from services.fleet.registry import Change, Guard, Store, StoreError, changes
 
-log = logging.getLogger("strake.fleet.answers")
+log = logging.getLogger("strake.fleet.journal_relay")
 
 MOST_LINES = 2000
 MOST_BYTES = 512 << 10

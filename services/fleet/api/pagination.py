@@ -8,7 +8,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping, Sequence
 from typing import TypeVar
 
-from services.fleet.api.shapes import BodyError
+from services.fleet.api.schema import BodyError
 
 SIZE = 100
 LARGEST = 10_000

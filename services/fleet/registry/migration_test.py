@@ -10,7 +10,7 @@ import pytest
 from services.fleet.model import Desired, Machine
 from services.fleet.registry import Change, MemoryStore, Registry
 from services.fleet.registry.etcd import EtcdStore
-from services.fleet.registry.takeover import PREFIX, take_over
+from services.fleet.registry.migration import PREFIX, take_over
 from services.fleet.registry.testkit import etcd
 
 HELLO = "[Service]\nExecStart=/bin/hello\n"

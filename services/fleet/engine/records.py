@@ -37,7 +37,7 @@ class Shape:
         """Whether a machine with this metadata may come into question."""
         return all(metadata.get(key) in values for key, values in self.metadata)
 
-    def fondness(self, metadata: Mapping[str, str]) -> int:
+    def preference(self, metadata: Mapping[str, str]) -> int:
         """The weights of all wishes that a machine fulfils."""
         return sum(wish.weight for wish in self.wishes if metadata.get(wish.key) == wish.value)
 

@@ -13,7 +13,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.errors import ApiError, CommandError
-from services.fleet.ctl.line import Dial
+from services.fleet.ctl.connection import Dial
 
 _PORTS = {"http": 80, "https": 443}
 _MOST = 64
@@ -156,7 +156,7 @@ def _made_up() -> Iterator[str]:
     from services.fleet.api.__main__ import made_up
     from services.fleet.api.handler import Api
     from services.fleet.api.inprocess import serving
-    from services.fleet.api.memory import MemoryCluster
+    from services.fleet.api.memory_cluster import MemoryCluster
 
     with serving(Api(MemoryCluster(made_up(3)))) as url:
         yield url

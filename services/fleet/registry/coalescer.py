@@ -10,7 +10,7 @@ Question = TypeVar("Question")
 Answer = TypeVar("Answer")
 
 
-class Joined(Generic[Question, Answer]):
+class Coalescer(Generic[Question, Answer]):
     """`do` takes what several callers want, and has an answer for each. All hear of its errors."""
 
     def __init__(self, do: Callable[[Sequence[Question]], Awaitable[Sequence[Answer]]]) -> None:

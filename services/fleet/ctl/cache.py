@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 
 from services.fleet.ctl.client import Client, Json
-from services.fleet.ctl.stream import Stream
+from services.fleet.ctl.event_stream import Stream
 
 FEW = 8
 """Units that are asked for one by one; for more, all of the cluster are."""
@@ -16,7 +16,7 @@ _GATHER_S = 0.02
 """In which the news of many units come together."""
 
 
-class Sight:
+class Cache:
     """What was asked for is believed until this client changes something, or time passes.
 
     From `open` on the server's stream of changes keeps it up to date. Fleet 1.0 has none, and is

@@ -18,7 +18,7 @@ _LOOPBACK = "lo"
 _SIOCGIFADDR = 0x8915
 
 
-class MemberError(StrakeError):
+class MachineIdError(StrakeError):
     """This machine cannot take part."""
 
 
@@ -26,7 +26,7 @@ def number(path: Path = MACHINE_ID) -> str:
     """The machine's number. Raises MemberError."""
     found = path.read_text().strip() if path.exists() else ""
     if len(found) != 32 or not set(found) <= set("0123456789abcdef"):
-        raise MemberError(f"{path} has no number of a machine", "systemd-machine-id-setup")
+        raise MachineIdError(f"{path} has no number of a machine", "systemd-machine-id-setup")
     return found
 
 

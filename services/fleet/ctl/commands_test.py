@@ -10,7 +10,7 @@ import pytest
 from services.fleet.api import handler
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
-from services.fleet.api.memory import MemoryCluster
+from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.ctl import remote
 from services.fleet.ctl.testkit import converse, programs
 from services.fleet.model import Machine, Need

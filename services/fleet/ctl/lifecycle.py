@@ -10,8 +10,8 @@ from itertools import groupby
 from services.fleet.ctl import waiting
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import CommandError
-from services.fleet.ctl.sending import STATES, Sent, create
-from services.fleet.ctl.units import find, in_order, is_global, minds_others
+from services.fleet.ctl.submission import STATES, Sent, create
+from services.fleet.ctl.units import find, in_order, is_global, depends_on_order
 
 
 def submit(client: Client, flags: Namespace) -> int:
@@ -73,11 +73,11 @@ def destroy(client: Client, flags: Namespace) -> int:
         elif error.code != 404:  # It was gone already.
             print(f"Error destroying units: {error.message}", file=sys.stderr)
             status = 1
-    left = {} if flags.no_block else client.sight.units(destroyed)
+    left = {} if flags.no_block else client.cache.units(destroyed)
     for name in destroyed:
         deadline = waiting.Deadline(client, flags)
         while left.get(name) and deadline.pause():
-            left = client.sight.units(destroyed)
+            left = client.cache.units(destroyed)
         print(f"Destroyed {name}", flush=True)
     return status
 
@@ -157,7 +157,7 @@ def _say_triggered(names: Sequence[str], verb: str) -> None:
 
 def _want(client: Client, units: Sequence[Json], state: str) -> None:
     """Have units so: in their order where they say something of others. Raises ApiError."""
-    for minds, group in groupby(units, minds_others):
+    for minds, group in groupby(units, depends_on_order):
         calls = [(unit["name"], {"desiredState": state}) for unit in group]
         for error in client.set_units(calls, in_order=minds):
             if error is not None:
@@ -201,7 +201,7 @@ def _activate(client: Client, flags: Namespace, command: str) -> int:
 
 
 def _failed(client: Client, names: Sequence[str]) -> set[str]:
-    said = client.sight.states(names)
+    said = client.cache.states(names)
     return {name for name in names if any(map(_has_failed, said[name]))}
 
 

@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 
-from services.fleet.api.cluster import Answer, Event, Known, Label, Question
+from services.fleet.api.cluster import Answer, Event, ScheduledUnit, Label, Question
 from services.fleet.model import Desired, Machine, Removal, Unit, UnitState
 
 _BEHIND = 10_000
@@ -32,7 +32,7 @@ class MemoryCluster:
     def __init__(self, machines: Iterable[Machine], outcome: Outcome = running) -> None:
         self.outcome = outcome
         self._machines = {machine.number: machine for machine in machines}
-        self._units: dict[str, Known] = {}
+        self._units: dict[str, ScheduledUnit] = {}
         self._states: dict[tuple[str, str], UnitState] = {}
         self._readers: list[asyncio.Queue[Event | None]] = []
 
@@ -42,11 +42,11 @@ class MemoryCluster:
         """Who takes part now."""
         return tuple(self._machines.values())
 
-    async def units(self) -> Sequence[Known]:
+    async def units(self) -> Sequence[ScheduledUnit]:
         """All units."""
         return tuple(self._units.values())
 
-    async def unit(self, name: str) -> Known | None:
+    async def unit(self, name: str) -> ScheduledUnit | None:
         """One of them."""
         return self._units.get(name)
 
@@ -58,11 +58,11 @@ class MemoryCluster:
 
     async def put(self, unit: Unit) -> None:
         """Take a new unit, or another text for a known one."""
-        before = self._units.get(unit.name, Known(unit))
+        before = self._units.get(unit.name, ScheduledUnit(unit))
         self._settle(replace(before, unit=unit), unit.desired is Desired.LAUNCHED)
         self._settle_waiting()
 
-    async def set_desired(self, name: str, desired: Desired, known: Known | None = None) -> None:
+    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
         """Want a unit to run, to be loaded, or to be nowhere."""
         if found := self._units.get(name):
             self._settle(replace(found, unit=replace(found.unit, desired=desired)))
@@ -172,19 +172,19 @@ class MemoryCluster:
             if known.unit.desired is not Desired.INACTIVE and (everywhere or not known.machine):
                 self._settle(known)
 
-    def _settle(self, known: Known, again: bool = False) -> None:
+    def _settle(self, known: ScheduledUnit, again: bool = False) -> None:
         """Have a unit where it belongs and as it is wanted."""
         unit, wanted = known.unit, known.unit.desired
         places: tuple[str, ...] = ()
         if wanted is Desired.INACTIVE:
-            known = Known(unit)
+            known = ScheduledUnit(unit)
         elif unit.requirements.everywhere:
             places = tuple(m for m, row in self._machines.items() if self._serves(row, unit))
-            known = Known(unit, wanted)
+            known = ScheduledUnit(unit, wanted)
         else:
             machine = known.machine or self._choose(unit)
             places = (machine,) if machine else ()
-            known = Known(unit, wanted if machine else Desired.INACTIVE, machine)
+            known = ScheduledUnit(unit, wanted if machine else Desired.INACTIVE, machine)
         if self._units.get(unit.name) != known:
             self._units[unit.name] = known
             self._tell(Event("unit", unit.name, known))

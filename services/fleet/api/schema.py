@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from services.fleet.api.cluster import Event, Known
+from services.fleet.api.cluster import Event, ScheduledUnit
 from services.fleet.model import Desired, Machine, Need, Option, UnitState
 from services.fleet.unit import parse
 from tools.errors import StrakeError
@@ -31,7 +31,7 @@ def _options(text: str) -> Sequence[Json]:
     ]
 
 
-def unit_json(known: Known) -> Json:
+def unit_json(known: ScheduledUnit) -> Json:
     """A unit; `restarted` is ours."""
     unit = known.unit
     return _filled(
@@ -78,7 +78,7 @@ def event_json(event: Event) -> Json:
     if event.machine:
         shown["machineID"] = event.machine
     match event.value:
-        case Known() as known:
+        case ScheduledUnit() as known:
             shown["unit"] = unit_json(known)
         case Machine() as machine:
             shown["machine"] = machine_json(machine)

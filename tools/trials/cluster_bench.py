@@ -9,7 +9,7 @@ from statistics import median
 
 from tools.bench import Row
 from tools.lab import System
-from tools.trials import history
+from tools.trials import unit_history
 
 SYSTEMS = 5
 TTL_S = 30
@@ -49,7 +49,7 @@ def follow(systems: Sequence[System], say: Callable[[str], object]) -> Iterator[
     yield from _rest(systems)
     say("a machine without power")
     victim, since = others[-1], time.time()
-    ran = history.running(history.gather([victim]))
+    ran = unit_history.running(unit_history.gather([victim]))
     lost = [unit for unit in units if ran[unit]]
     victim.run("systemctl --force --force poweroff", check=False)
     took = _until(systems[:-1], lost, since)
@@ -67,7 +67,7 @@ def _until(systems: Sequence[System], units: Sequence[str], since: float) -> flo
     """Seconds until the last of these units had begun on one of the systems."""
     end = time.monotonic() + 4 * TTL_S
     while True:
-        took = history.elsewhere(history.gather(systems), units, "", since)
+        took = unit_history.elsewhere(unit_history.gather(systems), units, "", since)
         if took < math.inf or time.monotonic() > end:
             return took
         time.sleep(1.0)

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from services.fleet.agent.files import Files
+from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.systemd import unescaped
 
 
 def test_what_a_later_agent_finds(tmp_path):
     place, links = tmp_path / "fleet", tmp_path / "systemd"
-    first = Files(place, links)
+    first = UnitFiles(place, links)
     first.write("web@1.service", "[Service]\n")
     first.lease = 12.5
     noted = first.note_start("web@1.service", 100.00001)
     assert noted >= 100.00001
-    later = Files(place, links)
+    later = UnitFiles(place, links)
     assert list(later.units()) == [("web@1.service", "[Service]\n")]
     assert (links / "web@1.service").read_text() == "[Service]\n"
     assert (later.started("web@1.service"), later.lease) == (noted, 12.5)
@@ -36,7 +36,7 @@ Alias=w.service
 
 def test_install(tmp_path):
     links = tmp_path / "systemd"
-    files = Files(tmp_path / "fleet", links)
+    files = UnitFiles(tmp_path / "fleet", links)
     (links / "hello.service.requires").mkdir(parents=True)
     (links / "hello.service.requires/other.service").touch()
     files.write("web@1.service", INSTALL)
@@ -57,7 +57,7 @@ def test_install(tmp_path):
 
 
 def test_only_its_own_links_are_removed(tmp_path):
-    files = Files(tmp_path / "fleet", tmp_path / "systemd")
+    files = UnitFiles(tmp_path / "fleet", tmp_path / "systemd")
     files.write("web.service", "")
     (tmp_path / "systemd/web.service").unlink()
     (tmp_path / "systemd/web.service").write_text("somebody else's")

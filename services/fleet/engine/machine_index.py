@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from services.fleet.engine.parts import Host, Shape, count
+from services.fleet.engine.records import Host, Shape, count
 from services.fleet.engine.ranking import Fit, Ranking
 
 WISH_WEIGHT = 10
@@ -56,7 +56,7 @@ class Spread:
         return self.counts.get(self.values[number], 0)
 
 
-class Choice:
+class MachineIndex:
     """All machines in all orders that were asked for."""
 
     def __init__(self) -> None:
@@ -175,6 +175,6 @@ class Choice:
             return by_load
 
         def by_wishes(index: int) -> int:
-            return by_load(index) - WISH_WEIGHT * shape.fondness(hosts[index].machine.metadata)
+            return by_load(index) - WISH_WEIGHT * shape.preference(hosts[index].machine.metadata)
 
         return by_wishes

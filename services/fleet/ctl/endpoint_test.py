@@ -10,7 +10,7 @@ from services.etcd.transport.tls import TlsConfig
 from services.fleet.api.access import Access, Role
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
-from services.fleet.api.memory import MemoryCluster
+from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.ctl import ssh
 from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.errors import CommandError

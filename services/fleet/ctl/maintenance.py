@@ -6,7 +6,7 @@ import sys
 from argparse import Namespace
 
 from services.fleet.ctl import waiting
-from services.fleet.ctl.change import restart_one
+from services.fleet.ctl.lifecycle import restart_one
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.columns import machine_label
 from services.fleet.ctl.errors import CommandError
@@ -56,7 +56,7 @@ def drain(client: Client, flags: Namespace) -> int:
 def _await_moved(client: Client, flags: Namespace, number: str, names: list[str]) -> None:
     deadline, told = waiting.Deadline(client, flags), False
     while names:
-        for name, unit in client.sight.units(names).items():
+        for name, unit in client.cache.units(names).items():
             where = unit.get("machineID", "") if unit else ""
             if unit and where not in ("", number):
                 print(f"Unit {name} moved to {place(client, where)}", flush=True)

@@ -7,7 +7,7 @@ import math
 
 import pytest
 
-from tools.trials.history import COMMAND, Run, elsewhere, running, runs, stopped, twice
+from tools.trials.unit_history import COMMAND, Run, elsewhere, running, runs, stopped, twice
 
 STARTED, ENDED, FAILED = (word.partition("=")[2] for word in COMMAND.split()[-3:])
 

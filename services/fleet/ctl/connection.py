@@ -12,7 +12,7 @@ Dial = Callable[[], socket.socket]
 """Raises ApiError."""
 
 
-class Line:
+class Connection:
     """A request is sent, and its answer received, before the next one."""
 
     def __init__(self, dial: Dial) -> None:
@@ -63,7 +63,7 @@ class Line:
             self.close()
         return status, headers, answer
 
-    def have_patience(self, seconds: float) -> None:
+    def extend_timeout(self, seconds: float) -> None:
         """Wait at least so long for answers on the connection that there is."""
         if self._socket is not None and (patience := self._socket.gettimeout()):
             self._socket.settimeout(max(patience, seconds))

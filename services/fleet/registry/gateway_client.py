@@ -91,7 +91,7 @@ _FAILURES = (OSError, EOFError, ValueError, IndexError, asyncio.LimitOverrunErro
 """No answer, or none of a server that speaks HTTP. A time-out is an OSError too."""
 
 
-class Cluster:
+class GatewayClient:
     """The members of an etcd cluster. Every method may raise StoreError."""
 
     def __init__(self, access: Access) -> None:

@@ -10,9 +10,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from services.fleet import unit as units
-from services.fleet.agent.files import Files, now
+from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.agent.reconcile import RUNNING, Local
-from services.fleet.agent.systemd import Said, Systemd, SystemdError
+from services.fleet.agent.systemd import UnitStatus, Systemd, SystemdError
 from services.fleet.model import CutOff, Unit, UnitState
 
 log = logging.getLogger("strake.fleet.agent")
@@ -23,18 +23,18 @@ _AGAIN_S = 5.0
 """Between looks at a unit that is stopping, should nobody tell that it has."""
 
 
-class Units:
+class UnitManager:
     """Their states are kept up to date while `follow` runs. Raises SystemdError, BusError."""
 
-    def __init__(self, number: str, files: Files, systemd: Systemd) -> None:
+    def __init__(self, number: str, files: UnitFiles, systemd: Systemd) -> None:
         self.local: dict[str, Local] = {}
         self.changed: Callable[[], None] = lambda: None
         """Called when states may be new."""
         self._number, self._files, self._systemd = number, files, systemd
         self._since: dict[str, float] = {}
         self._heard: set[str] = set()
-        self._news = asyncio.Event()
-        self._looked = asyncio.Event()
+        self._wakeup = asyncio.Event()
+        self._refreshed = asyncio.Event()
 
     async def open(self) -> None:
         """Find what an earlier agent left."""
@@ -45,17 +45,17 @@ class Units:
                 log.warning("cannot read %s: %s", name, error)
                 found = Unit(name, text)
             self._add(found)
-        await self._look(tuple(self.local))
+        await self._refresh(tuple(self.local))
 
     async def follow(self) -> None:
         """Learn of changes, for as long as this runs."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._systemd.watch(self._hear), name="fleet-systemd")
             while True:
-                await self._news.wait()
-                self._news.clear()
+                await self._wakeup.wait()
+                self._wakeup.clear()
                 names, self._heard = self._heard, set()
-                await self._look(names)
+                await self._refresh(names)
 
     async def load(self, unit: Unit) -> None:
         """Have systemd know a unit."""
@@ -65,7 +65,7 @@ class Units:
         pulled = any(not link.startswith(_UP) for link in units.links(unit.name, unit.text))
         if pulled or await self._systemd.is_stale(unit.name):
             await self._systemd.reload()
-        await self._look([unit.name])
+        await self._refresh([unit.name])
 
     async def start(self, name: str, asked: float = 0.0) -> None:
         """Start a unit, or start it anew if it was started before `asked`."""
@@ -76,7 +76,7 @@ class Units:
             log.warning("cannot start %s: %s", name, error.message)
         # Noted when systemd has it: whoever is killed before that does it once more.
         self._since[name] = self._files.note_start(name, max(time.time(), asked))
-        await self._look([name])
+        await self._refresh([name])
 
     async def stop(self, name: str, by: float | None = None) -> None:
         """Stop a unit, and kill what is left of it at a time on the clock of `now`."""
@@ -84,17 +84,17 @@ class Units:
         self._files.note_stop(name)
         self._since[name] = 0.0
         await self._systemd.stop(name)
-        await self._look([name])
+        await self._refresh([name])
         while self.local[name].state.active in RUNNING:
             left = _AGAIN_S if by is None else by - now()
             if left <= 0:
                 await self._systemd.kill(name)
-            looked = self._looked
+            refreshed = self._refreshed
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(left, _AGAIN_S) if left > 0 else _AGAIN_S):
-                    await looked.wait()
+                    await refreshed.wait()
                     continue
-            await self._look([name])
+            await self._refresh([name])
 
     async def unload(self, name: str) -> None:
         """Have systemd forget a unit."""
@@ -126,20 +126,20 @@ class Units:
         """A unit has changed; perhaps all have, if it has no name."""
         self._heard.update({name} & self.local.keys() if name else self.local)
         if self._heard:
-            self._news.set()
+            self._wakeup.set()
 
-    async def _look(self, names: Iterable[str]) -> None:
+    async def _refresh(self, names: Iterable[str]) -> None:
         known = [name for name in names if name in self.local]
         if not known:
             return
-        for name, said in (await self._systemd.look(known)).items():
+        for name, said in (await self._systemd.status(known)).items():
             if name in self.local:
                 self._take(name, said)
-        looked, self._looked = self._looked, asyncio.Event()
-        looked.set()
+        refreshed, self._refreshed = self._refreshed, asyncio.Event()
+        refreshed.set()
         self.changed()
 
-    def _take(self, name: str, said: Said) -> None:
+    def _take(self, name: str, said: UnitStatus) -> None:
         before, since = self.local[name], self._since[name]
         active, sub = said.active, said.sub
         if since and said.load != "loaded" and active not in RUNNING:

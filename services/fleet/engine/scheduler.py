@@ -32,7 +32,7 @@ from services.fleet.engine.events import (
     UnitGone,
     UnitSet,
 )
-from services.fleet.engine.parts import UP, Host, Job
+from services.fleet.engine.records import UP, Host, Job
 from services.fleet.engine.rollout import Rollout
 from services.fleet.model import CutOff, Desired, Order, Placement, Removal, Unit, UnitState
 

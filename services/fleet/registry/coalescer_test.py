@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from services.fleet.registry.joined import Joined
+from services.fleet.registry.coalescer import Coalescer
 
 
 class Slow:
@@ -25,7 +25,7 @@ def run(test):
     async def body():
         slow = Slow()
         async with asyncio.timeout(60):
-            await test(slow, Joined(slow))
+            await test(slow, Coalescer(slow))
 
     asyncio.run(body())
 

@@ -28,7 +28,7 @@ def now() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-class Files:
+class UnitFiles:
     """The files below one directory."""
 
     def __init__(self, place: Path = PLACE, links: Path = LINKS) -> None:
