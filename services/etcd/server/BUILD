@@ -21,6 +21,11 @@ python_tests(
             "timeout": 900,
         },
         "certificates_test.py": {"dependencies": [":server"], "timeout": 300},
+        "discovery_url_test.py": {
+            "dependencies": [":server"],
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
+            "timeout": 300,
+        },
         "disk_test.py": {
             "dependencies": [":server"],
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],

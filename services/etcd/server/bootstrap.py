@@ -19,7 +19,7 @@ from services.etcd.api.state_machine import StateMachine
 from services.etcd.mvcc.errors import DamagedDumpError
 from services.etcd.raft.model import ConfState, HardState
 from services.etcd.server.config import Config
-from services.etcd.server.discovery import find_members
+from services.etcd.server.discovery_srv import find_members
 from services.etcd.server.errors import BootstrapError, PeerError
 from services.etcd.server.ids import cluster_id, member_id
 from services.etcd.server.initial_cluster import check_founding, check_joining, find_joining
@@ -73,6 +73,11 @@ async def prepare(config: Config, data: DataDir, machine: StateMachine, ask: Ask
     config = find_members(config)
     if config.joins:
         return await _join(config, data, machine, ask)
+    if config.extra["discovery"]:
+        # Imported late: few starts need an HTTP client.
+        from services.etcd.server.discovery_url import discover
+
+        config = await discover(config)
     return await _found(config, data, machine, ask)
 
 

@@ -14,6 +14,7 @@ from services.etcd.server.options import BY_NAME, duration
 from services.etcd.urls import check_bindable, check_reachable, read_urls
 
 DEFAULT_QUOTA = 2 << 30
+_DISCOVERY_URL = re.compile(r"https?://([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(/[!-~]*)?", re.ASCII)
 MAX_ELECTION_MS = 50_000
 
 
@@ -89,8 +90,7 @@ def configure(parsed: Parsed) -> Config:
             f"--election-timeout[{election}ms] is too long, and should be set less than "
             f"{MAX_ELECTION_MS}ms"
         )
-    if v["discovery_srv"] and v["initial_cluster"]:
-        raise OptionError("--initial-cluster and --discovery-srv are mutually exclusive")
+    _check_discovery(v)
     if not v["experimental_compact_hash_check_time"]:
         raise OptionError("--experimental-compact-hash-check-time must be >0 (set to 0s)")
     _check_urls(v)
@@ -110,7 +110,7 @@ def configure(parsed: Parsed) -> Config:
             if "initial_cluster" in parsed.given
             else {name or BY_NAME["name"].default: advertised}
         ),
-        token=v["initial_cluster_token"],
+        token=v["discovery"] or v["initial_cluster_token"],
         joins=v["initial_cluster_state"] == "existing",
         heartbeat=heartbeat / 1000,
         election=election / 1000,
@@ -152,6 +152,17 @@ def _check_urls(v: Mapping[str, Any]) -> None:
             check(v[BY_NAME[name].field])
         except ValueError as wrong:
             raise OptionError(f"--{name}: {wrong}") from None
+
+
+def _check_discovery(v: Mapping[str, Any]) -> None:
+    ways = [name for name in ("initial_cluster", "discovery", "discovery_srv") if v[name]]
+    if len(ways) > 1:
+        flags = " and ".join(f"--{name.replace('_', '-')}" for name in ways)
+        raise OptionError(f"{flags} are mutually exclusive")
+    if v["discovery"] and not _DISCOVERY_URL.fullmatch(v["discovery"]):
+        raise OptionError(
+            f"--discovery {v['discovery']!r} is no http or https URL", "want https://HOST/TOKEN"
+        )
 
 
 def _compaction(mode: str, retention: str) -> Compaction:

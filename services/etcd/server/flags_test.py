@@ -136,7 +136,7 @@ def test_a_configuration_file_stands_alone(tmp_path: Path) -> None:
         (["--max-txn-ops=many"], "invalid value 'many' for --max-txn-ops"),
         (["--pre-vote=perhaps"], "it must be true or false"),
         (["--initial-cluster-state=old"], "it must be one of new, existing"),
-        (["--discovery=http://h:1"], "--discovery is not offered"),
+        (["--proxy=readonly"], "--proxy is not offered"),
     ],
 )
 def test_what_is_wrong_is_said(argv: list[str], message: str) -> None:

@@ -63,7 +63,13 @@ async def serve(config: Config) -> int:
     data = DataDir(config.data_dir, config.wal_dir, not config.extra["unsafe_no_fsync"])
     ports = ClientPorts(config, client_tls)
     peer_sockets = {url: bind_url(url) for url in config.listen_peer_urls}
-    start_state = await bootstrap.prepare(config, data, machine, _asker(contexts.client))
+    preparing = asyncio.create_task(bootstrap.prepare(config, data, machine, _asker(contexts.client)))
+    # Discovery waits for other members, for any time.
+    stopped.add_done_callback(lambda _: preparing.cancel())
+    await asyncio.wait((preparing,))
+    if preparing.cancelled():
+        return 0
+    start_state = preparing.result()
     if config.extra["force_new_cluster"]:
         start_state = force_new_cluster.reduce(data, machine, start_state)
     node = Node(config, _settings(config), data, machine, start_state, contexts, ports.flush)

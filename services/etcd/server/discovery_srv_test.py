@@ -11,7 +11,7 @@ from services.etcd.api.cluster import Member
 from services.etcd.api.state_machine import StateMachine
 from services.etcd.server.bootstrap import prepare
 from services.etcd.server.config import Config, configure
-from services.etcd.server.discovery import find_members
+from services.etcd.server.discovery_srv import find_members
 from services.etcd.server.errors import BootstrapError, OptionError, PeerError
 from services.etcd.server.flags import parse
 from services.etcd.server.ids import cluster_id, member_id
