@@ -19,7 +19,7 @@ from services.etcd.server.flags import parse
 from services.etcd.server.ids import member_id
 from services.etcd.torture.processes import LocalCluster, Member, Program, ours
 from tools import ports
-from tools.testprograms import programs
+from tools.testkit_programs import programs
 
 PEER = "http://127.0.0.1:1"
 

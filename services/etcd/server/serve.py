@@ -63,7 +63,9 @@ async def serve(config: Config) -> int:
     data = DataDir(config.data_dir, config.wal_dir, not config.extra["unsafe_no_fsync"])
     ports = ClientPorts(config, client_tls)
     peer_sockets = {url: bind_url(url) for url in config.listen_peer_urls}
-    preparing = asyncio.create_task(bootstrap.prepare(config, data, machine, _asker(contexts.client)))
+    preparing = asyncio.create_task(
+        bootstrap.prepare(config, data, machine, _asker(contexts.client))
+    )
     # Discovery waits for other members, for any time.
     stopped.add_done_callback(lambda _: preparing.cancel())
     await asyncio.wait((preparing,))

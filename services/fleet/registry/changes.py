@@ -39,7 +39,7 @@ def dump(value: Any) -> bytes:
 
 
 def load(value: bytes) -> dict[str, Any]:
-    """The reverse. Raises ValueError."""
+    """The fields of a JSON object. Raises ValueError."""
     fields = json.loads(value)
     if not isinstance(fields, dict):
         raise ValueError("not an object")
@@ -164,7 +164,7 @@ def need_value(need: Need) -> dict[str, Any]:
 
 
 def need_from(fields: dict[str, Any]) -> Need:
-    """The reverse of `need_value`."""
+    """Room or need as it was stored."""
     ports = frozenset(fields.get("ports", ()))
     return Need(fields.get("cpu", 0.0), fields.get("memory", 0), fields.get("disk", 0), ports)
 

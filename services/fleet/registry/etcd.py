@@ -21,7 +21,7 @@ from services.fleet.registry.store import PREFIX, Change, Guard, Item, StoreErro
 
 
 class EtcdStore:
-    """See `services.fleet.registry.store.Store`."""
+    """A `Store` below a prefix, over gRPC."""
 
     def __init__(self, client: Client, prefix: str = PREFIX) -> None:
         self._client, self._prefix = client, prefix

@@ -55,7 +55,7 @@ class Reader:
     def _event(self, kind: str, name: str, value: bytes | None) -> Event | None:
         if kind == "units":
             return UnitGone(name) if value is None else UnitSet(unit_from(name, value))
-        if kind in ("machines", "changed"):
+        if kind in ("machines", "changed") and "/" not in name:  # Else it is of fleet 1.0.
             return self._machine(
                 self._machines if kind == "machines" else self._changed, name, value
             )

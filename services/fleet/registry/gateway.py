@@ -14,7 +14,7 @@ _NOT_FOUND = 404
 
 
 class GatewayStore:
-    """See `services.fleet.registry.store.Store`."""
+    """A `Store` below a prefix, over HTTP and JSON."""
 
     def __init__(self, client: GatewayClient, prefix: str = PREFIX) -> None:
         self._client, self._prefix = client, prefix

@@ -26,6 +26,8 @@ _SPARE = 4
 _ALIVE = ((socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 3), (socket.TCP_KEEPCNT, 3))
 """A connection on which nothing is said is given up after so many seconds without an answer."""
 _UNAVAILABLE, _UNAUTHENTICATED = 503, 401
+_OLD_TOKEN = "revision of auth store is old"
+"""Said of a JWT once users or roles have changed."""
 _PORT = 2379
 
 
@@ -84,7 +86,8 @@ class _Connection:
         while size := int((await self._reader.readline()).partition(b";")[0], 16):
             yield await self._reader.readexactly(size)
             await self._reader.readline()
-        await self._reader.readline()
+        while (await self._reader.readline()).strip():
+            pass  # Trailers.
 
 
 _FAILURES = (OSError, EOFError, ValueError, IndexError, asyncio.LimitOverrunError)
@@ -107,11 +110,22 @@ class GatewayClient:
 
     async def ask(self, path: str, question: Json, *, changes: bool = False) -> Json:
         """The answer to a question; `changes` says that asking twice could do harm."""
+        try:
+            return await self._ask_any(path, question, changes)
+        except Refused as error:
+            stale = error.status == _UNAUTHENTICATED or _OLD_TOKEN in error.message
+            if not (stale and self._access.username):
+                raise
+        self._token = ""
+        return await self._ask_any(path, question, changes)
+
+    async def _ask_any(self, path: str, question: Json, changes: bool) -> Json:
         faults = []
         for _ in self._access.servers:
-            sent = False
+            sent, url = False, self._url
             try:
                 async with asyncio.timeout(self._access.request_timeout):
+                    await self._log_in()
                     connection = await self._connection()
                     sent = True
                     return await self._answer(connection, path, question)
@@ -120,22 +134,23 @@ class GatewayClient:
                     raise
                 faults.append(error.message)
             except _FAILURES as error:
-                faults.append(f"{self._url}: {_reason(error)}")
-            self._next()
+                faults.append(f"{url}: {_reason(error)}")
+            self._leave(url)
             if sent and changes:
                 break
         raise StoreError(faults[-1], "; ".join(faults[:-1]))
 
     async def listen(self, path: str, question: Json) -> AsyncGenerator[Json, None]:
         """Answers for as long as somebody listens."""
+        url = self._url
         try:
             async with asyncio.timeout(self._access.request_timeout):
+                await self._log_in()
                 connection = await self._connect()
                 status = await connection.ask(self._request(path, question))
         except _FAILURES as error:
-            fault = f"{self._url}: {_reason(error)}"
-            self._next()
-            raise StoreError(fault) from error
+            self._leave(url)
+            raise StoreError(f"{url}: {_reason(error)}") from error
         rest = b""
         try:
             async for data in connection.body():
@@ -145,9 +160,9 @@ class GatewayClient:
                     if "result" not in answer:
                         raise Refused(status, _message(answer))
                     yield answer["result"]
-            raise StoreError(f"{self._url} has hung up")
+            raise StoreError(f"{url} has hung up")
         except _FAILURES as error:
-            raise StoreError(f"{self._url}: {_reason(error)}") from error
+            raise StoreError(f"{url}: {_reason(error)}") from error
         finally:
             connection.close()
 
@@ -155,10 +170,17 @@ class GatewayClient:
     def _url(self) -> str:
         return self._access.servers[self._first]
 
-    def _next(self) -> None:
-        """Turn to the next member."""
-        self.close()
-        self._first = (self._first + 1) % len(self._access.servers)
+    def _leave(self, failed: str) -> None:
+        """Turn to the next member, unless another request that failed there has done so."""
+        if failed == self._url:
+            self.close()
+            self._first = (self._first + 1) % len(self._access.servers)
+
+    async def _log_in(self) -> None:
+        if self._access.username and not self._token:
+            who = {"name": self._access.username, "password": self._access.password}
+            answer = await self._answer(await self._connection(), "auth/authenticate", who)
+            self._token = answer["token"]
 
     async def _answer(self, connection: _Connection, path: str, question: Json) -> Json:
         whole = False
@@ -171,9 +193,7 @@ class GatewayClient:
                 self._spare.append(connection)
             else:
                 connection.close()
-        if status == _UNAUTHENTICATED and self._token:
-            self._token = ""  # The next question comes with a new one.
-        if status != 200:
+        if status != 200 or "error" in answer:  # Streams tell of errors after their status.
             raise Refused(status, _message(answer))
         return dict(answer)
 
@@ -195,12 +215,7 @@ class GatewayClient:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in _ALIVE:
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
-        connection = _Connection(reader, writer)
-        if self._access.username and not self._token:
-            who = {"name": self._access.username, "password": self._access.password}
-            self._token = (await self._answer(connection, "auth/authenticate", who))["token"]
-            return await self._connection()
-        return connection
+        return _Connection(reader, writer)
 
     def _context(self) -> ssl.SSLContext:
         import ssl

@@ -82,7 +82,7 @@ class Keys:
 
 
 class MemoryStore:
-    """See `services.fleet.registry.store.Store`. Leases end when they are revoked."""
+    """A `Store` without a clock. Leases end when they are revoked."""
 
     def __init__(self) -> None:
         self.keys = Keys()

@@ -75,8 +75,7 @@ def _units(jobs: Iterable[Item], texts: Iterable[Item]) -> Iterator[Unit]:
 def _metadata(items: Iterable[Item]) -> dict[str, dict[str, str]]:
     found: dict[str, dict[str, str]] = {}
     for item in items:
-        _, number, kind, *key = item.key.split("/")
-        if kind == "metadata" and len(key) == 1:
-            text = (item.value or b"").decode("utf-8", "replace")
-            found.setdefault(number, {})[key[0]] = text
+        match item.key.split("/"):
+            case [_, number, "metadata", key]:
+                found.setdefault(number, {})[key] = (item.value or b"").decode("utf-8", "replace")
     return found

@@ -68,6 +68,20 @@ def test_units_are_taken_over_once(tmp_path):
     asyncio.run(body())
 
 
+def test_both_versions_may_have_one_prefix(caplog):
+    async def body():
+        store = MemoryStore()
+        registry = Registry(store)
+        await store.commit(stored(OLD))
+        await registry.join(Machine(NUMBER), await store.grant(60))
+        await registry.open(store)
+        assert len(await registry.units()) == 2
+        assert await registry.machines() == (Machine(NUMBER, metadata={"disk": "ssd"}),)
+
+    asyncio.run(body())
+    assert "cannot read" not in caplog.text
+
+
 BROKEN = {
     "no text": {"unit/" + sha1(OTHER.encode()).hexdigest(): "{}"},
     "no JSON": {"job/x.service/object": "{"},

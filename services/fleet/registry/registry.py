@@ -9,10 +9,10 @@ from dataclasses import replace
 from services.fleet.engine.events import Held, MachineSet
 from services.fleet.model import Desired, Machine, Placement, Removal, Unit, UnitState
 from services.fleet.registry import changes
-from services.fleet.registry.feed import Feed, Reader, held, readable, refusals, unit_from
 from services.fleet.registry.coalescer import Coalescer
-from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
+from services.fleet.registry.feed import Feed, Reader, held, readable, refusals, unit_from
 from services.fleet.registry.migration import take_over
+from services.fleet.registry.store import Change, Guard, Item, Store, StoreError
 
 log = logging.getLogger("strake.fleet.registry")
 

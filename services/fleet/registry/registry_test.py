@@ -1,4 +1,4 @@
-"""The registry on a dictionary and on our etcd: what is true of one is true of the other."""
+"""The registry on a dictionary, on our etcd and on upstream's: all behave alike."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from services.fleet.model import (
     UnitState,
 )
 from services.fleet.registry import Change, Guard, MemoryStore, Registry, StoreError, changes
-from services.fleet.registry.testkit import etcd, gateway
+from services.fleet.registry.testkit import etcd, gateway, upstream_node
 
 A = Machine("a" * 32, "10.0.0.1", {"zone": "x"}, Need(cpu=4, memory=1 << 30))
 B = Machine("b" * 32, "10.0.0.2", {"zone": "y"})
@@ -33,7 +33,11 @@ async def memory(directory):
     yield MemoryStore()
 
 
-@pytest.fixture(params=[memory, etcd, gateway], ids=["memory", "etcd", "gateway"])
+def upstream(directory):
+    return gateway(directory, upstream_node)
+
+
+@pytest.fixture(params=[memory, etcd, gateway, upstream])
 def play(request, tmp_path):
     def run(test):
         async def body():

@@ -1,9 +1,9 @@
-"""For tests: a node of our etcd that serves clients in this very loop."""
+"""For tests: a node of our etcd that serves clients in this very loop, or upstream's."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +21,14 @@ from services.etcd.server.flags import parse
 from services.etcd.server.node import Node
 from services.etcd.server.peers.hub import Contexts
 from services.etcd.storage.layout import DataDir
-from services.fleet.registry.gateway_client import Access, GatewayClient
+from services.etcd.torture.processes import LocalCluster, Program
 from services.fleet.registry.etcd import EtcdStore
 from services.fleet.registry.gateway import GatewayStore
+from services.fleet.registry.gateway_client import Access, GatewayClient
 from tools import ports
+from tools.testkit_programs import programs
+
+Server = Callable[[Path], AbstractAsyncContextManager[str]]
 
 
 @asynccontextmanager
@@ -37,9 +41,9 @@ async def etcd(directory: Path) -> AsyncIterator[EtcdStore]:
 
 
 @asynccontextmanager
-async def gateway(directory: Path) -> AsyncIterator[GatewayStore]:
-    """The same by way of its JSON gateway."""
-    async with node(directory) as url:
+async def gateway(directory: Path, server: Server | None = None) -> AsyncIterator[GatewayStore]:
+    """A store on the JSON gateway of one node; `server` is `node` unless given."""
+    async with (server or node)(directory) as url:
         cluster = GatewayClient(Access((url,), request_timeout=30.0))
         try:
             yield GatewayStore(cluster)
@@ -77,6 +81,16 @@ async def node(directory: Path) -> AsyncIterator[str]:
     finally:
         await doors.close(0.0)
         await node.stop()
+
+
+@asynccontextmanager
+async def upstream_node(directory: Path) -> AsyncIterator[str]:
+    """A cluster of one process of upstream etcd, at this URL."""
+    program = Program("etcd", (str(programs("peers") / "etcd"),))
+    flags = ("--heartbeat-interval=10", "--election-timeout=100")
+    with LocalCluster(program, directory, 1, flags) as cluster:
+        cluster.wait_healthy()
+        yield cluster.members[0].client_url
 
 
 async def _ask_nobody(url: str) -> dict[str, Any]:
