@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from importlib import import_module
 
 from services.fleet.ctl import flags as flagged
+from services.fleet.ctl.command_table import COMMANDS, Command, command
 from services.fleet.ctl.errors import CommandError, UsageError
 from services.fleet.ctl.flags import GLOBAL, HELP, VERSION
-from services.fleet.ctl.command_table import COMMANDS, Command, command
 
 _OLD = {"etcd_keyfile": "key_file", "etcd_certfile": "cert_file", "etcd_cafile": "ca_file"}
 

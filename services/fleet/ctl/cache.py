@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any, Protocol
 
-from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.event_stream import Stream
+
+Json = dict[str, Any]
 
 FEW = 8
 """Units that are asked for one by one; for more, all of the cluster are."""
@@ -16,6 +18,22 @@ _GATHER_S = 0.02
 """In which the news of many units come together."""
 
 
+class Source(Protocol):
+    """The calls of the API that fill the cache."""
+
+    def units(self) -> list[Json]:
+        """All units."""
+
+    def unit(self, name: str) -> Json | None:
+        """One unit, if the cluster has it."""
+
+    def states(self, unit: str = "") -> list[Json]:
+        """What machines say of all units, or of one."""
+
+    def stream(self, path: str) -> Stream | None:
+        """Changes as they happen, if the server tells them."""
+
+
 class Cache:
     """What was asked for is believed until this client changes something, or time passes.
 
@@ -23,7 +41,7 @@ class Cache:
     asked again.
     """
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Source) -> None:
         self._client = client
         self._stream: Stream | None = None
         self._has_stream = True

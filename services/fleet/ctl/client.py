@@ -8,15 +8,13 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote, urlencode
 
+from services.fleet.ctl.cache import Cache
+from services.fleet.ctl.connection import Connection, Dial
 from services.fleet.ctl.errors import ApiError
-from services.fleet.ctl.connection import Dial, Connection
-
-if TYPE_CHECKING:
-    from services.fleet.ctl.cache import Cache
-    from services.fleet.ctl.event_stream import Stream
+from services.fleet.ctl.event_stream import Stream
 
 Json = dict[str, Any]
 Headers = Mapping[str, str]
@@ -40,13 +38,8 @@ class Client:
         self._host = host
         self._token = token
         self._debug = debug
-
-    @cached_property
-    def cache(self) -> Cache:
+        self.cache = Cache(self)
         """Units that a command acts on, and waits for."""
-        from services.fleet.ctl.cache import Cache
-
-        return Cache(self)
 
     # --- units
 
@@ -65,7 +58,7 @@ class Client:
     def set_units(
         self, changes: Sequence[tuple[str, Json]], *, in_order: bool = False
     ) -> Iterator[ApiError | None]:
-        """The same for many, side by side unless `in_order`; tells of each whether it failed."""
+        """Set many units, side by side unless `in_order`; tells of each whether it failed."""
         return self._each("PUT", [(name, {"name": name, **f}) for name, f in changes], in_order)
 
     def destroy(self, names: Sequence[str]) -> Iterator[ApiError | None]:
@@ -93,7 +86,9 @@ class Client:
             for connection, _, _ in flying:
                 connection.close()
 
-    def _outcome(self, method: str, connection: Connection, path: str, begun: float) -> ApiError | None:
+    def _outcome(
+        self, method: str, connection: Connection, path: str, begun: float
+    ) -> ApiError | None:
         try:
             self._answer(method, connection, path, begun)
         except ApiError as error:
@@ -133,7 +128,9 @@ class Client:
         connection.send(self.request(method, path, body))
         return self._answer(method, connection, path, begun)
 
-    def _answer(self, method: str, connection: Connection, path: str, begun: float) -> tuple[Headers, bytes]:
+    def _answer(
+        self, method: str, connection: Connection, path: str, begun: float
+    ) -> tuple[Headers, bytes]:
         status, headers, answer = connection.receive()
         if self._debug:
             took = time.monotonic() - begun
@@ -145,8 +142,6 @@ class Client:
 
     def stream(self, path: str) -> Stream | None:
         """What a server tells as it happens; None if it does not, or if connections are dear."""
-        from services.fleet.ctl.event_stream import Stream
-
         if self._most == 1:
             return None
         try:
@@ -158,8 +153,7 @@ class Client:
         """Give the connections back."""
         for connection in self._connections:
             connection.close()
-        if "cache" in self.__dict__:
-            self.cache.close()
+        self.cache.close()
 
     def _found(self, path: str) -> Json | None:
         try:
@@ -180,7 +174,7 @@ class Client:
 
     def request(self, method: str, path: str, body: Json | None = None) -> bytes:
         """A request as it is sent."""
-        if method != "GET" and "cache" in self.__dict__:
+        if method != "GET":
             self.cache.changed()
         data = b"" if body is None else json.dumps(body).encode()
         target = f"{method} /fleet/v1/{path} HTTP/1.1"

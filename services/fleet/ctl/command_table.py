@@ -8,6 +8,7 @@ from services.fleet.ctl.flags import Flag
 
 FULL = Flag("full", False, "whole numbers and hashes", "l")
 NO_LEGEND = Flag("no-legend", False, "no line with the names of columns")
+JSON = Flag("json", False, "the API's objects as JSON, instead of columns")
 NO_BLOCK = Flag("no-block", False, "do not wait")
 ATTEMPTS = Flag("block-attempts", 0, "wait for so many times two seconds; 0 is for ever")
 REPLACE = Flag("replace", False, "take the local file where the cluster has another text")
@@ -37,13 +38,19 @@ COMMANDS = (
     Command("cat", "UNIT", "print a unit's text as the cluster has it", "inspection:cat"),
     Command("cordon", "MACHINE...", "have machines take no further unit", "maintenance:cordon"),
     Command(
-        "destroy", "UNIT...", "stop units and forget them", "lifecycle:destroy", (ATTEMPTS, NO_BLOCK)
+        "destroy",
+        "UNIT...",
+        "stop units and forget them",
+        "lifecycle:destroy",
+        (ATTEMPTS, NO_BLOCK),
     ),
     Command(
         *("drain", "MACHINE...", "move all units off machines, for service", "maintenance:drain"),
         (ATTEMPTS, NO_BLOCK),
     ),
-    Command("explain", "UNIT...", "why a unit is where it is, or why it waits", "inspection:explain"),
+    Command(
+        "explain", "UNIT...", "why a unit is where it is, or why it waits", "inspection:explain"
+    ),
     Command(
         *("fd-forward", "SOCKET", "carry standard input and output to a Unix socket"),
         "remote:fd_forward",
@@ -64,21 +71,23 @@ COMMANDS = (
     ),
     Command(
         *("list-machines", "", "the machines of the cluster", "lists:list_machines"),
-        (FULL, NO_LEGEND, _fields("machine,ip,metadata")),
+        (FULL, NO_LEGEND, JSON, _fields("machine,ip,metadata")),
     ),
     Command(
         *("list-unit-files", "", "all units, on a machine or not", "lists:list_unit_files"),
-        (FULL, NO_LEGEND, _fields("unit,hash,dstate,state,target")),
+        (FULL, NO_LEGEND, JSON, _fields("unit,hash,dstate,state,target")),
     ),
     Command(
         *("list-units", "", "what systemd says of the units on machines", "lists:list_units"),
-        (FULL, NO_LEGEND, _fields("unit,machine,active,sub")),
+        (FULL, NO_LEGEND, JSON, _fields("unit,machine,active,sub")),
     ),
     Command(
         *("load", "UNIT...", "have units on machines, not started", "lifecycle:load"),
         (ATTEMPTS, NO_BLOCK, REPLACE, SIGN),
     ),
-    Command("rebalance", "", "move units from full machines to empty ones", "maintenance:rebalance"),
+    Command(
+        "rebalance", "", "move units from full machines to empty ones", "maintenance:rebalance"
+    ),
     Command(
         *("restart", "UNIT...", "stop and start units where they are", "lifecycle:restart"),
         (ATTEMPTS, NO_BLOCK),
@@ -132,7 +141,7 @@ COMMANDS = (
         (REPLACE, SIGN),
     ),
     Command(
-        *("top", "", "what machines have, and what their units ask for", "inspection:top"),
+        *("top", "", "what machines have, and what their units take", "inspection:top"),
         (Flag("once", False, "print it once"),),
     ),
     Command("uncordon", "MACHINE...", "have machines take units again", "maintenance:uncordon"),

@@ -1,5 +1,6 @@
 """Whole conversations: what is typed, and what fleet 1.0 answered, or should have."""
 
+import json
 import os
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.ctl import remote
+from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.testkit import converse, programs
 from services.fleet.model import Machine, Need
 
@@ -57,6 +59,11 @@ def talk(cluster, tmp_path, monkeypatch, capfd):
     with serving(Api(cluster)) as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         yield lambda script: converse(script, capfd.readouterr)
+
+
+def test_lists_as_json(talk, capfd):
+    assert main(["list-machines", "--json"]) == 0
+    assert [row["id"] for row in json.loads(capfd.readouterr().out)] == [ONE, TWO]
 
 
 def test_life_of_a_unit(talk):

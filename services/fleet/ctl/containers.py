@@ -7,9 +7,9 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterator
 
-from services.fleet.ctl.lifecycle import await_started
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.errors import CommandError
+from services.fleet.ctl.lifecycle import await_started
 from services.fleet.ctl.units import rows
 from services.fleet.model import Option
 from services.fleet.unit import UnitError, dump, from_argument, parse, unit

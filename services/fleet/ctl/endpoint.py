@@ -12,8 +12,8 @@ from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
 from services.fleet.ctl.client import Client
-from services.fleet.ctl.errors import ApiError, CommandError
 from services.fleet.ctl.connection import Dial
+from services.fleet.ctl.errors import ApiError, CommandError
 
 _PORTS = {"http": 80, "https": 443}
 _MOST = 64

@@ -6,9 +6,9 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterable
 
+from services.fleet.ctl.command_table import COMMANDS, Command, command
 from services.fleet.ctl.errors import UsageError
 from services.fleet.ctl.flags import GLOBAL, HELP, VERSION, Flag
-from services.fleet.ctl.command_table import COMMANDS, Command, command
 from services.fleet.model import VERSION as FLEET
 
 

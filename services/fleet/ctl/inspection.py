@@ -44,7 +44,7 @@ def explain(client: Client, flags: Namespace) -> int:
 
 
 def top(client: Client, flags: Namespace) -> int:
-    """What machines have, and how much of it their units ask for."""
+    """What machines have, and how much of it their units ask for or were seen to take."""
     again = sys.stdout.isatty() and not flags.once
     while True:
         shown = aligned(_table(client.machines(), client.units(), client.states()))
@@ -65,7 +65,7 @@ def _table(
     table = [["MACHINE", "UNITS", "FAILED", "CPU", "MEMORY", "DISK", "TAKES"]]
     for machine in machines:
         running = here.get(machine["id"], [])
-        taken = [needs.get(state["name"], Need()) for state in running]
+        taken = [needs.get(state["name"], Need()).at_least(_used(state)) for state in running]
         room = machine.get("room") or {}
         failed = sum(state.get("systemdActiveState") == "failed" for state in running)
         table.append(
@@ -82,6 +82,11 @@ def _table(
     return table
 
 
+def _used(state: Json) -> Need:
+    used = state.get("used") or {}
+    return Need(used.get("cpu", 0.0), used.get("memory", 0))
+
+
 def _share(taken: float, room: float | None, show: Callable[[float], str]) -> str:
     return f"{show(taken)}/{show(room)}" if room else show(taken)
 
@@ -92,7 +97,7 @@ def _number(value: float) -> str:
 
 def _size(value: float) -> str:
     for unit in ("", "K", "M", "G"):
-        if value < 1024:
+        if value < 999.5:
             return f"{value:.3g}{unit}"
         value /= 1024
     return f"{value:.3g}T"

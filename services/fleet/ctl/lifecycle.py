@@ -11,7 +11,7 @@ from services.fleet.ctl import waiting
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.submission import STATES, Sent, create
-from services.fleet.ctl.units import find, in_order, is_global, depends_on_order
+from services.fleet.ctl.units import depends_on_order, find, in_order, is_global
 
 
 def submit(client: Client, flags: Namespace) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from argparse import Namespace
 from collections.abc import Callable, Mapping, Sequence
@@ -65,6 +66,9 @@ def _fields(flags: Namespace, known: Mapping[str, Field]) -> dict[str, Field]:
 def _show(
     client: Client, flags: Namespace, rows: Sequence[Json], fields: Mapping[str, Field]
 ) -> int:
+    if flags.json:
+        print(json.dumps(rows, indent=2))
+        return 0
     cells = [[field(client, row, flags.full) or "-" for field in fields.values()] for row in rows]
     legend = [] if flags.no_legend else [[name.upper() for name in fields]]
     sys.stdout.write(aligned(legend + cells))

@@ -6,10 +6,10 @@ import sys
 from argparse import Namespace
 
 from services.fleet.ctl import waiting
-from services.fleet.ctl.lifecycle import restart_one
 from services.fleet.ctl.client import Client
 from services.fleet.ctl.columns import machine_label
 from services.fleet.ctl.errors import CommandError
+from services.fleet.ctl.lifecycle import restart_one
 from services.fleet.ctl.remote import find_machine
 from services.fleet.ctl.units import find, place
 from services.fleet.unit import from_argument

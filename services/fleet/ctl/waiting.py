@@ -68,7 +68,7 @@ def for_current(client: Client, flags: Namespace, names: Sequence[str], wanted: 
 
 
 def for_ordered(client: Client, flags: Namespace, names: Sequence[str], wanted: str) -> None:
-    """The same for what machines have yet to do. Raises CommandError."""
+    """Wait, on the event stream, for machines to make units `wanted`. Raises CommandError."""
     if names:
         client.cache.open()
         for_current(client, flags, names, wanted)
