@@ -55,6 +55,15 @@ class Need:
     disk: int = 0
     ports: frozenset[int] = frozenset()
 
+    def at_least(self, other: Need) -> Need:
+        """The larger of each amount, and the ports of both."""
+        return Need(
+            max(self.cpu, other.cpu),
+            max(self.memory, other.memory),
+            max(self.disk, other.disk),
+            self.ports | other.ports,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Wish:

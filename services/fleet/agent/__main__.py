@@ -14,23 +14,27 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
+from services.etcd.transport.tls import TlsConfig, make_context
 from services.fleet.agent import host, settings, watchdog
 from services.fleet.agent.agent import PAUSE_S, Agent
-from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.systemd import connected
+from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_manager import UnitManager
 from services.fleet.api import access, journal_relay
 from services.fleet.api.handler import Api
-from services.fleet.api.server import Listener, activated_sockets, listen, serve
 from services.fleet.api.registry_cluster import RegistryCluster
+from services.fleet.api.server import Listener, activated, listen, serve
 from services.fleet.engine.leader import TTL_S, Engine
+from services.fleet.metrics import Metrics
 from services.fleet.model import VERSION, Machine
 from services.fleet.registry import Registry, Store, StoreError
-from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.gateway import GatewayStore
+from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.migration import PREFIX as OLD
+from services.fleet.registry.store import PREFIX
 from services.update.agent.bus import notify
 from tools.errors import StrakeError
 
@@ -46,24 +50,27 @@ class Daemon:
 
     def __init__(self, file: Path | None) -> None:
         self._file, self._number = file, host.number()
-        self._read()
+        self.settings, self._access = self._read()
 
-    def _read(self) -> None:
-        self.settings = settings.load(os.environ, self._file)
-        path = self.settings.access_file
-        self._access = access.read(Path(path)) if path else access.Access()
+    def _read(self) -> tuple[settings.Settings, access.Access]:
+        found = settings.load(os.environ, self._file)
+        return found, access.read(Path(found.access_file)) if found.access_file else access.Access()
 
     def reload(self) -> None:
         """Take new settings; those about etcd hold from the next start."""
         log.info("Reloading configuration from %s", self._file or settings.PATH)
         try:
-            self._read()
+            found, roles = self._read()
+            if found.api_tls != self.settings.api_tls:
+                # New roles may count on a check of certificates that is not in force yet.
+                raise settings.SettingsError("a change of the API's TLS takes a restart")
         except StrakeError as error:
             log.warning("the settings stay as they are: %s", error)
+        else:
+            self.settings, self._access = found, roles
 
-    def machine(self) -> Machine:
-        """This machine as it is now."""
-        return host.machine(self._number, self.settings)
+    def _machine(self, units: UnitManager) -> Machine:
+        return host.machine(self._number, self.settings, units.declared_disk)
 
     async def run(self) -> None:
         """Serve until a signal comes. Raises StrakeError, also in groups."""
@@ -72,25 +79,30 @@ class Daemon:
             loop.add_signal_handler(number, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self.reload)
         etcd = GatewayClient(self.settings.etcd)
-        store, old = GatewayStore(etcd, self.settings.etcd_key_prefix), GatewayStore(etcd, OLD)
+        store = GatewayStore(etcd, self.settings.etcd_key_prefix)
+        # A prefix that is configured was that of fleet 1.0 too.
+        old = GatewayStore(etcd, OLD) if self.settings.etcd_key_prefix == PREFIX else store
         registry = Registry(store)
-        sockets = activated_sockets()
-        listeners = [Listener(sockets)] if sockets else [listen(SOCKET)]
+        metrics, tls = Metrics(), self.settings.api_tls
+        if tls is not None:
+            make_context(tls)  # Bad files fail the start, before systemd is told that all is well.
+        listeners = activated(tls is not None) or [listen(SOCKET)]
         async with connected() as systemd:
             files = UnitFiles()
             units = UnitManager(self._number, files, systemd)
             await units.open()
-            agent = Agent(registry, self.machine, units, files, self.settings.agent_ttl)
-            api = Api(RegistryCluster(registry), lambda: self._access, fault=lambda: agent.fault)
+            machine = partial(self._machine, units)
+            agent = Agent(registry, machine, units, files, self.settings.agent_ttl)
+            api = Api(RegistryCluster(registry), lambda: self._access, metrics, lambda: agent.fault)
             notify("READY=1")
             async with asyncio.TaskGroup() as group:
                 following = group.create_task(units.follow())
                 answering = journal_relay.answer(store, self._number, journal_relay.from_systemd)
-                serving = _serve_api(api, listeners, agent.tried)
+                serving = _serve_api(api, listeners, tls, agent.tried)
                 parts = (agent.run(), answering, serving, watchdog.feed(os.environ))
                 work = [group.create_task(one) for one in parts]
                 if not self.settings.disable_engine:
-                    engine = Engine(registry, self._number, self._engine_ttl())
+                    engine = Engine(registry, self._number, self._engine_ttl(), metrics)
                     work.append(group.create_task(_lead(registry, old, engine, agent)))
                 await stop.wait()
                 notify("STOPPING=1")
@@ -106,10 +118,12 @@ class Daemon:
         return min(TTL_S, math.ceil(self.settings.agent_ttl / 2))
 
 
-async def _serve_api(api: Api, listeners: list[Listener], tried: asyncio.Event) -> None:
+async def _serve_api(
+    api: Api, listeners: list[Listener], tls: TlsConfig | None, tried: asyncio.Event
+) -> None:
     """Serve the API, once it is known whether this machine takes part."""
     await tried.wait()
-    server = await serve(api, listeners)
+    server = await serve(api, listeners, tls)
     try:
         await asyncio.Event().wait()
     finally:
@@ -149,6 +163,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     wanted = parser().parse_args(argv)
     logging.basicConfig(format="%(message)s", level=logging.INFO)
     faulthandler.enable()  # Where it hung is in the journal, when the watchdog has ended it.
+    Path("/proc/self/comm").write_text("fleetd")  # For pgrep, top and the journal.
     failure = ""
     try:
         asyncio.run(Daemon(wanted.config).run())

@@ -13,7 +13,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from services.fleet.agent.unit_files import now
 from services.fleet.agent.reconcile import (
     STOP_SHARE,
     Contact,
@@ -27,6 +26,7 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.agent.systemd import SystemdError
+from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, Desired, Machine, Unit, UnitState
 from services.fleet.registry import Item, Registry, StoreError, changes
 from services.fleet.registry.feed import readable
@@ -208,6 +208,8 @@ class Agent:
             if before is None:
                 self._reported.pop(name, None)  # It may have been refused for want of the order.
             if item.value is None:
+                self._released.pop(name, None)
+                self._reported.pop(name, None)
                 continue
             order = changes.order_from(item.value)
             unit = before.unit if before else Unit(name, "")
@@ -278,7 +280,7 @@ class Agent:
                 rest = [way[1] for way, done in zip(ways, made, strict=True) if not done]
                 if rest:
                     await self._store.commit(rest)
-                self._released.update(ended)
+                self._released.update({n: r for n, r in ended.items() if n in self._wanted})
         except StoreError as error:
             log.info("cannot report: %s", error)
             await asyncio.sleep(PAUSE_S)

@@ -11,8 +11,8 @@ import pytest
 from services.fleet import unit as units
 from services.fleet.agent import agent as module
 from services.fleet.agent.agent import Agent
-from services.fleet.agent.unit_files import now
 from services.fleet.agent.reconcile import Local
+from services.fleet.agent.unit_files import now
 from services.fleet.model import Desired, Machine, Order, Placement, UnitState
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 

@@ -15,6 +15,7 @@ from tools.errors import StrakeError
 MACHINE_ID = Path("/etc/machine-id")
 _ROUTES = Path("/proc/net/route")
 _LOOPBACK = "lo"
+_DISK_STEPS = 32
 _SIOCGIFADDR = 0x8915
 
 
@@ -30,9 +31,9 @@ def number(path: Path = MACHINE_ID) -> str:
     return found
 
 
-def machine(who: str, settings: Settings) -> Machine:
-    """This machine as it is now."""
-    return Machine(who, settings.public_ip or address(), settings.metadata, _room())
+def machine(who: str, settings: Settings, declared_disk: int) -> Machine:
+    """This machine as it is now; its units ask for `declared_disk` bytes."""
+    return Machine(who, settings.public_ip or address(), settings.metadata, _room(declared_disk))
 
 
 def address() -> str:
@@ -52,11 +53,20 @@ def _address(port: str) -> str:
     return socket.inet_ntoa(found[20:24])
 
 
-def _room() -> Need:
+def _room(declared_disk: int) -> Need:
     pages, page = os.sysconf("SC_PHYS_PAGES"), os.sysconf("SC_PAGE_SIZE")
     disk = os.statvfs("/var")
     return Need(
         cpu=float(len(os.sched_getaffinity(0))),
         memory=pages * page,
-        disk=disk.f_blocks * disk.f_frsize,
+        disk=disk_room(disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize, declared_disk),
     )
+
+
+def disk_room(size: int, free: int, declared: int) -> int:
+    """Bytes that units may ask for in all, so that a further one gets no more than is free.
+
+    What is free counts in coarse steps, and never as zero, which would mean unknown.
+    """
+    step = max(1, size // _DISK_STEPS)
+    return min(size, declared + max(1, free - free % step))

@@ -12,6 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from services.etcd.compat.gotext import parse_bool, parse_span
+from services.etcd.transport.tls import TlsConfig
 from services.fleet.registry.gateway_client import Access
 from services.fleet.registry.store import PREFIX
 from tools import textfile
@@ -40,6 +41,18 @@ class Settings:
     verbosity: int = 0
     access_file: str = ""
     """Who may do what over TCP; see `services.fleet.api.access`."""
+    api_certfile: str = ""
+    api_keyfile: str = ""
+    api_cafile: str = ""
+    """The authority of clients' certificates."""
+
+    @property
+    def api_tls(self) -> TlsConfig | None:
+        """For the API on TCP. Without roles, a certificate is all that keeps strangers out."""
+        if not self.api_certfile:
+            return None
+        required = bool(self.api_cafile) and not self.access_file
+        return TlsConfig(self.api_certfile, self.api_keyfile, self.api_cafile, required)
 
 
 def _list(text: str) -> tuple[str, ...]:
@@ -120,7 +133,14 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
             into[key] = _READERS.get(name, str)(_unquoted(value))
         except ValueError as error:
             raise SettingsError(f"{where}: {name}={value} makes no sense", str(error)) from error
-    return Settings(etcd=Access(**etcd), **fields)
+    return _checked(Settings(etcd=Access(**etcd), **fields))
+
+
+def _checked(settings: Settings) -> Settings:
+    pair = settings.api_certfile, settings.api_keyfile
+    if any((*pair, settings.api_cafile)) and not all(pair):
+        raise SettingsError("TLS for the API is half set up", "give api_certfile and api_keyfile")
+    return settings
 
 
 def load(variables: Mapping[str, str], path: Path | None = None) -> Settings:

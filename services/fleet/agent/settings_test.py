@@ -40,6 +40,7 @@ WRONG = {
     "agent_ttl=1s": "line 1: agent_ttl=1s makes no sense",
     "etcd_servers=[http://a": "line 1: etcd_servers",
     "etcd_servers=10.0.0.1:2379": "line 1: etcd_servers=10.0.0.1:2379 makes no sense",
+    "api_cafile=/ca.pem": "TLS for the API is half set up",
     "public_ip 10.0.0.1": "line 1 is no setting",
 }
 
@@ -57,3 +58,12 @@ def test_what_makes_no_sense_is_named(tmp_path, text, message):
         load({}, file)
     with pytest.raises(SettingsError, match="FLEET_METADATA: metadata=x"):
         load({"FLEET_METADATA": "x"})
+
+
+@pytest.mark.parametrize(
+    ("more", "required"),
+    [("", False), ("api_cafile=ca", True), ("api_cafile=ca\naccess_file=roles", False)],
+)
+def test_clients_need_a_certificate_unless_roles_decide(more, required):
+    tls = read(f"api_certfile=cert\napi_keyfile=key\n{more}", {}).api_tls
+    assert tls.client_certificate_required is required

@@ -10,10 +10,11 @@ from contextlib import suppress
 from dataclasses import replace
 
 from services.fleet import unit as units
-from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.agent.reconcile import RUNNING, Local
-from services.fleet.agent.systemd import UnitStatus, Systemd, SystemdError
-from services.fleet.model import CutOff, Unit, UnitState
+from services.fleet.agent.systemd import Systemd, SystemdError, UnitStatus
+from services.fleet.agent.unit_files import UnitFiles, now
+from services.fleet.agent.usage import Meter
+from services.fleet.model import CutOff, Need, Unit, UnitState
 
 log = logging.getLogger("strake.fleet.agent")
 
@@ -21,6 +22,8 @@ _UP = "multi-user.target."
 """Has started all that it ever will."""
 _AGAIN_S = 5.0
 """Between looks at a unit that is stopping, should nobody tell that it has."""
+_SAMPLE_S, _SAMPLE_EACH_S = 10.0, 0.5
+"""Between measurements, and more for each unit: many cost no more processor than few."""
 
 
 class UnitManager:
@@ -32,9 +35,15 @@ class UnitManager:
         """Called when states may be new."""
         self._number, self._files, self._systemd = number, files, systemd
         self._since: dict[str, float] = {}
+        self._disk: dict[str, int] = {}
         self._heard: set[str] = set()
         self._wakeup = asyncio.Event()
         self._refreshed = asyncio.Event()
+
+    @property
+    def declared_disk(self) -> int:
+        """Bytes that the units ask for together."""
+        return sum(self._disk.values())
 
     async def open(self) -> None:
         """Find what an earlier agent left."""
@@ -51,6 +60,7 @@ class UnitManager:
         """Learn of changes, for as long as this runs."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._systemd.watch(self._hear), name="fleet-systemd")
+            group.create_task(self._measure(), name="fleet-usage")
             while True:
                 await self._wakeup.wait()
                 self._wakeup.clear()
@@ -104,7 +114,7 @@ class UnitManager:
         self._files.remove(name)
         if await self._systemd.is_stale(name):
             await self._systemd.reload()  # Others name it, so that systemd keeps what it read.
-        del self.local[name], self._since[name]
+        del self.local[name], self._since[name], self._disk[name]
 
     async def leave(self) -> None:
         """End what must not run when nobody looks after the machine's lease."""
@@ -117,7 +127,19 @@ class UnitManager:
         bound = [one.state for one in self.local.values() if one.cut_off is CutOff.STOP]
         await asyncio.gather(*(end(state.name, state.active) for state in bound))
 
+    async def _measure(self) -> None:
+        meter = Meter()
+        while True:
+            await asyncio.sleep(_SAMPLE_S + _SAMPLE_EACH_S * len(self.local))
+            reported = {name: one.state.used for name, one in self.local.items()}
+            found = meter.sample(reported, now()) if reported else {}
+            for name, one in self.local.items():
+                if (used := found.get(name, Need())) != one.state.used:
+                    self.local[name] = replace(one, state=replace(one.state, used=used))
+                    self.changed()
+
     def _add(self, unit: Unit) -> None:
+        self._disk[unit.name] = unit.requirements.need.disk
         self._since[unit.name] = since = self._files.started(unit.name)
         state = UnitState(unit.name, self._number, unit.hash, since=since)
         self.local[unit.name] = Local(state, unit.requirements.cut_off)

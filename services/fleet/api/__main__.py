@@ -13,7 +13,7 @@ from services.etcd.transport.tls import TlsConfig
 from services.fleet.api.access import Access, read
 from services.fleet.api.handler import Api
 from services.fleet.api.memory_cluster import MemoryCluster
-from services.fleet.api.server import Listener, activated_sockets, listen, serve
+from services.fleet.api.server import activated, listen, serve
 from services.fleet.model import Machine
 from tools.errors import StrakeError
 
@@ -40,8 +40,7 @@ async def run(wanted: argparse.Namespace) -> None:
     """Serve until a signal comes. Raises StrakeError."""
     access = read(wanted.access) if wanted.access else Access()
     listeners = [listen(url) for url in wanted.listen]
-    if sockets := activated_sockets():
-        listeners.append(Listener(sockets))
+    listeners += activated(bool(wanted.cert_file))
     if not listeners:
         raise StrakeError("nowhere to listen", "give --listen unix:///tmp/fleet.sock")
     tls = None

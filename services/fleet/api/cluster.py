@@ -97,7 +97,9 @@ class Cluster(Protocol):
     async def put(self, unit: Unit) -> None:
         """Take a new unit, or another text for a known one."""
 
-    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
+    async def set_desired(
+        self, name: str, desired: Desired, known: ScheduledUnit | None = None
+    ) -> None:
         """Want a unit to run, to be loaded, or to be nowhere.
 
         `known` is how it was a moment ago, for who knows it.

@@ -44,7 +44,9 @@ def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> Schedul
     order = changes.order_from(told) if told else None
     state = changes.state_from(machine, unit.name, said) if said else None
     if order and order.desired is Desired.INACTIVE is not unit.desired:
-        return ScheduledUnit(unit, revision=revision)  # It has to leave there before it is anywhere.
+        return ScheduledUnit(
+            unit, revision=revision
+        )  # It has to leave there before it is anywhere.
     return ScheduledUnit(unit, current(order, state), machine, revision)
 
 

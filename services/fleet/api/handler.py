@@ -16,21 +16,21 @@ from urllib.parse import parse_qs
 
 from services.etcd.transport.errors import HttpError
 from services.etcd.transport.http import HttpRequest, HttpResponse
-from services.fleet.api import web_page, schema
+from services.fleet.api import schema, web_page
 from services.fleet.api.access import Access, Role
 from services.fleet.api.cluster import (
     Cluster,
     Event,
-    ScheduledUnit,
     Label,
     Question,
+    ScheduledUnit,
     Silent,
     Unavailable,
 )
 from services.fleet.api.discovery import document
-from services.fleet.api.metrics import Metrics
 from services.fleet.api.pagination import cut
 from services.fleet.api.schema import BodyError, Json
+from services.fleet.metrics import Metrics
 from services.fleet.model import VERSION, Desired, Machine, Unit
 from services.fleet.unit import UnitError, check_name, dump, parse, unit, wants
 
@@ -390,7 +390,9 @@ def _refuse(status: int, message: str) -> HttpResponse:
     return HttpResponse(status, (*reply.headers, *login), reply.body)
 
 
-def _page(request: Request, name: str, rows: Sequence[T], show: Callable[[T], Json]) -> HttpResponse:
+def _page(
+    request: Request, name: str, rows: Sequence[T], show: Callable[[T], Json]
+) -> HttpResponse:
     page, token = cut(rows, request.query)
     found: Json = {name: [show(row) for row in page]} if page else {}
     return _reply({**found, "nextPageToken": token} if token else found)

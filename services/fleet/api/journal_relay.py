@@ -62,7 +62,7 @@ def _fields(question: Question) -> dict[str, Any]:
 
 
 def _question(fields: dict[str, Any]) -> Question:
-    """The reverse. Raises ValueError, KeyError, TypeError."""
+    """A question as it was stored. Raises ValueError, KeyError, TypeError."""
     if fields.get("status"):
         return Question(str(fields["unit"]))
     output, after = (str(fields.get(key, "")) for key in ("output", "after"))

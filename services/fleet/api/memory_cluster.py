@@ -11,7 +11,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 
-from services.fleet.api.cluster import Answer, Event, ScheduledUnit, Label, Question
+from services.fleet.api.cluster import Answer, Event, Label, Question, ScheduledUnit
 from services.fleet.model import Desired, Machine, Removal, Unit, UnitState
 
 _BEHIND = 10_000
@@ -27,7 +27,7 @@ def running(unit: Unit) -> tuple[str, str]:
 
 
 class MemoryCluster:
-    """See `services.fleet.api.cluster.Cluster`."""
+    """A `Cluster` whose machines do at once what is wanted."""
 
     def __init__(self, machines: Iterable[Machine], outcome: Outcome = running) -> None:
         self.outcome = outcome
@@ -62,7 +62,9 @@ class MemoryCluster:
         self._settle(replace(before, unit=unit), unit.desired is Desired.LAUNCHED)
         self._settle_waiting()
 
-    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
+    async def set_desired(
+        self, name: str, desired: Desired, known: ScheduledUnit | None = None
+    ) -> None:
         """Want a unit to run, to be loaded, or to be nowhere."""
         if found := self._units.get(name):
             self._settle(replace(found, unit=replace(found.unit, desired=desired)))

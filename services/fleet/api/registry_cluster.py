@@ -15,9 +15,9 @@ from services.fleet.api import journal_relay
 from services.fleet.api.cluster import (
     Answer,
     Event,
-    ScheduledUnit,
     Label,
     Question,
+    ScheduledUnit,
     Silent,
     Unavailable,
 )
@@ -42,7 +42,7 @@ def _reaching() -> Iterator[None]:
 
 
 class RegistryCluster:
-    """See `services.fleet.api.cluster.Cluster`."""
+    """A `Cluster` that reads and writes the registry; raises Unavailable when that is away."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -85,7 +85,9 @@ class RegistryCluster:
         with _reaching():
             await self._registry.put(unit)
 
-    async def set_desired(self, name: str, desired: Desired, known: ScheduledUnit | None = None) -> None:
+    async def set_desired(
+        self, name: str, desired: Desired, known: ScheduledUnit | None = None
+    ) -> None:
         """Want a unit to run, to be loaded, or to be nowhere."""
         with _reaching():
             stored = (known.unit, known.revision) if known else None

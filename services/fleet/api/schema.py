@@ -61,7 +61,7 @@ def need_json(need: Need) -> Json:
 
 
 def state_json(state: UnitState) -> Json:
-    """What systemd says of a unit; `since` is ours, and there also when it is 0."""
+    """What systemd says of a unit; `used` is ours, and `since`, which is there even as 0."""
     return {"since": state.since} | _filled(
         name=state.name,
         hash=state.hash,
@@ -69,6 +69,7 @@ def state_json(state: UnitState) -> Json:
         systemdLoadState=state.load,
         systemdActiveState=state.active,
         systemdSubState=state.sub,
+        used=need_json(state.used),
     )
 
 

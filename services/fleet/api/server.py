@@ -54,16 +54,18 @@ def listen(url: str) -> Listener:
     raise ListenError(f"cannot listen on {url}", hint)
 
 
-def activated_sockets() -> Sockets:
-    """What systemd listens on for this process (sd_listen_fds(3))."""
+def activated(tls: bool) -> list[Listener]:
+    """What systemd listens on for this process (sd_listen_fds(3)); `tls` is for TCP only."""
     count = os.environ.pop("LISTEN_FDS", "0")
     if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
-        return ()
-    numbers = range(_LISTEN_FDS_START, _LISTEN_FDS_START + int(count))
-    return tuple(socket.socket(fileno=number) for number in numbers)
+        return []
+    sockets = [socket.socket(fileno=_LISTEN_FDS_START + n) for n in range(int(count))]
+    return [Listener((sock,), tls and sock.family != socket.AF_UNIX) for sock in sockets]
 
 
-async def serve(handler: HttpHandler, listeners: list[Listener], tls: TlsConfig | None = None) -> Server:
+async def serve(
+    handler: HttpHandler, listeners: list[Listener], tls: TlsConfig | None = None
+) -> Server:
     """Answer on all of them. Raises ListenError, and TlsError: see `TlsConfig`."""
     if tls is None and any(one.tls for one in listeners):
         raise ListenError("https needs a certificate", "give --cert-file and --key-file")

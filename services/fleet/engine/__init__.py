@@ -12,7 +12,6 @@ units on one machine after another; `explain` gives the reasons.
 """
 
 from services.fleet.engine.cluster import Cluster
-from services.fleet.engine.scheduler import Decision, step
 from services.fleet.engine.events import (
     Event,
     Held,
@@ -26,6 +25,7 @@ from services.fleet.engine.events import (
     UnitSet,
 )
 from services.fleet.engine.explain import explain
+from services.fleet.engine.scheduler import Decision, step
 
 __all__ = [
     "Cluster",

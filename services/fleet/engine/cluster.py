@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from services.fleet.engine.machine_index import MachineIndex, Key
 from services.fleet.engine.events import Steady
-from services.fleet.engine.records import Host, Job, Shape, count
+from services.fleet.engine.machine_index import Key, MachineIndex
 from services.fleet.engine.patterns import Patterns, is_wild
+from services.fleet.engine.records import Host, Job, Shape, count
 from services.fleet.model import Machine, Need, Order, Unit
 
 SHORT = 8
@@ -213,12 +213,7 @@ class Cluster:
     def measure(self, host: Host, job: Job, used: Need) -> bool:
         """Correct what a unit takes by what it was seen to take; whether that is new."""
         declared, before = job.unit.requirements.need, host.jobs[job.unit.name]
-        now = Need(
-            max(declared.cpu, used.cpu),
-            max(declared.memory, used.memory),
-            max(declared.disk, used.disk),
-            declared.ports | used.ports,
-        )
+        now = declared.at_least(used)
         if now == before:
             return False
         self._take(host, job, -1)
@@ -242,7 +237,7 @@ class Cluster:
 
     def _take(self, host: Host, job: Job, sign: int) -> None:
         need = host.jobs[job.unit.name]
-        host.take(need, sign)
+        host.take(need, job.unit.requirements.need, sign)
         for port in need.ports:
             users = self._index.ports.setdefault(port, set())
             (users.add if sign > 0 else users.discard)(host.index)

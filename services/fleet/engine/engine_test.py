@@ -212,6 +212,14 @@ def test_measured_needs_count():
     assert game.run(unit("2", need=Need(memory=GB * 3 // 4))) == "2:b"
 
 
+@pytest.mark.parametrize(("used", "where"), [(GB // 4, "3:a"), (GB * 3 // 4, "3:b")])
+def test_only_a_busy_machine_is_spared_units_that_declare_nothing(used, where):
+    game, one = Game(machine("a", Need(memory=GB)), machine("b", Need(memory=GB))), unit("1")
+    game.run(one, unit("2"))
+    game.tell(StateSet(UnitState(one.name, "a", one.hash, used=Need(memory=used))))
+    assert game.run(unit("3")) == where
+
+
 def test_changes_are_told_to_the_holder():
     game, one = Game(A), unit("1", Desired.LOADED)
     game.run(one)

@@ -7,10 +7,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
+from collections import Counter
+from collections.abc import Sequence, Set
 from contextlib import suppress
 
 from services.fleet.engine.cluster import Cluster
 from services.fleet.engine.scheduler import Decision, step
+from services.fleet.metrics import Metrics
+from services.fleet.model import Placement, Removal
 from services.fleet.registry import Change, Guard, Registry, StoreError
 
 log = logging.getLogger("strake.fleet.engine")
@@ -24,15 +29,20 @@ _YIELD_EVERY = 100
 """Events after which the rest of the daemon gets a turn."""
 PAUSE_S = 1.0
 """After the registry could not be reached."""
+_TASKS = {Placement: "AttemptScheduleUnit", Removal: "UnscheduleUnit"}
+"""What the metrics of fleet 1.0 call decisions."""
 
 
 class Engine:
     """A candidate; it runs until it is cancelled."""
 
-    def __init__(self, registry: Registry, number: str, ttl: int = TTL_S) -> None:
+    def __init__(
+        self, registry: Registry, number: str, ttl: int = TTL_S, metrics: Metrics | None = None
+    ) -> None:
         self.cluster: Cluster | None = None
         """What it knows while it leads."""
         self._registry, self._number, self._ttl = registry, number, ttl
+        self._metrics = metrics or Metrics()
 
     async def run(self) -> None:
         """Lead whenever nobody else does."""
@@ -41,6 +51,7 @@ class Engine:
                 await self._campaign()
             except StoreError as error:
                 log.warning("the engine pauses: %s", error)
+                self._metrics.add("fleet_engine_reconcile_failure_count_total", type="run")
                 await asyncio.sleep(PAUSE_S)
 
     async def _campaign(self) -> None:
@@ -73,6 +84,7 @@ class Engine:
             await asyncio.wait((leading, keeping), return_when=asyncio.FIRST_COMPLETED)
         finally:
             self.cluster = None
+            self._metrics.clear("fleet_engine_leader_start_time")
             for task in (leading, keeping):
                 task.cancel()
             await asyncio.gather(leading, keeping, return_exceptions=True)
@@ -86,6 +98,7 @@ class Engine:
     async def _lead(self, mine: Guard) -> None:
         cluster = self.cluster = Cluster()
         log.info("this engine leads")
+        self._metrics.set("fleet_engine_leader_start_time", time.time())
         async with self._registry.feed() as feed:
             async for events in feed:
                 decisions = list[Decision]()
@@ -94,8 +107,17 @@ class Engine:
                     if count % _YIELD_EVERY == 0:
                         await asyncio.sleep(0)  # Leases are kept meanwhile.
                 refused = await self._registry.write(decisions, mine)
+                self._count(decisions, {one.unit for one in refused})
                 if refused:
                     feed.again(refused, PATIENCE_S)
                 if cluster.later:
                     feed.again(tuple(cluster.later), STEADY_S)
                     cluster.later.clear()
+
+    def _count(self, decisions: Sequence[Decision], refused: Set[str]) -> None:
+        self._metrics.add("fleet_engine_reconcile_count_total")
+        tasks = Counter((_TASKS[type(one)], one.unit in refused) for one in decisions)
+        for (task, failed), count in tasks.items():
+            self._metrics.add("fleet_engine_task_count_total", count, type=task)
+            if failed:
+                self._metrics.add("fleet_engine_task_failure_count_total", count, type=task)

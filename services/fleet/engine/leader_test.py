@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from services.fleet.engine.leader import Engine
+from services.fleet.metrics import Metrics
+from services.fleet.model import Desired, Machine, Unit
 from services.fleet.registry import MemoryStore, Registry, StoreError
 
 
@@ -25,5 +27,22 @@ def test_it_ends_while_the_registry_is_away():
         async with asyncio.timeout(60):
             await asyncio.wait((running,))
         assert running.cancelled()
+
+    asyncio.run(body())
+
+
+def test_decisions_are_counted():
+    async def body():
+        registry, metrics = Registry(MemoryStore()), Metrics()
+        await registry.join(Machine("a"), await registry.store.grant(60))
+        await registry.put(Unit("web.service", "[Service]\nUser=web\n", Desired.LAUNCHED))
+        running = asyncio.create_task(Engine(registry, "a", metrics=metrics).run())
+        async with asyncio.timeout(60):
+            while 'task_count_total{type="AttemptScheduleUnit"} 1' not in metrics.text():
+                await asyncio.sleep(0.01)
+        assert "leader_start_time" in metrics.text()
+        running.cancel()
+        await asyncio.wait((running,))
+        assert "leader_start_time" not in metrics.text()
 
     asyncio.run(body())

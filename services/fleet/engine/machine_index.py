@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from services.fleet.engine.records import Host, Shape, count
 from services.fleet.engine.ranking import Fit, Ranking
+from services.fleet.engine.records import Host, Shape, count
 
 WISH_WEIGHT = 10
 """A wish of weight 1 outweighs this many units that take nothing; of 100, a full machine."""

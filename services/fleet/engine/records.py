@@ -54,27 +54,35 @@ class Host:
     cpu: float = 0.0
     memory: int = 0
     disk: int = 0
+    declared_cpu: float = 0.0
+    declared_memory: int = 0
     load: int = 0
     matched: dict[str, int] = field(default_factory=dict)
     """How many units here a pattern matches."""
     named: dict[str, int] = field(default_factory=dict)
     """How many units here want nobody beside them that a pattern matches."""
 
-    def take(self, need: Need, sign: int) -> None:
-        """Note that a unit came (1) or went (-1)."""
+    def take(self, need: Need, declared: Need, sign: int) -> None:
+        """Note that a unit came (1) or went (-1). It may have been seen to `need` more."""
         if need.cpu or need.memory or need.disk:
             self.cpu += sign * need.cpu
             self.memory += sign * need.memory
             self.disk += sign * need.disk
+            self.declared_cpu += sign * declared.cpu
+            self.declared_memory += sign * declared.memory
         self.weigh()
 
     def weigh(self) -> None:
-        """Work out the load: units, and the part taken of what is scarcest."""
+        """Work out the load: units, and the part taken of what is scarcest.
+
+        What was only measured counts once half of the machine is in use. Below that, units that
+        declare nothing are spread evenly by their number, as in fleet 1.0.
+        """
         room, part = self.machine.room, 0.0
         if room.cpu:
-            part = self.cpu / room.cpu
+            part = max(self.declared_cpu, 2 * self.cpu - room.cpu) / room.cpu
         if room.memory:
-            part = max(part, self.memory / room.memory)
+            part = max(part, max(self.declared_memory, 2 * self.memory - room.memory) / room.memory)
         if room.disk:
             part = max(part, self.disk / room.disk)
         self.load = len(self.jobs) + int(ROOM_WEIGHT * part)

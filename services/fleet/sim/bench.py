@@ -25,6 +25,7 @@ from services.fleet.engine import Cluster, Decision, MachineSet, Ready, UnitSet,
 from services.fleet.model import Desired, Machine, Need, Requirements, Unit
 from services.fleet.registry import Registry
 from services.fleet.registry.etcd import EtcdStore
+from services.fleet.sim.faults import Scenario
 from tools.bench import Row
 
 GB = 1 << 30
@@ -32,6 +33,7 @@ BATCH = 480
 """Units whose placements are written together, while the next ones are decided."""
 YIELD_EVERY = 40
 """Units after which what is written gets a turn."""
+PARTITIONS = 1000
 TENTHS = 10
 MOST_MEMORY = 1.5 * GB
 LEVEL = 1.25
@@ -77,6 +79,18 @@ def rows(sizes: tuple[Size, ...], work: Path, say: Callable[[str], None]) -> lis
         found += _rows(size, one)
     shutil.rmtree(work, ignore_errors=True)
     return found
+
+
+def partitions(say: Callable[[str], None]) -> Row:
+    """How often a healthy unit stops, a single writer runs twice, or a cluster does not settle."""
+    say(f"{PARTITIONS} partitions, among crashes and changes of units")
+    count, seed, wrong = 0, 0, list[str]()
+    while count < PARTITIONS:
+        scenario = Scenario(seed)
+        scenario.play(60)
+        wrong += [f"seed {seed}: {what}" for what in (*scenario.unrest(), *scenario.world.wrong)]
+        count, seed = count + scenario.partitions, seed + 1
+    return Row(f"{count} simulated partitions: violations", len(wrong), "", 0, "".join(wrong[:1]))
 
 
 def _rows(size: Size, one: Measured) -> list[Row]:

@@ -22,6 +22,7 @@ class Scenario:
 
     def __init__(self, seed: int, machines: int = 8, units: int = 40) -> None:
         self.world = World(seed)
+        self.partitions = 0
         self.engine = Engine(self.world)
         self.machines = [Simulated(self.world, _member(number)) for number in range(machines)]
         self.world.run(1.0)
@@ -133,6 +134,7 @@ class Scenario:
     def _partition(self) -> None:
         """Cut off some machines, both ways or one way, for a while."""
         random = self.world.random
+        self.partitions += 1
         cut = random.sample(self.machines, random.randint(1, len(self.machines) // 2))
         hears, speaks = random.choice(((False, False), (False, True), (True, False)))
         for one in cut:
