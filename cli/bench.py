@@ -183,10 +183,11 @@ def _made_up(machines: int | None, units: int) -> list[Row]:
 
     provide(repo_root(), cache_dir())
     prepare(repo_root(), cache_dir())
-    from services.fleet.sim.bench import SIZES, Size, rows
+    from services.fleet.sim.bench import SIZES, Size, partitions, rows
 
     sizes = (Size(machines, units, SIZES[-1].promised),) if machines else SIZES
-    return rows(sizes, cache_dir() / "bench" / "fleet", _say)
+    found = rows(sizes, cache_dir() / "bench" / "fleet", _say)
+    return found if machines else [*found, partitions(_say)]
 
 
 def _real() -> list[Row]:
@@ -195,7 +196,7 @@ def _real() -> list[Row]:
     from tools.trials import cluster, cluster_bench
 
     with Lab(containers()) as lab:
-        config = cluster.with_fleet(cluster_bench.SYSTEMS, cluster_bench.TTL_S)
+        config = cluster.with_fleet(cluster_bench.SYSTEMS)
         systems = cluster.start(lab, cluster_bench.SYSTEMS, config, _say).systems
         return list(cluster_bench.follow(systems, _say))
 

@@ -1,4 +1,4 @@
-"""An Ethernet in this process: what one system sends, all others get."""
+"""An Ethernet switch in this process: a frame goes where its destination was seen, or to all."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import threading
 from types import TracebackType
 
 _FRAME = 65536
+_DESTINATION, _SOURCE = slice(0, 6), slice(6, 12)
 _ROOM = 1 << 20
 
 
@@ -56,6 +57,7 @@ class Switch:
         return theirs
 
     def _relay(self) -> None:
+        seen_at: dict[bytes, socket.socket] = {}
         while not self._ends:
             ports = self._ports
             for source in select.select([self._news, *ports], [], [])[0]:
@@ -65,7 +67,9 @@ class Switch:
                 # Ports stay when their system has ended, and lose what is sent there.
                 with contextlib.suppress(OSError):
                     frame = source.recv(_FRAME)
-                    for port in ports:
+                    seen_at[frame[_SOURCE]] = source
+                    known = seen_at.get(frame[_DESTINATION])
+                    for port in (known,) if known else ports:
                         if port is not source:
                             with contextlib.suppress(OSError):
                                 port.send(frame)

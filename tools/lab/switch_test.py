@@ -25,3 +25,13 @@ def test_who_has_left_or_does_not_read_stops_nobody() -> None:
         for number in range(3000):
             one.send(b"%d" % number)
             assert taken(two) == b"%d" % number
+
+
+def test_a_frame_for_a_known_address_goes_there_only() -> None:
+    first, second, everybody = b"\2" * 6, b"\4" * 6, b"\xff" * 6
+    with Switch() as switch, switch.plug() as one, switch.plug() as two, switch.plug() as three:
+        one.send(everybody + first)
+        assert taken(two) == taken(three)
+        two.send(first + second)
+        two.send(everybody + second)
+        assert (taken(one), taken(three)) == (first + second, everybody + second)

@@ -15,12 +15,12 @@ from tools.bench import Row
 from tools.errors import StrakeError
 from tools.lab import System
 from tools.trials import unit_history
+from tools.trials.cluster import POWER_OFF, wait_for_fleet
+from tools.trials.cluster import TTL_S as TTL_S
 from tools.trials.unit_history import Run
 
 LEAST = 3
 """Systems that an attack takes: etcd goes on without one of them."""
-TTL_S = 30
-"""Of a machine's lease: fleet's default."""
 LATE_S = 2
 """So long after that a dead machine's units run elsewhere, at most."""
 AWAY_S = 60
@@ -58,7 +58,7 @@ LOSSES = (
     Loss("not heard", _CUT.format(_SPEAK), _MEND),
     # It may renew its lease once more before it notices.
     Loss("hears nothing", _CUT.format(_HEAR), _MEND, LATE_S + TTL_S / 3),
-    Loss("without power", "systemctl --force --force poweroff"),
+    Loss("without power", POWER_OFF),
 )
 
 
@@ -79,7 +79,7 @@ class Siege:
         first = self.systems[0]
         for kind, wanted in _KINDS.items():
             first.run(f"cat >/run/{kind}@.service", stdin=f"{_SERVICE}{wanted}\n".encode())
-        first.run("until fleetctl list-machines; do sleep 0.2; done")
+        wait_for_fleet(self.systems)
         first.run(f"cd /run && fleetctl start {' '.join(self.units)}")
         self.settle()
 

@@ -10,10 +10,9 @@ from statistics import median
 from tools.bench import Row
 from tools.lab import System
 from tools.trials import unit_history
+from tools.trials.cluster import POWER_OFF, TTL_S, wait_for_fleet
 
 SYSTEMS = 5
-TTL_S = 30
-"""Of a machine's lease: fleet's default."""
 _EACH = 200
 _STARTS = 15
 _REST_S = 60
@@ -34,10 +33,7 @@ def follow(systems: Sequence[System], say: Callable[[str], object]) -> Iterator[
     """Measure; the last system is dead afterwards."""
     first, *others = systems
     first.run("cat >/run/one@.service; cp /run/one@.service /run/many@.service", stdin=_UNIT)
-    first.run(
-        f"until fleetctl list-machines --no-legend | wc -l | grep -x {len(systems)};"
-        " do sleep 0.2; done"
-    )
+    wait_for_fleet(systems)
     say(f"{_STARTS} units, one after another")
     delays = [_start(systems, [f"one@{number}.service"]) for number in range(_STARTS)]
     yield Row("start to running", 1000 * median(delays), "ms", 300, f"{max(delays):.2f} s at most")
@@ -51,7 +47,7 @@ def follow(systems: Sequence[System], say: Callable[[str], object]) -> Iterator[
     victim, since = others[-1], time.time()
     ran = unit_history.running(unit_history.gather([victim]))
     lost = [unit for unit in units if ran[unit]]
-    victim.run("systemctl --force --force poweroff", check=False)
+    victim.run(POWER_OFF, check=False)
     took = _until(systems[:-1], lost, since)
     note = f"{len(lost)} units"
     yield Row("machine dead to units elsewhere", took, "s", TTL_S + _LATE_S, note)

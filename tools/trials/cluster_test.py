@@ -38,3 +38,11 @@ def test_lines_of_somebody_who_plays() -> None:
     assert PAIR.obey("three") == f"there is no three\n{HELP}"
     assert PAIR.obey("") == HELP
     assert PAIR.obey("quit") is None
+
+
+def test_a_killed_system_is_asked_no_more() -> None:
+    cluster = Cluster(PAIR.systems)
+    assert cluster.obey("k three") == "there is no three"
+    assert cluster.obey("k one") == "one (10.77.0.1) is off"
+    assert cluster.obey("all date") == "two: did date"
+    assert cluster.obey("k") == "two is the last one: quit ends it"
