@@ -6,6 +6,7 @@ Amounts move in coarse steps, so that a unit under steady load causes no writes 
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
@@ -44,10 +45,9 @@ class Meter:
         found = {}
         for name, group in groups.items():
             seconds = max(0.0, spent[name] - self._cpu_seconds.get(name, spent[name]))
-            memory = _field(f"{group}/memory.stat", "anon")  # Cached files give way to others.
             found[name] = Need(
                 cpu=coarse(seconds / (now - self._sampled), reported[name].cpu, CPU_STEP),
-                memory=int(coarse(memory, reported[name].memory, MEMORY_STEP)),
+                memory=int(coarse(_memory(group), reported[name].memory, MEMORY_STEP)),
                 ports=self._ports.get(name, frozenset()),
             )
         self._sampled, self._cpu_seconds = now, spent
@@ -86,23 +86,37 @@ def _listeners() -> Iterator[tuple[str, int]]:
                 yield f"socket:[{fields[9]}]", int(fields[1].rpartition(":")[2], 16)
 
 
+def _memory(group: str) -> int:
+    """Anonymous memory only: cached files give way to others."""
+    return _field(f"{group}/memory.stat", "anon") or sum(
+        # In a container, systemd may have no memory controller.
+        _field(f"/proc/{pid}/status", "RssAnon:") << 10
+        for pid in _processes(group)
+    )
+
+
 def _open_files(group: str) -> Iterator[str]:
+    for pid in _processes(group):
+        with suppress(OSError):
+            for descriptor in os.listdir(f"/proc/{pid}/fd"):
+                with suppress(OSError):
+                    yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
+
+
+def _processes(group: str) -> Iterator[str]:
     for directory, _, _ in os.walk(group):
-        for pid in _read(f"{directory}/cgroup.procs").split():
-            with suppress(OSError):
-                for descriptor in os.listdir(f"/proc/{pid}/fd"):
-                    with suppress(OSError):
-                        yield os.readlink(f"/proc/{pid}/fd/{descriptor}")
+        yield from _read(f"{directory}/cgroup.procs").split()
 
 
 def _field(path: str, key: str) -> int:
     """A number in a file of lines `KEY NUMBER`."""
-    return int(f"\n{_read(path)}".partition(f"\n{key} ")[2].partition("\n")[0] or 0)
+    found = re.search(rf"^{key}\s+(\d+)", _read(path), re.MULTILINE)
+    return int(found[1]) if found else 0
 
 
 def _read(path: str) -> str:
     try:
         with open(path, "rb", buffering=0) as file:
-            return file.read().decode()
+            return file.read().decode(errors="replace")
     except OSError:
         return ""

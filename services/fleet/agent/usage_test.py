@@ -39,3 +39,11 @@ def test_a_unit_is_measured_by_its_control_group(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         ports = first[name].ports | {server.getsockname()[1]}
         assert meter.sample(first, 110.0) == {name: Need(0.5, 256 << 20, 0, ports)}
+
+
+def test_without_a_memory_controller_processes_are_added_up(tmp_path: Path) -> None:
+    (tmp_path / "db.service").mkdir()
+    (tmp_path / "db.service/cgroup.procs").write_text(f"{os.getpid()}\n")
+    ballast = b"x" * (64 << 20)
+    (used,) = Meter(str(tmp_path)).sample({"db.service": Need()}, 1.0).values()
+    assert used.memory >= len(ballast)
