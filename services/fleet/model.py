@@ -12,6 +12,8 @@ from functools import cached_property
 
 VERSION = "1.0.0"
 """The fleet whose commands and interface these are."""
+STEADY_S = 3.0
+"""A unit that goes on for so long after its start counts as healthy."""
 
 
 class Desired(StrEnum):

@@ -10,6 +10,7 @@ from services.fleet.api.cluster import Answer, Event, Question, Silent, Unavaila
 from services.fleet.api.inprocess import serving
 from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.api.testkit import BAD, ClusterApi, running
+from services.fleet.ctl import waiting
 from services.fleet.ctl.testkit import converse
 from services.fleet.engine import leader
 from services.fleet.model import Desired, Machine, Placement, Removal, UnitState
@@ -260,6 +261,7 @@ def test_without_etcd():
 
 def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
     monkeypatch.setattr(leader, "STEADY_S", 0.05)
+    monkeypatch.setattr(waiting, "STEADY_S", 0.05)
     monkeypatch.chdir(tmp_path)
     everywhere = f"{HELLO}[X-Fleet]\nGlobal=true\n"
     (tmp_path / "hello.service").write_text(HELLO)

@@ -10,6 +10,7 @@ import pytest
 
 from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import ClusterApi
+from services.fleet.ctl import waiting
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.ctl.testkit import converse, programs
 from services.fleet.model import Machine
@@ -21,6 +22,7 @@ TWO = Machine("d16f9669" + "2" * 24, "10.0.33.214", {"hostname": "two"})
 @pytest.fixture
 def cluster(tmp_path, monkeypatch, capfd):
     """Two machines behind an API on TCP, and a directory of units."""
+    monkeypatch.setattr(waiting, "STEADY_S", 0.05)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
     api = ClusterApi(ONE, TWO)

@@ -12,7 +12,7 @@ from services.fleet.api import handler
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_cluster import MemoryCluster
-from services.fleet.ctl import remote
+from services.fleet.ctl import remote, waiting
 from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.testkit import converse, programs
 from services.fleet.model import Machine, Need
@@ -56,6 +56,7 @@ def talk(cluster, tmp_path, monkeypatch, capfd):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
     monkeypatch.setattr(remote, "LOCAL", tmp_path / "machine-id")
+    monkeypatch.setattr(waiting, "STEADY_S", 0.0)
     with serving(Api(cluster)) as url:
         monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
         yield lambda script: converse(script, capfd.readouterr)
@@ -275,6 +276,31 @@ def test_a_new_text_that_fails_is_taken_back(talk, cluster, tmp_path):
         [1]
         $ fleetctl list-units --fields=unit,hash,active --no-legend
         hello.service	e55c0ae	active
+    """)
+
+
+@pytest.mark.parametrize("crashed", [("failed", "failed"), ("activating", "auto-restart")])
+def test_a_new_text_that_crashes_once_it_is_up_is_taken_back(
+    talk, cluster, tmp_path, monkeypatch, crashed
+):
+    def crash_then_watch(client, name, watch=waiting.for_steady):
+        cluster.outcome = lambda unit: crashed if "/bin/new" in unit.text else ("active", "running")
+        client.call("POST", f"units/{name}/restart", {})
+        watch(client, name)
+
+    talk("""
+        $ fleetctl start hello.service
+        Unit hello.service inactive
+        Unit hello.service launched on 113f16a7.../172.17.8.103
+    """)
+    monkeypatch.setattr(waiting, "STEADY_S", 60.0)
+    monkeypatch.setattr(waiting, "for_steady", crash_then_watch)
+    (tmp_path / "hello.service").write_text("[Service]\nExecStart=/bin/new\n")
+    talk("""
+        $ fleetctl start --replace hello.service
+        ! Unit hello.service failed: hello.service is back at its old text
+        ! hint: fleetctl journal hello.service
+        [1]
     """)
 
 

@@ -82,7 +82,7 @@ def rebalance(client: Client, flags: Namespace) -> int:
 
 
 def rolling_restart(client: Client, flags: Namespace) -> int:
-    """Restart units one after another, each when the one before it runs again."""
+    """Restart units one after another, each when the one before it stays up."""
     if not flags.words:
         raise CommandError("No units given")
     words = [from_argument(word).replace("@.", "@*.") for word in flags.words]
@@ -93,6 +93,7 @@ def rolling_restart(client: Client, flags: Namespace) -> int:
         name = unit["name"]
         try:
             restart_one(client, flags, name)
+            waiting.for_steady(client, name)
         except CommandError:
             left = len(units) - done - 1
             print(f"{done} units were restarted, {left} were left alone", file=sys.stderr)

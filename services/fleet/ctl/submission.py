@@ -100,6 +100,7 @@ def _replace(client: Client, flags: Namespace, unit: unit_sources.Fresh, state: 
 
             digest = sha1(unit.text.encode(), usedforsecurity=False).hexdigest()
             waiting.for_active(client, flags, [unit.name], starts, digest=digest)
+            waiting.for_steady(client, unit.name)
         waiting.for_current(client, flags, [unit.name], state)
     except CommandError as error:
         before = unit.before or {}

@@ -11,6 +11,7 @@ from itertools import chain
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import ApiError, CommandError
 from services.fleet.ctl.units import place
+from services.fleet.model import STEADY_S
 
 ATTEMPT_S = 2.0
 """What `--block-attempts` counts."""
@@ -127,6 +128,24 @@ def for_active(
             raise CommandError(f"Error waiting for units: {message}")
 
 
+def for_steady(client: Client, name: str) -> None:
+    """Watch a unit that has just come up for a moment longer.
+
+    systemd calls a simple service active as soon as it is forked, however soon it crashes.
+    Raises CommandError: it fails meanwhile.
+    """
+    end = time.monotonic() + STEADY_S
+    while (left := end - time.monotonic()) > 0:
+        client.cache.wait(min(left, _LATEST))
+        for state in client.cache.states([name])[name]:
+            if _restarts(state) or state.get("systemdActiveState") == "failed":
+                raise CommandError(f"Unit {name} failed", f"fleetctl journal {name}")
+
+
+def _restarts(state: Json) -> bool:
+    return "auto-restart" in state.get("systemdSubState", "")
+
+
 def _is_done(state: Json, before: Starts, again: bool, digest: str, deadline: Deadline) -> bool:
     if digest and state.get("hash") != digest:
         return False
@@ -139,7 +158,7 @@ def _is_done(state: Json, before: Starts, again: bool, digest: str, deadline: De
         return False
     if load in _BROKEN and deadline.attempts > 1:
         raise CommandError(f"Unit {name} cannot be loaded: {load}", f"fleetctl status {name}")
-    looping = state.get("systemdSubState") == "auto-restart" and deadline.attempts > _GIVE_UP
+    looping = _restarts(state) and (bool(digest) or deadline.attempts > _GIVE_UP)
     if active == "failed" or looping:
         what = "ends and is started again and again" if looping else "failed"
         raise CommandError(f"Unit {name} {what}", f"fleetctl journal {name}")

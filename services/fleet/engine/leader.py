@@ -15,7 +15,7 @@ from contextlib import suppress
 from services.fleet.engine.cluster import Cluster
 from services.fleet.engine.scheduler import Decision, step
 from services.fleet.metrics import Metrics
-from services.fleet.model import Placement, Removal
+from services.fleet.model import STEADY_S, Placement, Removal
 from services.fleet.registry import Change, Guard, Registry, StoreError
 
 log = logging.getLogger("strake.fleet.engine")
@@ -23,8 +23,6 @@ log = logging.getLogger("strake.fleet.engine")
 TTL_S = 10
 PATIENCE_S = 0.1
 """Before a decision that was refused is thought over: what changed is on its way."""
-STEADY_S = 3.0
-"""A unit that goes on for so long after its start counts as well."""
 _YIELD_EVERY = 100
 """Events after which the rest of the daemon gets a turn."""
 PAUSE_S = 1.0

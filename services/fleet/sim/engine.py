@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from services.fleet.engine import Cluster, Decision, Event, Held, step
-from services.fleet.engine.leader import PATIENCE_S, STEADY_S
+from services.fleet.engine.leader import PATIENCE_S
+from services.fleet.model import STEADY_S
 from services.fleet.registry import Change, Guard, Item
 from services.fleet.registry.changes import decided
 from services.fleet.registry.feed import KINDS, Reader, everything, held, refusals
