@@ -2,6 +2,7 @@
 
 QEMU starts this for each connection to an address of `VmSpec.servers`, with the guest's end as
 standard input and output: `python relay.py PORT`. The guest reaches that port and no other.
+Standard error leads to the guest as well, so a connection that fails is closed without a word.
 """
 
 from __future__ import annotations
@@ -10,13 +11,14 @@ import os
 import socket
 import sys
 import threading
+from contextlib import suppress
 
 _CHUNK = 1 << 16
 
 
 def relay(port: int) -> None:
     """Carry bytes both ways until one side is done."""
-    with socket.create_connection(("127.0.0.1", port)) as server:
+    with suppress(OSError), socket.create_connection(("127.0.0.1", port)) as server:
         threading.Thread(target=_ask, args=(server,), daemon=True).start()
         while answer := server.recv(_CHUNK):
             view = memoryview(answer)
@@ -25,9 +27,10 @@ def relay(port: int) -> None:
 
 
 def _ask(server: socket.socket) -> None:
-    while question := os.read(sys.stdin.fileno(), _CHUNK):
-        server.sendall(question)
-    server.shutdown(socket.SHUT_WR)
+    with suppress(OSError):
+        while question := os.read(sys.stdin.fileno(), _CHUNK):
+            server.sendall(question)
+        server.shutdown(socket.SHUT_WR)
 
 
 if __name__ == "__main__":
