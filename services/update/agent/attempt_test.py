@@ -65,8 +65,7 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> World:
-    monkeypatch.setattr(machines.os, "sync", lambda: None)
+def world(tmp_path: Path) -> World:
     return World(tmp_path)
 
 

@@ -101,7 +101,7 @@ class Machine:
             case slots.Remove(file):
                 (self._images / file).unlink()
             case slots.Rename(file, new):
-                (self._images / file).rename(self._images / new)
+                _rename(self._images / file, self._images / new)
             case slots.Place(file):
                 self._put(kernel, file)
             case slots.Blank(slot):
@@ -113,7 +113,6 @@ class Machine:
                     verity = Verity.of_command_line(kernel_image.command_line(image))
                 self._name(slot, verity.partition)
         sync_directory(self._images)
-        os.sync()
 
     @contextmanager
     def slot(self, label: str, mode: str = "rb") -> Iterator[BinaryIO]:
@@ -168,7 +167,7 @@ class Machine:
                     target.write(chunk)
                 target.flush()
                 os.fsync(target.fileno())
-            part.rename(self._images / file)
+            _rename(part, self._images / file)
         finally:
             part.unlink(missing_ok=True)
 
@@ -184,6 +183,17 @@ class Machine:
             yield PartitionTable(handle)
         finally:
             os.close(handle)
+
+
+def _rename(old: Path, new: Path) -> None:
+    """Rename a file on the ESP, and sync it before anybody syncs its directory.
+
+    On FAT the new entry gets its size and first cluster only when the file's inode is written. If
+    the directory reached the disk first, a power cut would leave an empty kernel image.
+    """
+    with old.open("rb") as file:
+        old.rename(new)
+        os.fsync(file.fileno())
 
 
 def version_of(command_line: str) -> Version:

@@ -167,7 +167,6 @@ class World:
 
 @pytest.fixture
 def world(tmp_path: Path, published: Published, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
-    monkeypatch.setattr(machines.os, "sync", lambda: None)
     monkeypatch.setattr(rebuild, "Lz4", lz4)
     monkeypatch.setenv("no_proxy", "*")
     with serving() as server, socket.socket() as nowhere:
