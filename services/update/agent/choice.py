@@ -49,6 +49,8 @@ def choose(channel: Channel, wish: Wish) -> Choice:
             return Choice(None, f"{named} is running, as {by}")
         if named == wish.armed:
             return Choice(None, f"{named} waits for a restart")
+        if wish.only is None and named in wish.failed:
+            return Choice(None, f"{named} is pinned, but did not prove itself on this machine")
         return Choice(_held(channel, named), f"{named} is {by}")
     if wish.armed is not None and wish.armed < wish.running:
         return Choice(None, f"{wish.armed} waits for a restart: somebody goes back to it")
@@ -78,6 +80,8 @@ def _through_floor(channel: Channel, offer: Offer, wish: Wish) -> Choice:
         if first is None or first == offer:
             return Choice(None, f"{offer.version} needs {offer.floor} first, which is withdrawn")
         why = f"{offer.version} needs {first.version} first"
+        if first.version in wish.failed:
+            return Choice(None, f"{why}, which did not prove itself on this machine")
         offer = first
     if offer.version == wish.armed:
         return Choice(None, f"{offer.version} waits for a restart")

@@ -77,6 +77,20 @@ def test_what_is_not_there_by_command(version: str, why: str) -> None:
         choose(channel(ONE, withdrawn="2.0.0"), Wish(v("1.0.0"), only=v(version)))
 
 
+@pytest.mark.parametrize(
+    "wish",
+    [
+        pytest.param(Wish(v("1.0.0"), failed=[v("2.0.0")]), id="as a floor"),
+        pytest.param(Wish(v("3.0.0"), failed=[v("2.0.0")], pin=v("2.0.0")), id="as a pin"),
+    ],
+)
+def test_only_a_command_installs_an_unhealthy_release_again(wish: Wish) -> None:
+    has = channel(ONE, TWO, offer("3.0.0", "2.0.0"))
+    found = choose(has, wish)
+    assert (found.offer, "did not prove itself" in found.why) == (None, True)
+    assert choose(has, replace(wish, only=v("2.0.0"))).offer == TWO
+
+
 def test_a_rollout_reaches_its_share_and_never_takes_back() -> None:
     machines = [f"machine {number}" for number in range(MACHINES)]
     before: set[str] = set()

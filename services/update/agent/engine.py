@@ -152,10 +152,16 @@ class Engine:
     def update(self, wanted: Version | None = None, channel: str = "") -> Outcome:
         """Install what the machine should have, or a version that somebody wants.
 
-        Who goes back stays there: an older version is pinned. A channel is kept.
+        Who goes back stays there: an older version is pinned, and a pin moves to the version that
+        is named. A channel is kept.
         """
         with self._work() as installer:
             settings = self._around.settings()
+            pin = self._state.pin
+            if wanted is not None and (pin is not None or wanted < installer.running):
+                pin = wanted
+                # On disk only: it outlasts a power cut, and a refusal writes the old one back.
+                status.save(replace(self._state, pin=pin), self._around.state)
             outcome = installer.attempt(
                 settings,
                 self._state,
@@ -168,8 +174,7 @@ class Engine:
             self._change(followed=self._state.followed or written)
             if channel:
                 self._change(channel="" if channel == written else channel)
-            if wanted is not None and wanted < installer.running:
-                self._change(pin=wanted)
+            self._change(pin=pin)
             self._took(installer, outcome)
         return outcome
 

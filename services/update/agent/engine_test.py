@@ -121,6 +121,21 @@ def test_who_goes_back_by_name_stays_there(world: World) -> None:
     assert world.engine().update().staged == THREE
 
 
+def test_a_pin_moves_to_the_version_that_is_named(world: World) -> None:
+    world.machine.running = THREE
+    for version in (ONE, TWO):
+        world.engine().update(version)
+        world.restart()
+    assert (world.engine().update().staged, world.state.pin) == (None, TWO)
+
+
+def test_a_version_that_is_refused_is_not_pinned(world: World) -> None:
+    world.machine = FakeMachine(running=THREE, error=UpdateError("alpha holds no such version"))
+    with pytest.raises(UpdateError):
+        world.engine().update(ONE)
+    assert world.state.pin is None
+
+
 def test_a_rollback_does_not_come_back_by_itself(world: World) -> None:
     world.machine = FakeMachine(running=TWO, offered=ONE)
     world.engine().pin(TWO)

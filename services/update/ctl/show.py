@@ -64,7 +64,7 @@ def facts() -> Facts:
     except StrakeError as error:
         errors.append(error)
     try:
-        state = status.load()
+        state = judged(status.load())
     except StrakeError as error:
         errors.append(error)
     now = status.load_status()
