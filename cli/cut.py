@@ -13,6 +13,7 @@ import click
 from cli.build import run_build
 from cli.byte_progress import LateBar
 from cli.hints import tell
+from cli.package import make_packages
 from cli.places import Place
 from cli.rebuilders import rebuilders, rebuilders_option
 from cli.releases import (
@@ -90,6 +91,7 @@ def cut(
     with LateBar("publish") as bar:
         effects = cuts.Effects(
             build=_build,
+            package=make_packages,
             boots=_boots,
             say=lambda text: click.echo(text, err=True),
             clock=now,

@@ -10,6 +10,7 @@ import click
 from cli import compiled
 from cli.places import Place
 from cli.protos import prepare
+from release.artifacts import PACKAGES
 from services.etcd.compiled_modules import MODULES
 from tools.build_cache import key, once
 from tools.files import sha256, write
@@ -35,19 +36,31 @@ def package(pure: bool, directory: Path | None) -> None:
     strake_programs    etcd, etcdctl, etcdutl and fleetctl as commands of these names
 
     Of strake there are two: one for every machine, and one for CPython 3.11 on x86-64 whose nodes
-    are twice as fast. pip chooses. The same commit gives the same bytes. See docs/install.md.
+    are twice as fast. The same commit gives the same bytes, and each cut publishes them, signed.
+    """
+    for path in make_packages(directory, pure=pure):
+        click.echo(f"{sha256(path)}  {path.stat().st_size:>12}  {path}")
+
+
+def make_packages(directory: Path | None = None, *, pure: bool = False) -> list[Path]:
+    """Write the packages of this tree, and return their paths.
+
+    Raises:
+        StrakeError: the sources do not fit a wheel, or cannot be compiled.
     """
     root, cache = repo_root(), cache_dir()
-    directory = directory or root / "dist/python"
     strake = contents.strake(root, prepare(root, cache), packed(root))
     wheels = [strake.pure(), contents.programs(root).pure(), contents.sources(root, strake)]
     if not pure:
         wheels.append(strake.native(_compiled(strake, root, cache)))
+    if directory is None:
+        directory = root / "dist" / PACKAGES
+        for older in directory.glob("strake[-_]*"):
+            older.unlink()  # people name these files to pip by a pattern
     directory.mkdir(parents=True, exist_ok=True)
     for wheel in wheels:
-        path = directory / wheel.name
-        write(path, wheel.data)
-        click.echo(f"{sha256(path)}  {len(wheel.data):>12}  {path}")
+        write(directory / wheel.name, wheel.data)
+    return [directory / wheel.name for wheel in wheels]
 
 
 def _compiled(strake: contents.Package, root: Path, cache: Path) -> Path:

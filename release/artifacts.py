@@ -23,6 +23,9 @@ TABLE = Path("release/artifacts.toml")
 FORMATS = Path("os/image/formats/formats.toml")
 DEFAULT_BRAND = "strake"
 BRANDS = Path("os/brands")
+PACKAGES = "python"
+"""In place of a target's address, for Python packages: they hold the whole tree, so they are made
+beside the build graph, into this directory of `dist`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +53,13 @@ class ArtifactSet:
     @property
     def targets(self) -> tuple[str, ...]:
         """The targets to build, each once."""
-        return tuple(dict.fromkeys(each.address for each in self.wanted))
+        addresses = (each.address for each in self.wanted if each.address != PACKAGES)
+        return tuple(dict.fromkeys(addresses))
+
+    @property
+    def packages(self) -> tuple[Wanted, ...]:
+        """The Python packages among the artifacts."""
+        return tuple(each for each in self.wanted if each.address == PACKAGES)
 
     def output(self, role: str, file: str, root: Path) -> Path:
         """A file that the target of a role makes, published or not."""
@@ -69,14 +78,8 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         ReleaseError: the table is malformed, or a name is there twice.
         FormatError: the table of formats is.
     """
-    own, rows = _load(root / TABLE)
-    folder = brand.directory.name
-    if folder != DEFAULT_BRAND:
-        kernel = own["kernel"]
-        own = {role: f"{BRANDS}/{folder}:{role}" for role in own}
-        own["formats"] = f"{BRANDS}/{folder}"
-        if not brand.kernel_fragments:
-            own["kernel"] = kernel
+    default, rows, packages = _load(root / TABLE)
+    own = _addresses(default, brand)
     names = Names({"id": brand.id, "version": str(version)})
     wanted = [
         Wanted(own[row["target"]], row["file"], names.fill(row["name"], str(TABLE)), row["kind"])
@@ -86,6 +89,10 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         for made, published in each.files.items():
             address = f"{own['formats']}:{each.name}"
             wanted.append(Wanted(address, made, names.fill(published, str(FORMATS)), each.name))
+    if brand.directory.name == DEFAULT_BRAND:
+        for kind, pattern in packages.items():
+            name = names.fill(pattern, str(TABLE))
+            wanted.append(Wanted(PACKAGES, name, name, kind))
     published_names = [each.name for each in wanted]
     for name in published_names:
         if published_names.count(name) > 1:
@@ -93,7 +100,31 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     return ArtifactSet(tuple(wanted), own)
 
 
-def _load(path: Path) -> tuple[dict[str, str], list[dict[str, str]]]:
+def counterpart(root: Path, brand: Brand, address: str) -> str:
+    """A brand's own target for one of the default brand; what all brands share stays as it is.
+
+    Raises:
+        ReleaseError: the table is malformed.
+    """
+    default = _load(root / TABLE)[0]
+    own = dict(zip(default.values(), _addresses(default, brand).values(), strict=True))
+    folder, _, name = address.partition(":")
+    return f"{own[folder]}:{name}" if folder in own else own.get(address, address)
+
+
+def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
+    """The targets of a brand by their roles."""
+    if brand.directory.name == DEFAULT_BRAND:
+        return dict(default)
+    folder = BRANDS / brand.directory.name
+    own = {role: f"{folder}:{role}" for role in default}
+    own["formats"] = str(folder)
+    if not brand.kernel_fragments:
+        own["kernel"] = default["kernel"]
+    return own
+
+
+def _load(path: Path) -> tuple[dict[str, str], list[dict[str, str]], dict[str, str]]:
     with toml.parse(textfile.read(path, ReleaseError), str(path), ReleaseError) as top:
         targets = top.table("default").mapping(values=toml.TEXT)
         target = Form("|".join(map(re.escape, targets)), f"one of {', '.join(targets)}")
@@ -101,4 +132,5 @@ def _load(path: Path) -> tuple[dict[str, str], list[dict[str, str]]]:
             {**row.fields("file", "name", "kind"), "target": row.text("target", target)}
             for row in top.rows("artifact", "name", needed=True)
         ]
-    return targets, rows
+        packages = top.table("packages", needed=False).mapping(values=toml.TEXT)
+    return targets, rows, packages

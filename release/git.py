@@ -116,15 +116,18 @@ class WorkTree:
             )
 
     def commit(self, message: str, *paths: Path) -> None:
-        """Commit some files, known to git or not, as the user would. Raises GitError."""
+        """Commit some files, known to git or not, or none, as the user would. Raises GitError."""
         names = list(map(str, paths))
-        self._git("add", "--force", "--intent-to-add", "--", *names)
-        words = (*self._identity(), "commit", "--quiet", "--only", "-m", message, "--", *names)
+        if names:
+            self._git("add", "--force", "--intent-to-add", "--", *names)
+        chosen = ("--", *names) if names else ("--allow-empty",)
+        words = (*self._identity(), "commit", "--quiet", "--only", "-m", message, *chosen)
         try:
             self._run([*self._start(), *words], output=Output.DIALOGUE)
         except GitError as error:
             hint = f"all that git says is above; `git commit` in {self.root} has to work"
-            raise GitError(f"{names[0]} cannot be committed: {error.message}", hint) from error
+            what = names[0] if names else repr(message)
+            raise GitError(f"{what} cannot be committed: {error.message}", hint) from error
 
     def author(self) -> str:
         """Who made the commit that is checked out. Raises GitError."""
@@ -172,17 +175,40 @@ class WorkTree:
             return True
         return False
 
+    def holds(self, commit: str, path: Path) -> bool:
+        """Whether there is such a commit, with a file or directory at a path."""
+        with suppress(GitError):
+            self._git("cat-file", "-e", f"{commit}:{path.as_posix()}")
+            return True
+        return False
+
+    def fast_import(self, stream: bytes) -> str:
+        """Run git-fast-import(1); returns what the stream asks it to print. Raises GitError."""
+        words = [*self._start(), *_PLAIN, "fast-import", "--quiet", "--force"]
+        return os.fsdecode(self._run(words, stdin=stream).stdout).strip()
+
+    def tag(self, name: str, commit: str) -> None:
+        """Give a commit a lightweight tag. Raises GitError."""
+        self._git("update-ref", f"refs/tags/{name}", commit)
+
     def fetch(self, source: Path | str, commit: str) -> str:
         """Get a commit and all before it from elsewhere; returns its id. Raises GitError."""
         serve = shlex.join(["git", *_TRUSTED, "upload-pack"])
-        words = ("fetch", "--quiet", "--no-tags", "--upload-pack", serve, str(source), commit)
-        self._git("-c", "protocol.version=2", *words, output=Output.DIALOGUE)
-        return self._line("rev-parse", "--verify", "FETCH_HEAD")
+        # Servers that are reached by ssh run git's own command, and refuse any other.
+        local = str(source).startswith(("/", "file://"))
+        words = ("fetch", "--quiet", "--no-tags", *(("--upload-pack", serve) if local else ()))
+        self._git(
+            "-c", "protocol.version=2", *words, "--", str(source), commit, output=Output.DIALOGUE
+        )
+        return self._line("rev-parse", "--verify", "FETCH_HEAD^{commit}")
 
     def begin(self) -> None:
         """Make a repository of the directory, if it is none. Raises GitError, OSError."""
         self.root.mkdir(parents=True, exist_ok=True)
-        self._git("init", "--quiet", "--template=")
+        # Commits are fetched from one repository into another, so all have the same kind of ids.
+        self._run(
+            [*self._start(), "init", "--quiet", "--template="], env={"GIT_DEFAULT_HASH": "sha1"}
+        )
 
     def check_out(self, commit: str) -> None:
         """Have the files be those of a commit, whatever they were. Raises GitError."""

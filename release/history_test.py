@@ -11,6 +11,7 @@ import pytest
 
 from release import notes, versions
 from release.artifacts import artifact_set
+from release.brand import create
 from release.cut.testkit import FakeTree, make_tree
 from release.git import Commit, GitError, WorkTree
 from tools.version import Version
@@ -302,7 +303,27 @@ def test_notes_name_changes_and_packages(tree: FakeTree) -> None:
     )
 
 
+def test_the_version_that_a_tree_began_with_is_no_release(tree: FakeTree) -> None:
+    commit(tree, "Work for a month")
+    versions.record(tree.root, Version(351, 0, 0))
+    commit(tree, "Cut 351.0.0")
+    text = notes.notes(WorkTree(tree.root), tree.brand, Version(351, 0, 0))
+    assert text == "# Strake 351.0.0\n\nThe first release.\n"
+
+
+def test_releases_from_before_a_brand_began_are_not_its_own(tree: FakeTree) -> None:
+    versions.record(tree.root, Version(330, 0, 0))
+    commit(tree, "Cut 330.0.0")
+    acme = create(tree.root, "acme")
+    commit(tree, "Add Acme")
+    versions.record(tree.root, Version(331, 0, 0))
+    commit(tree, "Cut 331.0.0")
+    assert notes.previous(WorkTree(tree.root), tree.brand, Version(331, 0, 0))
+    assert not notes.previous(WorkTree(tree.root), acme, Version(331, 0, 0))
+
+
 def test_notes_begin_with_fixes(tree: FakeTree) -> None:
+    commit(tree, notes.first_cut(tree.brand))
     lock = json.loads((tree.root / LOCK).read_text())
     (bash,) = lock["packages"]
     urgent = {**bash, "version": "5.3", "suite": "trixie-security"}
@@ -330,6 +351,8 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
     assert built.one("slot").address == "os/image:strake"
     assert built.one("qcow2").address == "os/image/formats:qcow2"
     assert built.one("slot").path(tree.root) == tree.root / "dist/os.image/strake/root.slot"
+    assert built.one("sdist").path(tree.root) == tree.root / "dist/python/strake-324.0.0.tar.gz"
+    assert built.one("sdist").address not in built.targets
     other = tree.root / "os/brands/acme"
     (tree.root / "os/brands/strake").rename(other)
     text = (other / "brand.toml").read_text().replace('id = "strake"', 'id = "acme"')

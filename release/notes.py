@@ -7,9 +7,10 @@ Notes follow from the history of the sources alone, so every clone writes the sa
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from release.artifacts import BRANDS
 from release.git import Commit, WorkTree
 from release.markdown import escape, escape_prose
 from release.versions import FILE
@@ -25,7 +26,7 @@ _SECURITY = "-security"
 def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
     """The notes of the version that is checked out. Raises GitError, LockError."""
     tree.refuse_shallow()
-    start = previous(tree, version)
+    start = previous(tree, brand, version)
     commits = tree.log(f"{start}..HEAD" if start else "HEAD")
     now = lock.parse(tree.read("HEAD", LOCK), str(LOCK))
     before = lock.parse(tree.read(start, LOCK), str(LOCK)) if start else None
@@ -45,16 +46,32 @@ def _names_another(subject: str, brand: Brand) -> bool:
     return any(word.lower() in subject.lower() for word in brand.clean.words)
 
 
-def previous(tree: WorkTree, version: Version) -> str:
-    """The last commit that had another version, empty when there was none. Raises GitError."""
-    for commit in tree.log("HEAD", FILE):
+def previous(tree: WorkTree, brand: Brand, version: Version) -> str:
+    """The commit of the brand's release before this one; empty for its first. Raises GitError."""
+    return next((commit for commit, found in cuts(tree, brand) if found != version), "")
+
+
+def cuts(tree: WorkTree, brand: Brand) -> Iterator[tuple[str, Version]]:
+    """The commits that gave a brand a version, newest first. Raises GitError.
+
+    The version that the tree was on when the brand began is not among them, unless a commit
+    with the subject of `first_cut` says that it was released.
+    """
+    changed = set(tree.log("HEAD", FILE))
+    for commit in tree.log("HEAD"):
+        if commit not in changed and commit.subject != first_cut(brand):
+            continue
+        if not tree.holds(f"{commit.id}^", BRANDS / brand.directory.name):
+            continue
         try:
-            found = parse_version_file(tree.read(commit.id, FILE), str(FILE)).version
+            yield commit.id, parse_version_file(tree.read(commit.id, FILE), str(FILE)).version
         except VersionError:
             continue
-        if found != version:
-            return commit.id
-    return ""
+
+
+def first_cut(brand: Brand) -> str:
+    """The subject of the empty commit that marks a first release which changed no version."""
+    return f"{_CUT}the first release of {brand.directory.name}"
 
 
 def render(

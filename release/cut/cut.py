@@ -71,10 +71,12 @@ class Result:
 class Effects:
     """What a cut does beside writing files: builds, boots, says, measures time.
 
-    `make` makes the difference between two releases; without it none is published.
+    `package` makes the Python packages. `make` makes the difference between two releases; without
+    it none is published.
     """
 
     build: Callable[[Sequence[str]], None]
+    package: Callable[[], object]
     boots: Callable[[Path], tuple[str, ...]]
     say: Say
     clock: Callable[[], datetime.datetime]
@@ -100,6 +102,8 @@ def cut(request: Request, effects: Effects) -> Result:
         _check_keys(request, tree)
         version = _choose(request)
         fresh = _record(tree, version, effects.say)
+        if not fresh and not any(release_notes.cuts(tree, request.brand)):
+            tree.commit(release_notes.first_cut(request.brand))
         try:
             if request.brand.keys.address:
                 _sign_boot(request, effects, tree, version, fresh)
@@ -115,6 +119,9 @@ def _make(request: Request, effects: Effects, tree: WorkTree, version: Version) 
     built = artifact_set(request.root, request.brand, version)
     effects.say(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
     effects.build(built.targets)
+    if built.packages:
+        effects.say(f"make {len(built.packages)} Python packages")
+        effects.package()
     _refuse_dirty(tree)  # the build reads what is there, and a release is made of a commit
     _refuse_another(tree, commit)
     finished = effects.clock()

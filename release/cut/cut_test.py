@@ -62,10 +62,11 @@ def test_machines_get_a_difference_from_the_release_before(tree: FakeTree) -> No
     assert "make the difference from 324.0.0 to 324.0.1, 1/1" in tree.said
 
 
-def test_the_tree_of_that_version_needs_no_commit(tree: FakeTree) -> None:
-    before = tree.git("rev-parse", "HEAD")
-    cut(tree.request(), tree.effects())
-    assert tree.git("rev-parse", "HEAD") == before
+def test_the_tree_of_that_version_stays_as_it_is(tree: FakeTree) -> None:
+    before = tree.git("rev-parse", "HEAD^{tree}")
+    assert cut(tree.request(), tree.effects()).version == FIRST
+    assert tree.git("rev-parse", "HEAD^{tree}") == before
+    assert tree.git("log", "--format=%s") == "Cut the first release of strake\nBegin"
 
 
 def test_the_next_version_is_recorded_and_committed(tree: FakeTree) -> None:

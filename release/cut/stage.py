@@ -128,6 +128,7 @@ def check_room(wanted: tuple[Wanted, ...], root: Path, beside: Path) -> None:
         StageError: it does not.
     """
     need = sum(each.path(root).stat().st_size for each in wanted) + _SPARE
+    beside.parent.mkdir(parents=True, exist_ok=True)
     place = beside if beside.exists() else beside.parent
     if place.stat().st_dev != beside.parent.stat().st_dev:
         # The repository is a mount of its own: what is staged beside it has to be copied.

@@ -202,8 +202,14 @@ class FakeTree:
         return Request(self.root, channel=channel, repository=repository, **words)
 
     def effects(self) -> Effects:
-        """A effects that remembers what was built and said."""
-        return Effects(self.build, lambda _: self.boot_problems, self.said.append, lambda: NOW)
+        """Effects that remember what was built and said."""
+        return Effects(
+            build=self.build,
+            package=lambda: None,  # `build` has written these, too
+            boots=lambda _: self.boot_problems,
+            say=self.said.append,
+            clock=lambda: NOW,
+        )
 
 
 def write_tar(path: Path, files: Mapping[str, str | bytes]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import hashlib
 import os
 import platform
 import re
@@ -18,6 +17,7 @@ from release.provenance.statement import Dependency, Facts
 from tools import textfile, toml
 from tools.brand import Brand
 from tools.debian import lock
+from tools.files import sha256
 
 LOCKS = ("os/packages/packages.lock", "3rdparty/python/*.lock", "build-support/*.lock")
 _PACKAGES = Path("os/packages/packages.lock")
@@ -77,7 +77,7 @@ def builder_id(brand: Brand, env: Mapping[str, str] = os.environ) -> str:
 def _locks(root: Path) -> Iterator[Dependency]:
     for pattern in LOCKS:
         for path in sorted(root.glob(pattern)):
-            digest = hashlib.sha256(path.read_bytes()).hexdigest()
+            digest = sha256(path)
             relative = path.relative_to(root).as_posix()
             yield Dependency(f"file:{relative}", {"sha256": digest}, relative)
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 import hashlib
 import os
 import signal
+import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from release import notes as release_notes
 from release.artifacts import BRANDS, artifact_set
 from release.errors import ReleaseError
 from release.git import WorkTree
 from release.manifest import Manifest
 from release.versions import load
-from tools.brand import load_brand
+from tools.brand import Brand, load_brand
 from tools.files import sha256
 from tools.pants import explain
 from tools.proc import ProgramFailed, network_env, run
@@ -24,6 +24,16 @@ from tools.workspace import store_dir
 Say = Callable[[str], None]
 
 _PASSED_ON = ("PATH", "PYENV_ROOT", "PANTS_BOOTSTRAP_PYTHON", "STRAKE_PYTHON", "LD_LIBRARY_PATH")
+
+_WRITE_NOTES = """
+import pathlib, sys
+from release import git, notes, versions
+from tools.brand import load_brand
+
+root, brand = pathlib.Path.cwd(), load_brand(pathlib.Path(sys.argv[1]))
+text = notes.notes(git.WorkTree(root), brand, versions.load(root).version)
+sys.stdout.buffer.write(text.encode())
+"""
 
 
 class RebuildError(ReleaseError):
@@ -64,9 +74,11 @@ def rebuild(
     own = load_brand(tree.root / BRANDS / brand)
     built = artifact_set(tree.root, own, version)
     words = [str(tree.root / "pants"), "--no-pantsd", "--no-dynamic-ui", "package", *built.targets]
+    env = _environment(work, os.environ)
     try:
-        env = _environment(work, os.environ)
         run(words, env=env, cwd=tree.root, on_line=say, end_with=signal.SIGINT)
+        if built.packages:
+            run([tree.root / "strake", "package"], env=env, cwd=tree.root, on_line=say)
     except ProgramFailed as failure:
         raise explain(f"{manifest.version}", failure.tail, " ".join(built.targets)) from failure
     found = {}
@@ -74,9 +86,15 @@ def rebuild(
         path = each.path(tree.root)
         if path.is_file():
             found[each.name] = sha256(path)
-    text = release_notes.notes(tree, own, version)
-    found[f"{own.id}_{version}.md"] = hashlib.sha256(text.encode()).hexdigest()
+    found[f"{own.id}_{version}.md"] = hashlib.sha256(_notes(tree, own)).hexdigest()
     return found
+
+
+def _notes(tree: WorkTree, brand: Brand) -> bytes:
+    """The notes as the release's own commit writes them: their form changes over time."""
+    env = {"PYTHONPATH": os.pathsep.join([str(tree.root), *map(os.path.abspath, sys.path)])}
+    argv = [sys.executable, "-B", "-c", _WRITE_NOTES, str(brand.directory)]
+    return run(argv, env=env, base=os.environ, cwd=tree.root).stdout
 
 
 def compare(manifest: Manifest, rebuilt: Mapping[str, str]) -> tuple[Outcome, ...]:

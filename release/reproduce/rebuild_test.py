@@ -49,6 +49,8 @@ def tree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     work = str(tmp_path / "work")
     tool.write_text(TOOL.format(python=sys.executable, work=work, files=files))
     tool.chmod(0o755)
+    made.write("strake", '#!/bin/sh\necho "strake $@"\n')
+    (made.root / "strake").chmod(0o755)
     made.git("add", "-A")
     made.git("commit", "-q", "-m", "Add the build tool")
     return made
@@ -68,6 +70,7 @@ def test_everything_is_reproduced(
     assert all(each.same for each in outcomes)
     assert {each.name for each in outcomes} == {each.name for each in result.manifest.artifacts}
     assert any(line.startswith("building") for line in said)
+    assert "strake package" in said
 
 
 def test_what_differs_is_found(tree: FakeTree, tmp_path: Path) -> None:

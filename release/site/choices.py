@@ -150,6 +150,20 @@ CHOICES = (
         ),
         equal=True,
     ),
+    Choice(
+        "Tools",
+        "Tools for your own computer",
+        "etcd, etcdctl, fleetctl, and the command that makes a product of your own.",
+        (
+            Way("wheel", "Python 3.11 or newer, on any machine", "pipx install ./FILE"),
+            Way(
+                "wheel-compiled",
+                "Python 3.11 on x86-64 Linux: etcd is twice as fast",
+                "pipx install ./FILE",
+            ),
+        ),
+        equal=True,
+    ),
 )
 
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from release.artifacts import DEFAULT_BRAND
 from release.errors import ReleaseError
 from release.site import colours
 from tools import textfile, toml
@@ -32,7 +33,10 @@ class FaceError(ReleaseError):
 
 @dataclass(frozen=True, slots=True)
 class Face:
-    """What a brand gives its pages; `servers` has the address that machines ask, by channel."""
+    """What a brand gives its pages; `servers` has the address that machines ask, by channel.
+
+    `brand` is what `--brand` calls it.
+    """
 
     name: str
     about: str = ABOUT
@@ -40,6 +44,7 @@ class Face:
     logo: bytes = b""
     links: Mapping[str, str] = field(default_factory=dict)
     servers: Mapping[str, str] = field(default_factory=dict)
+    brand: str = DEFAULT_BRAND
 
 
 def load(directory: Path) -> Face:
@@ -58,4 +63,5 @@ def load(directory: Path) -> Face:
             about, colour = top.text("about", LINE, about), top.text("colour", _HEX, colour)
     urls = brand.urls
     links = {"Home": urls.home, "Documentation": urls.documentation, "Support": urls.support}
-    return Face(brand.name, about, colour, brand.logo.read_bytes(), links, brand.channels)
+    logo = brand.logo.read_bytes()
+    return Face(brand.name, about, colour, logo, links, brand.channels, directory.name)

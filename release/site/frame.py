@@ -55,7 +55,7 @@ main > pre, section > pre { background: var(--card); }
 .note { border-left: 4px solid; padding: .1rem 0 .1rem .75rem; margin: 1.25rem 0 0; }
 .cards { display: grid; gap: 1rem; margin: 1rem 0;
   grid-template-columns: repeat(auto-fit, minmax(min(100%, 20rem), 1fr)); }
-.card:first-child, .card:last-child { grid-column: 1 / -1; }
+.card:first-child, .card:nth-child(n+4), .card:last-child { grid-column: 1 / -1; }
 .card { background: var(--card); border-radius: 12px; padding: 1.1rem 1.25rem; min-width: 0; }
 .card > p { margin: 0 0 .75rem; }
 .get { display: inline-block; background: var(--accent); color: var(--on-accent);

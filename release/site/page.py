@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from html import escape
 
 from release import diff
+from release.artifacts import DEFAULT_BRAND
 from release.manifest import Artifact
 from release.site.catalogue import Entry
 from release.site.choices import CHOICES, Choice, Offered, offered
@@ -218,7 +219,10 @@ def _check(site: Site, entry: Entry) -> Iterator[str]:
         yield f'<p class="small"><a href="{page}#files">SHA-256 of every file</a></p>'
     place = site.address or site.face.servers.get(entry.channel, "")
     yield "<p>That all of it is as it was signed, from a clone of the sources:</p>"
-    yield f"<pre>./strake verify {escape(place) or 'ADDRESS'}</pre></section>"
+    command = f"./strake verify {escape(place) or 'ADDRESS'}"
+    if site.face.brand != DEFAULT_BRAND:
+        command += f" --brand {escape(site.face.brand)}"
+    yield f"<pre>{command}</pre></section>"
 
 
 def _all(site: Site) -> Iterator[str]:

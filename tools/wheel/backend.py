@@ -5,11 +5,16 @@ It imports the standard library and `grpc_tools` alone, which pip has got ready.
 
 from __future__ import annotations
 
+import os
+import platform
+import sys
+import sysconfig
 import tempfile
 from collections.abc import Mapping
 from importlib import import_module
 from pathlib import Path
 
+from tools.proc import ProgramError, run
 from tools.wheel import contents
 from tools.wheel.archive import Wheel
 from tools.wheel.errors import WheelError
@@ -22,7 +27,15 @@ def build_wheel(
     config_settings: Mapping[str, object] | None = None,
     metadata_directory: str | None = None,
 ) -> str:
-    """Write the wheel of the tree in the working directory; returns its name."""
+    """Write the wheel of the tree in the working directory; returns its name.
+
+    It is the compiled one where this interpreter takes that and this machine can make it.
+    """
+    if _takes_compiled():
+        try:
+            return _write(wheel_directory, _compiled(Path.cwd()))
+        except ProgramError as error:
+            print(f"note: etcd will run interpreted, at half its speed: {error}", file=sys.stderr)
     return _write(wheel_directory, _package(Path.cwd()).pure())
 
 
@@ -30,6 +43,20 @@ def build_sdist(sdist_directory: str, config_settings: Mapping[str, object] | No
     """Write the source distribution of the tree in the working directory; returns its name."""
     root = Path.cwd()
     return _write(sdist_directory, contents.sources(root, _package(root)))
+
+
+def _takes_compiled() -> bool:
+    here = sys.implementation.cache_tag, sysconfig.get_platform(), platform.libc_ver()[0]
+    wanted = os.environ.get("STRAKE_COMPILED") != "no"
+    return wanted and here == ("cpython-311", "linux-x86_64", "glibc")
+
+
+def _compiled(root: Path) -> Wheel:
+    """The wheel that the tree's own command makes, with locked compilers. Raises ProgramError."""
+    with tempfile.TemporaryDirectory() as made:
+        run([root / "strake", "package", "--directory", made], base=os.environ, on_line=print)
+        (path,) = Path(made).glob(f"*-{contents.COMPILED_TAG}.whl")
+        return Wheel(path.name, path.read_bytes())
 
 
 def _write(directory: str, made: Wheel) -> str:

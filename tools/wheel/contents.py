@@ -1,4 +1,4 @@
-"""The two wheels of a tree: `strake`, and `strake-programs` with the originals' commands."""
+"""The two wheels of a tree: `strake`, and `strake-programs` with upstream's commands."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tools.native.finder import INDEX, LIBRARY
 from tools.version import load_version
 from tools.wheel import description
 from tools.wheel.archive import Wheel, pack
+from tools.wheel.errors import WheelError
 from tools.wheel.modules import Closure, Tree, closure
 from tools.wheel.names import installed_name, renamed
 from tools.wheel.tree import FILE, distribution
@@ -29,6 +30,9 @@ PACKAGES = (
     *(program.module for program in PROGRAMS.values()),
 )
 """Taken whole, since they import parts of themselves by names that are put together."""
+
+_GLIBC = 17
+COMPILED_TAG = f"cp311-cp311-manylinux_2_{_GLIBC}_x86_64"
 
 _NATIVE = "strake/_services/etcd/native"
 """Where `services.etcd.entry_point` looks."""
@@ -51,15 +55,22 @@ class Package:
         return pack(self.name, self.version, "py3-none-any", self.files, self.about)
 
     def native(self, directory: Path) -> Wheel:
-        """With what `tools.native.build` has put there: for CPython 3.11 on x86-64."""
+        """With what `tools.native.build` has put there: for CPython 3.11 on x86-64.
+
+        Raises:
+            WheelError: it needs a newer C library than the wheel's name says.
+        """
         library = (directory / LIBRARY).read_bytes()
-        # A machine's C library may be as old as the oldest that has what this one asks for.
         libc = max(int(minor) for minor in re.findall(rb"GLIBC_2\.(\d+)", library))
+        if libc > _GLIBC:
+            raise WheelError(
+                f"the compiled modules need glibc 2.{libc}, and their wheel promises 2.{_GLIBC}",
+                "raise it in tools/wheel/contents.py and release/artifacts.toml",
+            )
         compiled = {
             f"{_NATIVE}/{name}": (directory / name).read_bytes() for name in (INDEX, LIBRARY)
         }
-        tag = f"cp311-cp311-manylinux_2_{libc}_x86_64"
-        return pack(self.name, self.version, tag, {**self.files, **compiled}, self.about)
+        return pack(self.name, self.version, COMPILED_TAG, {**self.files, **compiled}, self.about)
 
 
 def sources(root: Path, package: Package) -> Wheel:
@@ -90,7 +101,7 @@ def strake(root: Path, generated: Path, archive: bytes) -> Package:
 
 
 def programs(root: Path) -> Package:
-    """Commands under the names that the originals have, for those who want them so."""
+    """Commands under the names of upstream etcd and fleet, for those who want them so."""
     version = str(load_version(root / VERSION))
     summary = f"{', '.join(sorted(PROGRAMS))} as commands of these names"
     commands = {name: program.module for name, program in PROGRAMS.items()}

@@ -5,11 +5,14 @@ from __future__ import annotations
 import io
 import struct
 import tarfile
+import zipfile
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from tools.proc import run
+from tools.wheel.errors import WheelError
 
 FILE = "tree.tar"
 ABOUT = "PKG-INFO"
@@ -23,6 +26,14 @@ _MADE = {".git", ".pants.d", ".pids", "__pycache__", "dist", "private", ABOUT}
 """What may lie in a tree that is no clone, and is none of its sources."""
 
 
+class Member(NamedTuple):
+    """A file of the tree."""
+
+    name: str
+    mode: int
+    data: bytes
+
+
 def packed(root: Path) -> bytes:
     """A tar archive of what is committed or about to be; the same files give the same bytes.
 
@@ -33,7 +44,7 @@ def packed(root: Path) -> bytes:
 
 
 def distribution(root: Path, name: str, about: str) -> bytes:
-    """The same as a source distribution: below a directory, with its description."""
+    """The tree as a source distribution: below a directory, with its description."""
     return stored(_archive(root, _names(root), f"{name}/", {ABOUT: about.encode()}))
 
 
@@ -69,12 +80,40 @@ def _names(root: Path) -> list[str]:
 
 
 def unpack(archive: bytes, target: Path) -> None:
-    """Write the files of an archive that `packed` made. Raises OSError."""
+    """Write the files of an archive that `packed` made, read-only. Raises OSError."""
+    for name, mode, data in members(archive):
+        path = target / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(data)
+        path.chmod(mode & ~0o222)
+
+
+def members(archive: bytes) -> Iterator[Member]:
+    """The files of an archive. Raises tarfile.TarError."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
         for member in files:
-            path = target / member.name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            file = files.extractfile(member)
-            assert file is not None, "packed has nothing but files"
-            path.write_bytes(file.read())
-            path.chmod(member.mode)
+            if file := files.extractfile(member):
+                yield Member(member.name, member.mode, file.read())
+
+
+def of_package(path: Path) -> list[Member]:
+    """The tree in a wheel, in a source distribution, or in a directory that one was unpacked into.
+
+    Raises:
+        WheelError: it is none of these.
+        OSError: it cannot be read.
+    """
+    if path.is_dir():
+        return list(members(packed(path)))
+    try:
+        if path.suffix == ".whl":
+            with zipfile.ZipFile(path) as wheel:
+                return list(members(wheel.read(f"strake/{FILE}")))
+        found = members(path.read_bytes())
+        inside = (each._replace(name=each.name.partition("/")[2]) for each in found)
+        return [each for each in inside if each.name != ABOUT]
+    except (zipfile.BadZipFile, tarfile.TarError, zlib.error, EOFError, KeyError) as error:
+        raise WheelError(
+            f"{path} is damaged, or no package of strake",
+            "name a strake-*.whl or strake-*.tar.gz of a release",
+        ) from error
