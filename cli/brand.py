@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import sys
 from collections.abc import Callable
@@ -14,6 +15,8 @@ import click
 from cli.build import run_build
 from cli.completion import brands
 from cli.groups import Commands
+from cli.hints import shown
+from cli.places import in_users_terms, laid_out_for
 from cli.progress import spinner
 from cli.releases import brand_dir, now
 from release.artifacts import artifact_set
@@ -25,8 +28,10 @@ from release.brand import (
     take_own_key,
     without_machinery,
 )
+from release.brand.packages import locked
 from release.versions import load
 from tools.brand import Brand, load_brand
+from tools.debian.lock import changes
 from tools.workspace import repo_root, store_dir
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
@@ -52,6 +57,8 @@ def brand() -> None:
 @click.option("--domain", default="", help="Where its addresses are, as acme.example.org.")
 def new(name: str, title: str, domain: str) -> None:
     """Make os/brands/NAME."""
+    if laid_out_for():
+        raise click.UsageError("a product has one brand; another one is a new product")
     root = repo_root()
     made = create(root, name, title, domain)
     place = made.directory.relative_to(root)
@@ -70,7 +77,9 @@ def _of_a_brand(function: _Command) -> _Command:
             raise click.UsageError("say which brand: NAME")
         return function(chosen=load_brand(brand_dir(wanted)))
 
-    option = click.option("--brand", shell_complete=brands, help="The same as NAME alone.")
+    option = click.option(
+        "--brand", envvar="STRAKE_BRAND", shell_complete=brands, help="The same as NAME alone."
+    )
     argument = click.argument("name", required=False, shell_complete=brands)
     return cast(_Command, argument(option(chosen)))
 
@@ -86,8 +95,8 @@ def secure_boot(chosen: Brand) -> None:
     root = repo_root()
     path = take_own_key(chosen, now())
     certificate = load_brand(chosen.directory).keys.secure_boot_certificate.relative_to(root)
-    click.echo(f"the private key is in {path}: keep a copy in a safe place")
-    click.echo(f"firmware has to know {certificate}")
+    click.echo(in_users_terms(f"the private key is in {path}: keep a copy in a safe place"))
+    click.echo(in_users_terms(f"firmware has to know {certificate}"))
     click.echo(_commit(chosen, f"Take a Secure Boot key for {chosen.name}"))
 
 
@@ -95,11 +104,25 @@ def secure_boot(chosen: Brand) -> None:
 @_of_a_brand
 def lock(chosen: Brand) -> None:
     """Resolve the packages that NAME adds to the image, into its packages.lock."""
-    root = repo_root()
+    lock_brand(chosen)
+
+
+def lock_brand(chosen: Brand, as_json: bool = False) -> None:
+    """Resolve a brand's packages, and print what has changed."""
+    before = locked(chosen)
     with spinner("resolve packages"):
-        found = lock_packages(root, store_dir(), chosen, lambda _: None)
-    for package in found.packages:
-        click.echo(f"{package.name} {package.version}")
+        found = lock_packages(repo_root(), store_dir(), chosen, lambda _: None)
+    changed = [str(each) for each in changes(before, found)]
+    if as_json:
+        click.echo(json.dumps({"packages": len(found.packages), "changes": changed}, indent=2))
+        return
+    for line in changed:
+        click.echo(line)
+    click.echo(
+        f"{len(found.packages)} packages of {chosen.name} are locked, {len(changed)} changed"
+    )
+    if found != before:
+        click.echo(_commit(chosen, f"Lock the packages of {chosen.name}"))
 
 
 @brand.command()
@@ -135,7 +158,7 @@ def check(chosen: Brand) -> None:
 
 def _commit(chosen: Brand, message: str) -> str:
     """The command with which what a brand consists of now is committed."""
-    place = chosen.directory.relative_to(repo_root())
+    place = shown(laid_out_for() or chosen.directory)
     return f"then: git add {place} && git commit -m {shlex.quote(message)}"
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ import click
 
 from cli import scratch_cleanup
 from cli.completion import brands, targets
+from cli.places import laid_out_for
 from cli.progress import Durations, Progress
 from tools import pants
 from tools.files import sha256
@@ -45,10 +47,28 @@ def brand_option(function: _Command) -> _Command:
 
 def image_of(brand: str) -> str:
     """The target that makes a brand's disk image. Raises BrandError: there is no such brand."""
+    if brand == "strake":
+        return IMAGE
     # Imported here: whoever only boots needs nothing of releases.
     from cli.releases import brand_dir
+    from release.brand import disagreements
+    from tools.brand import load_brand
 
-    return IMAGE if brand == "strake" else f"os/brands/{brand_dir(brand).name}:image"
+    for line in disagreements(repo_root(), load_brand(brand_dir(brand))):
+        click.echo(f"warning: {line}", err=True)
+    return f"os/brands/{brand}:image"
+
+
+def own_target(address: str) -> str:
+    """In a product, the addresses of the base's image and formats stand for the product's own."""
+    if laid_out_for() is None:
+        return address
+    # Imported here: whoever only boots needs nothing of releases.
+    from release.artifacts import BRANDS, counterpart
+    from tools.brand import load_brand
+
+    root = repo_root()
+    return counterpart(root, load_brand(root / BRANDS / os.environ["STRAKE_BRAND"]), address)
 
 
 def run_build(*targets: str, run: str = "") -> pants.Built:
@@ -60,6 +80,7 @@ def run_build(*targets: str, run: str = "") -> pants.Built:
     Raises:
         BuildError: with the message of the step that failed.
     """
+    targets = tuple(map(own_target, targets))
     started = time.monotonic()
     scratch_cleanup.sweep(store_dir() / "work")
     durations = Durations(cache_dir() / "durations.json")

@@ -10,8 +10,8 @@ import click
 
 from cli import schedule
 from cli.byte_progress import LateBar
-from cli.completion import versions
 from cli.hints import tell
+from cli.places import laid_out_for
 from cli.releases import (
     CHANNEL,
     floor_option,
@@ -19,6 +19,7 @@ from cli.releases import (
     now,
     open_repository,
     repository_option,
+    versions,
 )
 from release import repository as repositories
 from release.repository import Differ, Repository, RepositoryError, State, load_state
@@ -227,7 +228,7 @@ def refresh(
 
 def _daily(opened: Repository, keep_days: int, keys: Path | None, brand: str) -> schedule.Task:
     """This very call, as it runs from anywhere."""
-    words = [str(repo_root() / "strake"), "refresh", "--brand", brand]
+    words = [str((laid_out_for() or repo_root()) / "strake"), "refresh", "--brand", brand]
     words += ["--repository", str(opened.store.directory.resolve())]
     if keys:
         words += ["--keys", str(keys.resolve())]

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
+
+VARIABLE = "_STRAKE_COMPLETE"
+"""Set by the shell's function when it asks what may come next."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +57,17 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("run", "run", "Run one of our programs from the work tree."),
                 ("bench", "bench", "Measure, and print a table."),
                 ("torture", "torture", "Attack one of our services."),
-                ("completion", "completion", "Print what has bash complete these commands."),
+                ("completion", "completion", "Print what has a shell complete these commands."),
                 ("manual", "manual", "Write manual pages of these commands."),
             ),
         }.items()
         for name, module, summary in rows
     }
 )
+
+
+def command_name() -> str:
+    """The command that was called, or whose words a shell wants completed; empty without one."""
+    words = os.environ.get("COMP_WORDS", "").split() if VARIABLE in os.environ else sys.argv
+    name = next(iter(words[1:]), "")
+    return name if name in COMMANDS else ""

@@ -9,10 +9,8 @@ from pathlib import Path
 
 import click
 
+from cli.commands import VARIABLE
 from tools.workspace import cache_dir, repo_root
-
-VARIABLE = "_STRAKE_COMPLETE"
-"""Set by the shell's function when it asks what may come next."""
 
 _BASH = """\
 _strake_completion() {
@@ -115,24 +113,6 @@ def brands(context: click.Context, parameter: click.Parameter, begun: str) -> li
     return _beginning(begun, brand_names(repo_root()))
 
 
-def versions(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
-    """Versions in the repository that the words before name; the newest first."""
-    # Imported here: it is where this module's functions are used.
-    from cli.places import from_caller
-    from cli.releases import repository_dir
-    from tools.brand import BrandError
-
-    given = context.params
-    place = given.get("repository") or given.get("place") or given.get("named")
-    chosen = from_caller(Path(place)) if place else None
-    try:
-        directory = repository_dir(chosen, given.get("brand") or "strake")
-    except BrandError:
-        return []
-    found = {path.name for path in directory.glob("targets/*/*.*.*") if path.is_dir()}
-    return _beginning(begun, sorted(found, key=_numbers, reverse=True))
-
-
 def targets(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Targets that releases are made of, and those that were built here before."""
     from cli.progress import shown
@@ -152,16 +132,5 @@ def targets(context: click.Context, parameter: click.Parameter, begun: str) -> l
     return _beginning(begun, sorted(found | {shown(step) for step in built if " " not in step}))
 
 
-def versions_and_targets(
-    context: click.Context, parameter: click.Parameter, begun: str
-) -> list[str]:
-    """Both."""
-    return [*versions(context, parameter, begun), *targets(context, parameter, begun)]
-
-
 def _beginning(begun: str, names: Iterable[str]) -> list[str]:
     return [name for name in names if name.startswith(begun)]
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(part) if part.isdigit() else 0 for part in version.split(".")]

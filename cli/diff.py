@@ -4,22 +4,28 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import click
 
+from cli.build import run_build
 from cli.places import Place, from_caller
-from cli.releases import brand_dir, keys_option, open_repository, repository_option
+from cli.releases import brand_dir, keys_option, open_repository, repository_option, versions
 from release import diff as differences
+from release.artifacts import artifact_set
 from release.repository import Repository
 from release.site import face
+from release.versions import load
+from tools.brand import load_brand
 from tools.errors import StrakeError
 from tools.version import parse_version
+from tools.workspace import repo_root
 
 
 @click.command()
-@click.argument("before")
-@click.argument("after")
+@click.argument("before", required=False, shell_complete=versions)
+@click.argument("after", required=False, shell_complete=versions)
 @repository_option
 @keys_option
 @click.option("--json", "as_json", is_flag=True, help="Print the difference as JSON.")
@@ -31,8 +37,8 @@ from tools.version import parse_version
 )
 @click.option("--all", "everything", is_flag=True, help="Show every change, however many.")
 def diff(
-    before: str,
-    after: str,
+    before: str | None,
+    after: str | None,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -46,14 +52,23 @@ def diff(
     packages, kernel options, hardening, enabled units, symbols of libraries, files with the
     changed lines of small texts, and sizes.
 
+    Without AFTER, the system is built as it is here now; without BEFORE, that is compared with
+    the newest release.
+
     \b
+    ./strake diff                      what the next release would bring
     ./strake diff 324.0.0 325.0.0
     ./strake diff 324.0.0 325.0.0 --html changes.html
     """
     opened = None
-    if not all(_is_directory(text) for text in (before, after)):
+    if not before or not all(map(_is_directory, (before, after or before))):
         opened = open_repository(repository, keys, brand)
-    old, new = _contents(before, opened), _contents(after, opened)
+    old = _contents(before, opened)
+    if after:
+        new = _contents(after, opened)
+    else:
+        new = _unreleased(brand)
+        old = replace(old, sizes={kind: old.sizes[kind] for kind in old.sizes if kind in new.sizes})
     found = differences.compare(old, new, differences.update(old, new))
     try:
         found = differences.explained(found, old, new, differences.read_slot)
@@ -69,11 +84,22 @@ def diff(
         click.echo(differences.render(found, limit))
 
 
-def _contents(text: str, repository: Repository | None) -> differences.Contents:
-    if _is_directory(text):
+def _contents(text: str | None, repository: Repository | None) -> differences.Contents:
+    if text and _is_directory(text):
         return differences.from_directory(from_caller(Path(text)))
     assert repository is not None
-    return differences.find(repository, parse_version(text))
+    return differences.find(repository, parse_version(text) if text else None)
+
+
+def _unreleased(name: str) -> differences.Contents:
+    """Build what a comparison needs of the work tree."""
+    root, brand = repo_root(), load_brand(brand_dir(name))
+    version = load(root).version
+    built = artifact_set(root, brand, version)
+    wanted = [built.one(kind) for kind in differences.KINDS]
+    run_build(*dict.fromkeys(each.address for each in wanted))
+    files = {each.kind: each.path(root) for each in wanted}
+    return differences.from_build(f"{brand.name}, not yet released", version, files)
 
 
 def _is_directory(text: str) -> bool:

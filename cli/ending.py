@@ -12,6 +12,7 @@ from types import FrameType
 
 import click
 
+from cli.places import in_users_terms
 from services.fleet.ctl.flags import ASKED
 from services.programs import PROGRAMS
 from tools.errors import StrakeError
@@ -56,7 +57,7 @@ def run_to_end(run: Callable[[], int], name: str) -> int:
         print("\ninterrupted; run the same command again to go on", file=sys.stderr)
         return 130
     except StrakeError as error:
-        print(error.render().replace("./strake", name), file=sys.stderr)
+        print(in_users_terms(error.render()).replace("./strake", name), file=sys.stderr)
         return 1
     except BrokenPipeError:
         return 141

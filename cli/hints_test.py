@@ -108,7 +108,10 @@ def test_messages_name_commands() -> None:
 
 @pytest.mark.parametrize("command", sorted(FOUND.keys() - MENTIONED), ids=lambda text: text[9:])
 def test_every_hint_can_be_pasted(
-    command: str, world: tuple[FakeTree, dict[str, object]], tmp_path: Path
+    command: str,
+    world: tuple[FakeTree, dict[str, object]],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     tree, places = world
     tree.git("add", "-A")
@@ -116,6 +119,9 @@ def test_every_hint_can_be_pasted(
     assert "{" not in command, f"add what stands there to STAND_INS: {FOUND[command]}"
     if "keys init" in command:
         places = {**places, "keys": tmp_path / "new"}
+    if command.startswith(("./strake base", "./strake new")):
+        assert call("new", str(tmp_path / "other")).exception is None
+        monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))
     done = call(*shlex.split(complete(command, places))[1:])
     assert done.exit_code == 0, (done.output, done.exception)
     assert "our releases" in complete("./strake channels", places)

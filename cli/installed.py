@@ -10,26 +10,31 @@ from __future__ import annotations
 import importlib
 import os
 import sys
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
+from typing import NoReturn
 
 import click
 
-from cli.commands import COMMANDS
-from cli.ending import run_to_end
-from cli.installed_product import become, nearest, new
+from cli.commands import COMMANDS, VARIABLE, command_name
+from cli.ending import NAME, run_to_end
+from cli.places import calling_product
 from cli.program_group import ProgramGroup, as_given
 from services.programs import Program
+from tools.errors import StrakeError
 
-VARIABLE = "_STRAKE_COMPLETE"
-FROM_TREE = ("boot", "ssh", "try", "config", "doctor", "completion", "manual")
-"""Those of `./strake` that leave nothing in the tree which somebody would look for."""
+ANYWHERE = ("boot", "ssh", "try", "config", "new", "verify", "doctor", "completion", "manual")
+"""Commands of the tree that need no product: they leave nothing that somebody would look for."""
 
-HERE = ("run", "new")
-"""Those that have nothing to do with the product in whose directory they are called."""
+
+class NoProductError(StrakeError):
+    """A command that works on a product was called outside of one."""
 
 
 def _start(program: Program, arguments: list[str]) -> None:
+    if program.compiled and os.environ.get("STRAKE_COMPILED") == "yes":
+        _run_from_tree(sys.argv[1:])
     sys.exit(importlib.import_module(program.module).main(arguments))
 
 
@@ -89,28 +94,42 @@ def _tree() -> Path:
     return tree / "strake"
 
 
-def _start_from_tree(name: str, arguments: list[str]) -> None:
-    become(_tree(), [name, *arguments])
+def _run_from_tree(words: Sequence[str]) -> NoReturn:
+    os.execve(_tree(), ["strake", *words], {**os.environ, NAME: "strake", **_origin()})
 
 
-for _name in FROM_TREE:
-    strake.add_command(as_given(_name, COMMANDS[_name].summary, partial(_start_from_tree, _name)))
-strake.add_command(new)
+def _origin() -> dict[str, str]:
+    """Variables with the git address and commit that pip installed from (PEP 610), if it did."""
+    import json
+    from importlib.metadata import distribution
+
+    noted = json.loads(distribution("strake").read_text("direct_url.json") or "{}")
+    if "vcs_info" not in noted:
+        return {}
+    return {"STRAKE_SOURCES": noted["url"], "STRAKE_COMMIT": noted["vcs_info"]["commit_id"]}
+
+
+def _tree_command(name: str) -> click.Command:
+    return as_given(name, COMMANDS[name].summary, lambda words: _run_from_tree([name, *words]))
+
+
+for _name in ANYWHERE:
+    strake.add_command(_tree_command(_name))
 
 
 def main() -> int:
     """Run the command line; returns the exit status."""
 
     def called() -> int:
-        completing = VARIABLE in os.environ
-        typed = os.environ.get("COMP_WORDS", "").split() if completing else sys.argv
-        name = next(iter(typed[1:]), "-")
-        if name[0] != "-" and name not in HERE and (product := nearest(Path.cwd())):
-            become(product, sys.argv[1:])
-        if completing and name in (*FROM_TREE, "new"):
-            become(_tree(), ())
-        if name == "new" and {"-h", "--help"} & set(typed):
-            become(_tree(), ["new", "--help"])  # needs no sources yet
+        name, words = command_name(), sys.argv[1:]
+        if name != "run" and words != ["--version"]:
+            if name in ANYWHERE or calling_product() or (name and {"-h", "--help"} & set(words)):
+                _run_from_tree(words)
+            if name and VARIABLE not in os.environ:
+                raise NoProductError(
+                    f"{name} works on a product, and there is no strake.toml here or above",
+                    "go to its directory, or begin one: ./strake new acme",
+                )
         strake.main(prog_name="strake", complete_var=VARIABLE, standalone_mode=False)
         return 0
 

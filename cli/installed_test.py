@@ -1,7 +1,8 @@
-"""The installed command and products: it goes on as another program, which tells its words."""
+"""The installed command: what it does itself, and what it leaves to the tree that came along."""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -9,85 +10,69 @@ from pathlib import Path
 
 import pytest
 
-_PROGRAM = """
-import sys
-from cli import installed, installed_product
-if origin := sys.argv.pop(1):
-    installed_product._installed_from = origin.split
-sys.exit(installed.main())
-"""
-_TELLS = '#!/bin/sh\necho "$STRAKE_COMMAND: $(basename "$(dirname "$0")") $@"\n'
+from tools.wheel.tree import FILE, packed
 
-
-def strake(
-    where: Path, *words: str, origin: str = "", **more: str
-) -> subprocess.CompletedProcess[str]:
-    env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), **more}
-    env["XDG_CACHE_HOME"] = str(where.parent / "cache")
-    argv = [sys.executable, "-c", _PROGRAM, origin, *words]
-    return subprocess.run(argv, env=env, cwd=where, capture_output=True, text=True, timeout=120)
-
-
-def program(root: Path) -> None:
-    root.mkdir()
-    (root / "strake").write_text(_TELLS)
-    (root / "strake").chmod(0o755)
+_PROGRAM = "import sys; from cli import installed; sys.exit(installed.main())"
+_TELLS = '#!/bin/sh\necho tree $STRAKE_SOURCES $STRAKE_COMMIT "$@"\n'
+_ABOUT = "site/strake-1.2.3.dist-info"
 
 
 @pytest.fixture
-def product(tmp_path: Path) -> Path:
-    program(tmp_path / "acme")
-    (tmp_path / "acme/strake.toml").touch()
-    (tmp_path / "acme/overlay").mkdir()
-    return tmp_path / "acme"
+def home(tmp_path: Path) -> Path:
+    """A package whose tree only tells what it is asked, and a product."""
+    for name, text in {
+        "tree/strake": _TELLS,
+        "site/strake/__init__.py": "",
+        f"{_ABOUT}/METADATA": "Name: strake\nVersion: 1.2.3\n",
+        "acme/strake.toml": "",
+        "acme/overlay/file": "",
+    }.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    (tmp_path / "tree/strake").chmod(0o755)
+    (tmp_path / "site/strake" / FILE).write_bytes(packed(tmp_path / "tree"))
+    return tmp_path
 
 
-@pytest.fixture
-def sources(tmp_path: Path) -> tuple[Path, str]:
-    """A repository, and its first of two commits."""
-    root = tmp_path / "sources"
-    program(root)
-    git = ["git", "-C", str(root), "-c", "user.name=a", "-c", "user.email=a@localhost"]
-    subprocess.run([*git, "init", "-q"], check=True)
-    subprocess.run([*git, "add", "strake"], check=True)
-    for message in ("one", "two"):
-        subprocess.run([*git, "commit", "-q", "--allow-empty", "-m", message], check=True)
-    argv = [*git, "rev-parse", "HEAD^", "HEAD"]
-    first, _ = subprocess.run(argv, check=True, capture_output=True, text=True).stdout.split()
-    return root, first
+def strake(home: Path, where: str, typed: str, **more: str) -> str:
+    paths = os.pathsep.join([str(home / "site"), *map(os.path.abspath, sys.path)])
+    env = {**os.environ, "PYTHONPATH": paths, "XDG_CACHE_HOME": str(home / "cache"), **more}
+    argv = [sys.executable, "-c", _PROGRAM, *typed.split()]
+    done = subprocess.run(argv, env=env, cwd=home / where, capture_output=True, timeout=120)
+    return (done.stdout + done.stderr).decode()
 
 
-def test_commands_are_for_the_product_around(product: Path) -> None:
-    done = strake(product / "overlay", "cut", "alpha", "--version", "1.0.0")
-    assert done.stdout == "strake: acme cut alpha --version 1.0.0\n", done.stderr
-    assert "A node of an etcd cluster" in strake(product, "run", "--help").stdout
-    assert "strake new acme" in strake(product, "--help").stdout
+CALLS = {
+    "boot anywhere": (".", "boot --check", "tree boot --check\n"),
+    "new from a wheel": (".", "new acme", "tree new acme\n"),
+    "a cut needs a product": (".", "cut alpha", "or begin one: strake new acme\n"),
+    "its help does not": (".", "cut --help", "tree cut --help\n"),
+    "a cut in a product": ("acme/overlay", "cut alpha", "tree cut alpha\n"),
+    "help there has all commands": ("acme", "--help", "tree --help\n"),
+    "programs are the package's": ("acme", "run --help", "A node of an etcd cluster"),
+    "so is the version": ("acme", "--version", "strake 1.2.3\n"),
+}
 
 
-def test_a_shell_asks_the_product_too(product: Path) -> None:
+@pytest.mark.parametrize(("where", "typed", "said"), CALLS.values(), ids=CALLS)
+def test_who_answers(home: Path, where: str, typed: str, said: str) -> None:
+    assert said in strake(home, where, typed)
+
+
+def test_a_shell_is_answered_by_the_same(home: Path) -> None:
     asked = {"_STRAKE_COMPLETE": "bash_complete", "COMP_CWORD": "2"}
-    done = strake(product, COMP_WORDS="strake keys s", **asked)
-    assert done.stdout == "strake: acme \n", done.stderr
-    done = strake(product, COMP_WORDS="strake run etcd", **asked)
-    assert done.stdout.split() == ["plain,etcd", "plain,etcdutl", "plain,etcdctl"]
+    assert strake(home, "acme", "", COMP_WORDS="strake keys s", **asked) == "tree\n"
+    offered = strake(home, "acme", "", COMP_WORDS="strake run etcd", **asked)
+    assert offered.split() == ["plain,etcd", "plain,etcdutl", "plain,etcdctl"]
 
 
-def test_a_product_begins_on_what_is_installed(sources: tuple[Path, str], tmp_path: Path) -> None:
-    root, commit = sources
-    done = strake(root, "new", "../acme", "--title", "Acme OS", origin=f"{root} {commit}")
-    said = f"strake: {commit} new ../acme --title Acme OS --sources {root}\n"
-    assert done.stdout == said, done.stderr
+def test_the_tree_learns_where_git_has_it(home: Path) -> None:
+    noted = {"url": "file:///srv/strake.git", "vcs_info": {"vcs": "git", "commit_id": "abc"}}
+    (home / _ABOUT / "direct_url.json").write_text(json.dumps(noted))
+    assert strake(home, ".", "new acme") == "tree file:///srv/strake.git abc new acme\n"
 
 
-def test_a_product_on_other_sources(sources: tuple[Path, str]) -> None:
-    root, first = sources
-    done = strake(root, "new", "--sources", ".", "acme")
-    assert done.stdout.endswith(f" new acme --sources {root}\n"), done.stderr
-    assert first not in done.stdout
-
-
-def test_sources_that_are_none(tmp_path: Path) -> None:
-    (tmp_path / "here").mkdir()
-    done = strake(tmp_path / "here", "new", "acme", "--sources", str(tmp_path / "none"))
-    assert done.returncode == 1
-    assert done.stderr.splitlines()[-1].startswith(("error: ", "hint: "))
+def test_the_tree_compiles_a_node_for_who_asks(home: Path) -> None:
+    assert (
+        strake(home, ".", "run etcd --name a", STRAKE_COMPILED="yes") == "tree run etcd --name a\n"
+    )

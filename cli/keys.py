@@ -12,7 +12,7 @@ import click
 
 from cli.groups import Commands
 from cli.hints import tell
-from cli.places import Place
+from cli.places import Place, in_users_terms
 from cli.releases import ask, keys_dir, keys_option, now
 from release.keys import (
     Draft,
@@ -87,7 +87,7 @@ def init(
         raise KeysError(f"{directory} has a root already", more)
     ceremony.draft(now())
     drafts = ceremony.sign(ceremony.ceremony_keys()) if test else ceremony.drafts()
-    click.echo(f"the ceremony is in {directory}")
+    click.echo(in_users_terms(f"the ceremony is in {directory}"))
     if generate:
         click.echo("private keys are in its folder private: move root's and targets' to safety")
     _print_drafts(drafts)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,9 +15,15 @@ from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn
 from rich.progress import Progress as Bar
 
+from cli.brand import lock_brand
+from cli.completion import brand_names
 from cli.groups import Commands
-from cli.places import Place
+from cli.places import Place, laid_out_for
+from cli.releases import brand_dir
+from release.brand.packages import lock_is_stale, locked
+from tools.brand import Brand, load_brand
 from tools.debian import commands, fetch
+from tools.debian.sync import sync as sync_packages
 from tools.workspace import repo_root, store_dir
 
 
@@ -36,8 +43,14 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
 
     Indices are taken only with a signature of a key in the directory `keys` beside a file.
     docs/packages.md says which mirror they come from.
+
+    In a product, it locks the packages that brand.toml adds; all others come with the base.
     """
-    if python:
+    if laid_out_for() and not check:
+        if names or python:
+            raise click.UsageError("these locks come with the base; a product has only its own")
+        lock_brand(load_brand(brand_dir(os.environ["STRAKE_BRAND"])), as_json)
+    elif python:
         _lock_python()
     elif check:
         _check(names, as_json)
@@ -64,6 +77,8 @@ def _lock(names: tuple[str, ...], as_json: bool) -> None:
 def _check(names: tuple[str, ...], as_json: bool) -> None:
     with _bar("check") as (_, progress):
         found = commands.check(repo_root(), store_dir(), progress, names=names)
+    edited = (each.id for each in _brands_with_packages() if lock_is_stale(repo_root(), each))
+    found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
     if as_json:
         gone = [f"{package.name} {package.version}" for package in found.gone]
         click.echo(
@@ -77,6 +92,11 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
             f"{len(found.stale)} sets were edited"
         )
     sys.exit(found.exit_code)
+
+
+def _brands_with_packages() -> list[Brand]:
+    found = (load_brand(brand_dir(name)) for name in brand_names(repo_root()))
+    return [brand for brand in found if brand.packages]
 
 
 def _lock_python() -> None:
@@ -107,6 +127,8 @@ def sync(directory: Path, as_json: bool) -> None:
     """Fetch, or verify, every locked package in DIRECTORY; may be run again at any time."""
     with _bar("sync") as (_, progress):
         done = commands.sync(repo_root(), store_dir(), directory, progress)
+        for brand in _brands_with_packages():
+            done += sync_packages(locked(brand).packages, directory, store_dir(), progress)
     if as_json:
         click.echo(json.dumps(dataclasses.asdict(done), indent=2))
         return

@@ -8,6 +8,12 @@ from typing import Any
 
 import click
 
+from tools.workspace import repo_root
+
+PRODUCT_FILE = "strake.toml"
+LAID_OUT = "STRAKE_LAID_OUT_FOR"
+"""Names a product's repository to the commands that run in the tree that was laid out for it."""
+
 
 class Place(click.Path):
     """A path as the user meant it: `./strake` runs elsewhere, and looks there in vain."""
@@ -27,3 +33,26 @@ class Place(click.Path):
 def from_caller(path: Path) -> Path:
     """A path as the user meant it, whose shell is somewhere else."""
     return Path(os.environ.get("STRAKE_CALLER_DIR", ".")).absolute() / path
+
+
+def calling_product() -> Path | None:
+    """The repository of the product whose `./strake` was called, or in which the user is."""
+    if given := os.environ.get("STRAKE_PRODUCT"):
+        return Path(given)
+    here = from_caller(Path())
+    return next((each for each in (here, *here.parents) if (each / PRODUCT_FILE).is_file()), None)
+
+
+def laid_out_for() -> Path | None:
+    """The repository of the product that this tree was laid out for; None in a clone."""
+    given = os.environ.get(LAID_OUT)
+    return Path(given) if given else None
+
+
+def in_users_terms(text: str) -> str:
+    """A message that names the files of a product, and not their copies in this tree."""
+    product = laid_out_for()
+    if product is None:
+        return text
+    brand = f"os/brands/{os.environ['STRAKE_BRAND']}"
+    return text.replace(str(repo_root() / brand), str(product)).replace(f"{brand}/", "")

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
 
 from cli import product
-from cli.testkit import call, small_tree
+from cli.build import own_target
+from cli.places import LAID_OUT, in_users_terms
+from cli.testkit import call, small_tree, without_work
 from release.cut.testkit import FakeTree
+from release.git import WorkTree
 
 VERSION = "release/version.toml"
 
@@ -63,26 +67,70 @@ def test_a_newer_base_is_found_tried_and_committed(
 
     assert "324.0.1 now, after 324.0.0" in call("base", "update", "324.0.1").stdout
     assert "acme is made on 324.0.1" in call("base", "show").stdout
-    assert "does not fit to 324.0.2 yet" in str(call("base", "update").exception)
+    assert "does not fit the base 324.0.2 yet" in str(call("base", "update").exception)
     assert tried == [["brand", "lock", "acme"]] * 2
     assert "has no release 9.9.9" in str(call("base", "update", "9.9.9").exception)
 
 
-@pytest.mark.parametrize(
-    ("words", "more", "handed_over"),
-    [
-        (["cut", "alpha"], {}, True),
-        (["base", "show"], {}, False),
-        (["--help"], {}, False),
-        ([], {}, False),
-        (["cut", "alpha"], {"STRAKE_BRAND": "acme"}, False),
-    ],
-    ids=["a command", "of the base itself", "help", "nothing", "in the whole tree"],
-)
-def test_commands_are_for_the_product_they_are_given_in(
-    acme: Path, words: list[str], more: dict[str, str], handed_over: bool
+def test_a_brand_moves_out_by_its_directory(tmp_path: Path, base: FakeTree) -> None:
+    assert call("brand", "new", "acme").exit_code == 0
+    done = call("new", "--from", "os/brands/acme/")
+    assert "git rm -r os/brands/acme" in done.stdout, done.exception
+    assert (tmp_path / "acme/strake.toml").is_file()
+    assert "no brand in" in str(call("new", "--from", "os/brands/none").exception)
+
+
+def test_a_product_follows_the_installed_package(
+    tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert product.place(words, more) == (acme if handed_over else None)
+    shutil.rmtree(base.root / ".git")
+    assert "git push --tags" in call("new", "../acme").stdout
+    monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "acme"))
+    assert "install a newer strake" in call("base", "update").stdout
+    base.write(VERSION, (base.root / VERSION).read_text().replace("patch = 0", "patch = 1"))
+    assert "names no sources" in str(call("base", "update", "9.9.9").exception)
+    assert "324.0.1 now, after 324.0.0" in call("base", "update").stdout
+    assert len(FakeTree(tmp_path / "acme").git("tag").split()) == 2
+    assert WorkTree(tmp_path / "acme").uncommitted() == ()
+
+
+@pytest.fixture
+def laid_out(base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
+    """The tree as commands see it that run for a product in /srv/acme."""
+    assert call("brand", "new", "acme").exit_code == 0
+    base.name = "acme"
+    base.git("add", "-A")
+    base.git("commit", "-qm", "Add Acme")
+    monkeypatch.setenv(LAID_OUT, "/srv/acme")
+    monkeypatch.setenv("STRAKE_BRAND", "acme")
+    return base
+
+
+def test_targets_are_the_products_own(laid_out: FakeTree) -> None:
+    right = {
+        "os/image:strake": "os/brands/acme:image",
+        "os/rootfs:tree": "os/brands/acme:tree",
+        "os/image/formats:iso": "os/brands/acme:iso",
+        "os/kernel:kernel": "os/kernel:kernel",
+    }
+    assert {address: own_target(address) for address in right} == right
+
+
+def test_nobody_is_sent_into_the_cache(laid_out: FakeTree, monkeypatch: pytest.MonkeyPatch) -> None:
+    without_work(monkeypatch)
+    assert call("cut", "alpha").exception is None
+    assert " /srv/acme/strake refresh " in call("refresh", "--daily", "cron").stdout
+    assert "packages of Acme are locked" in call("lock").stdout
+    assert "git add /srv/acme &&" in call("brand", "secure-boot").stdout
+    assert in_users_terms(f"{laid_out.brand.logo}: bad") == "/srv/acme/logo.svg: bad"
+
+
+def test_diff_shows_what_the_next_release_brings(laid_out: FakeTree) -> None:
+    assert call("cut", "alpha").exception is None
+    laid_out.spoil["kernel-facts"] = {"symbols": {"XFS_FS": "y"}}
+    done = call("diff")
+    assert "not yet released" in done.stdout and "XFS_FS" in done.stdout, done.exception
+    assert "qcow2" not in done.stdout
 
 
 def test_elsewhere_there_is_no_product(base: FakeTree) -> None:

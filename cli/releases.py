@@ -9,9 +9,9 @@ from typing import TypeVar
 
 import click
 
-from cli.completion import brand_names, brands, versions
+from cli.completion import brand_names, brands
 from cli.hints import pasteable, shown
-from cli.places import Place
+from cli.places import Place, from_caller
 from release.artifacts import BRANDS, DEFAULT_BRAND, FORMATS
 from release.diff import read_slot
 from release.keys import KeyDirectory
@@ -72,6 +72,23 @@ def floor_option(function: _Command) -> _Command:
         shell_complete=versions,
         help="Machines that run an older version than this install this one first.",
     )(function)
+
+
+def versions(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+    """For completion: versions in the repository that the words before name, newest first."""
+    given = context.params
+    place = given.get("repository") or given.get("place") or given.get("named")
+    chosen = from_caller(Path(place)) if place else None
+    try:
+        directory = repository_dir(chosen, given.get("brand") or DEFAULT_BRAND)
+    except BrandError:
+        return []
+    found = {path.name for path in directory.glob("targets/*/*.*.*") if path.is_dir()}
+    return sorted((name for name in found if name.startswith(begun)), key=_numbers, reverse=True)
+
+
+def _numbers(version: str) -> list[int]:
+    return [int(part) if part.isdigit() else 0 for part in version.split(".")]
 
 
 def repository_dir(given: Path | None, brand: str) -> Path:
@@ -137,7 +154,7 @@ def existing_repository(given: Path | None, brand: str) -> Path:
 
 
 def begin_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:
-    """The same for a cut, which may begin one in a directory that is empty or not there.
+    """The repository for a cut, which may begin one in a directory that is empty or not there.
 
     Raises:
         RepositoryError: the directory holds something else, or has lost its timestamp.

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import click
 
+from cli.build import image_of, own_target
 from cli.build_monitor import watched
-from cli.completion import versions_and_targets
+from cli.completion import targets
 from cli.places import Place
 from cli.progress import Durations
 from cli.rebuilders import rebuilders_option
-from cli.releases import keys_option, repository_option
+from cli.releases import keys_option, repository_option, versions
 from cli.reproduce_release import Options, reproduce_release
 from tools import reproduce as builds
 from tools.debian import lock, toolstree
@@ -26,8 +27,14 @@ _SHOWN_LINES = 60
 _VERSION = re.compile(r"\d+\.\d+\.\d+")
 
 
+def _versions_and_targets(
+    context: click.Context, parameter: click.Parameter, begun: str
+) -> list[str]:
+    return [*versions(context, parameter, begun), *targets(context, parameter, begun)]
+
+
 @click.command()
-@click.argument("target", default="os/image:strake", shell_complete=versions_and_targets)
+@click.argument("target", required=False, shell_complete=_versions_and_targets)
 @click.option("--json", "as_json", is_flag=True, help="Print the comparison as JSON.")
 @click.option("--keep", is_flag=True, help="Keep both builds to look at.")
 @repository_option
@@ -42,7 +49,7 @@ _VERSION = re.compile(r"\d+\.\d+\.\d+")
     help="Of a release: keep this statement of another rebuilder.",
 )
 def reproduce(
-    target: str,
+    target: str | None,
     as_json: bool,
     keep: bool,
     repository: Path | None,
@@ -66,6 +73,7 @@ def reproduce(
 
     A whole image takes the time of two cold builds, one of them on a single processor.
     """
+    target = own_target(target or image_of(brand))
     if _VERSION.fullmatch(target):
         options = Options(repository, keys, brand, trusted, key, threshold, status, add, as_json)
         reproduce_release(parse_version(target), options)

@@ -18,8 +18,8 @@ from tools.pants import Built
 from tools.vm.programs import Programs
 
 _WITH_ROOT = (
-    *("brand", "channels", "completion", "cut", "product", "releases"),
-    "reproduce_release",
+    *("brand", "build", "channels", "completion", "cut", "diff", "places", "product"),
+    *("releases", "reproduce_release"),
 )
 """Modules that look for the tree that they belong to."""
 
@@ -33,12 +33,14 @@ def small_tree(directory: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     """A tree of sources in `directory`, which all commands around releases work with."""
     made = make_tree(directory / "tree")
 
-    def build(*targets: str, run: str) -> None:
+    def build(*targets: str, run: str = "") -> None:
         made.build(targets)
 
     for module in _WITH_ROOT:
         monkeypatch.setattr(f"cli.{module}.repo_root", lambda: made.root)
     monkeypatch.setattr("cli.cut.run_build", build)
+    monkeypatch.setattr("cli.cut.make_packages", list)
+    monkeypatch.setattr("cli.diff.run_build", build)
     monkeypatch.setattr("cli.cut._boots", _boots)
     for module in ("channels", "cut"):
         monkeypatch.setattr(f"cli.{module}.difference", _difference)

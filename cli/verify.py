@@ -13,7 +13,6 @@ from pathlib import Path
 import click
 
 from cli.byte_progress import LateBar
-from cli.completion import versions
 from cli.places import Place, from_caller
 from cli.rebuilders import given_keys, rebuilders_option
 from cli.releases import (
@@ -23,6 +22,7 @@ from cli.releases import (
     keys_option,
     now,
     pinned_root,
+    versions,
 )
 from release import trust
 from release.verify import Apply, Rebuilders, ReleaseReport, Report, Selection

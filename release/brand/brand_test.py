@@ -8,6 +8,7 @@ import os
 import re
 import tarfile
 import tomllib
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from xml.etree import ElementTree
@@ -26,7 +27,14 @@ from release.brand import (
     take_own_key,
     without_machinery,
 )
-from release.brand.packages import BrandPackagesError, lock_is_stale, own_lock, wishes
+from release.brand.packages import (
+    BrandPackagesError,
+    check_fit,
+    lock_is_stale,
+    lock_packages,
+    own_lock,
+    wishes,
+)
 from release.brand.secureboot import PRIVATE
 from release.errors import ReleaseError
 from release.keys import open_rsa
@@ -383,10 +391,30 @@ def test_the_lock_of_a_brand_is_what_it_adds() -> None:
     assert own_lock(OURS, FOUND) == Lock(5, (), (VIM,), {"brand": "y"})
 
 
-def test_a_mirror_that_has_moved_on() -> None:
-    newer = replace(FOUND, packages=(replace(BASH, version="5.3"), VIM))
-    with pytest.raises(BrandPackagesError, match="bash 5.3 now, the image 5.2"):
-        own_lock(OURS, newer)
+NEEDS = {
+    "any version": ("bash", True),
+    "an old one": ("libc6 (>= 9), bash:any (>= 5.0)", True),
+    "the new one": ("bash (>= 5.3)", False),
+    "exactly the new one": ("libc6, bash (= 5.3)", False),
+    "what only the mirror's image has": ("libnew", False),
+}
+
+
+@pytest.mark.parametrize(("depends", "fits"), NEEDS.values(), ids=NEEDS)
+def test_a_mirror_that_has_moved_on(depends: str, fits: bool) -> None:
+    image = replace(BASH, version="5.3"), replace(BASH, name="libnew")
+    newer = replace(FOUND, packages=(*image, VIM))
+    with nullcontext() if fits else pytest.raises(BrandPackagesError, match="vim needs"):
+        check_fit([{"package": "vim", "depends": depends}], OURS, newer)
+
+
+def test_the_last_package_takes_the_lock_with_it(tmp_path: Path) -> None:
+    brand = create(tmp_path, "acme")
+    (brand.directory / "BUILD").write_text("# mine\nbrand_image(packages=True)\n")
+    (brand.directory / "packages.lock").write_text(dump(own_lock(OURS, FOUND)))
+    assert lock_packages(tmp_path, tmp_path, brand, print).packages == ()
+    assert (brand.directory / "BUILD").read_text() == "# mine\nbrand_image()\n"
+    assert not (brand.directory / "packages.lock").exists()
 
 
 WANTED = """\

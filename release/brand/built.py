@@ -30,7 +30,10 @@ def disagreements(root: Path, brand: Brand) -> list[str]:
 
 def _packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
     if brand.packages and not built:
-        return ["brand.toml has packages, and BUILD does not say packages=True"]
+        return [
+            "brand.toml has packages, and BUILD does not say packages=True: "
+            f"./strake brand lock {brand.directory.name}"
+        ]
     if built and lock_is_stale(root, brand):
         return [
             f"{FILE} is not what brand.toml asks for: ./strake brand lock {brand.directory.name}"

@@ -51,7 +51,7 @@ def create(root: Path, name: str, title: str = "", domain: str = "") -> Brand:
 
 
 def create_at(target: Path, name: str, title: str = "", domain: str = "") -> Brand:
-    """The same in a directory that is not there, or empty.
+    """Make a brand in a directory that is not there, or empty.
 
     Raises:
         BrandExistsError: the name, title or domain is none.
@@ -70,17 +70,26 @@ def _make(target: Path, words: Words) -> Brand:
         _write_keys(temporary / "keys", words, now)
         _hold_ceremony(temporary / "trust", now)
         load_brand(temporary)
-        os.replace(temporary, target)
+        if target.is_dir():  # somebody's shell may be in it
+            shutil.copytree(temporary, target, dirs_exist_ok=True)
+        else:
+            os.replace(temporary, target)
     finally:
         shutil.rmtree(temporary, ignore_errors=True)
     return load_brand(target)
 
 
-def _words(name: str, title: str, domain: str) -> Words:
+def check_name(name: str) -> None:
+    """See that a vendor's brand can be called so. Raises BrandExistsError."""
     if not _NAME.fullmatch(name) or name == DEFAULT_BRAND:
         raise BrandExistsError(
-            f"{name!r} cannot be the name of a brand", f"want a word like {_NAME.pattern}"
+            f"{name!r} cannot be the name of a brand",
+            f"want 2 to 24 small letters and digits, a letter first, and not {DEFAULT_BRAND}",
         )
+
+
+def _words(name: str, title: str, domain: str) -> Words:
+    check_name(name)
     words = Words(name, title or name.capitalize(), domain or f"{name}.example.org")
     if not LINE.fits(words.name):
         raise BrandExistsError(
@@ -166,7 +175,7 @@ root = "trust/1.root.json"
 [add]
 # Files and units of your own, laid over the tree.
 overlay = ["overlay"]
-# Packages: write them here, run ./strake brand lock {words.id}, and say packages=True in BUILD.
+# Packages: write them here, and run ./strake brand lock {words.id}.
 packages = []
 # Kernel fragments in kernel.d: name them here, and say kernel=True in BUILD.
 kernel_fragments = []

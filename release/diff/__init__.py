@@ -8,13 +8,14 @@ every form shows the same.
 
 from release.diff.compare import compare
 from release.diff.html import facts, page
-from release.diff.load import Contents, find, from_directory, from_targets
+from release.diff.load import KINDS, Contents, find, from_build, from_directory, from_targets
 from release.diff.model import Change, Difference, Section, Update
 from release.diff.text import SHOWN, render
 from release.diff.texts import Read, explained, read_slot
 from release.diff.update import update
 
 __all__ = [
+    "KINDS",
     "SHOWN",
     "Change",
     "Contents",
@@ -26,6 +27,7 @@ __all__ = [
     "explained",
     "facts",
     "find",
+    "from_build",
     "from_directory",
     "from_targets",
     "page",

@@ -10,11 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from release.errors import ReleaseError
-from release.manifest import Artifact, Kind, Manifest, load_manifest, parse_manifest
+from release.manifest import Artifact, Kind, Manifest, describe_file, load_manifest, parse_manifest
 from release.repository import Payload, Repository, State, load_state
 from release.repository.documents import file_target, location
 from release.trust.layout import CHANNELS, Blob, parse_difference, release_role
 from tools.version import Version
+
+KINDS = ("packages", "files", "kernel-facts", "elf", "symbols", "slot", "uki")
+"""The artifacts that a comparison reads."""
 
 
 class DiffError(ReleaseError):
@@ -57,6 +60,17 @@ def from_directory(directory: Path) -> Contents:
     return _contents(load_manifest(directory), lambda artifact: directory / artifact.name)
 
 
+def from_build(name: str, version: Version, files: Mapping[str, Path]) -> Contents:
+    """The contents of what is built and not released; `files` are those of `KINDS`.
+
+    Raises:
+        OSError, DiffError: a file is missing or damaged.
+    """
+    artifacts = tuple(describe_file(path, kind) for kind, path in files.items())
+    found = _contents(Manifest(version, artifacts), lambda artifact: files[artifact.kind])
+    return replace(found, name=name)
+
+
 def from_targets(
     manifest: Manifest, targets: Path, channel: str, differences: Mapping[Version, int]
 ) -> Contents:
@@ -75,8 +89,8 @@ def from_targets(
     return replace(_contents(manifest, place), differences=differences)
 
 
-def find(repository: Repository, version: Version) -> Contents:
-    """The contents of a published release.
+def find(repository: Repository, version: Version | None) -> Contents:
+    """The contents of a published release; without a version, of the newest.
 
     Raises:
         DiffError: no channel holds it, or a file is missing or damaged.
@@ -84,15 +98,20 @@ def find(repository: Repository, version: Version) -> Contents:
     """
     roots = [root.signed for root in repository.keys.complete_roots()]
     state = load_state(repository.store, roots)
-    for name in CHANNELS:
-        channel = state.channel(name) if state else None
-        offer = channel.offer(version) if channel else None
-        if offer is not None:
-            targets = repository.store.targets
-            where = targets / location(file_target(name, version, offer.manifest))
-            manifest = parse_manifest(where.read_bytes(), where.name)
-            return from_targets(manifest, targets, name, _differences(state, version))
-    raise DiffError(f"no channel holds {version}", "see ./strake channels")
+    channels = filter(None, map(state.channel, CHANNELS)) if state else ()
+    held = [
+        (channel.name, offer)
+        for channel in channels
+        for offer in channel.offers
+        if version in (None, offer.version)
+    ]
+    if not held:
+        raise DiffError(f"no channel holds {version or 'a release'}", "see ./strake channels")
+    name, offer = max(held, key=lambda each: each[1].version)
+    targets = repository.store.targets
+    where = targets / location(file_target(name, offer.version, offer.manifest))
+    manifest = parse_manifest(where.read_bytes(), where.name)
+    return from_targets(manifest, targets, name, _differences(state, offer.version))
 
 
 def _differences(state: State | None, version: Version) -> dict[Version, int]:

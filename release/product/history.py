@@ -131,7 +131,7 @@ class History:
         entry = self._folder(tree).get(settings.FILE)
         if entry is None:
             return None
-        return settings.parse(self.git.load("blob", entry.id).decode("utf-8")).base.commit
+        return settings.parse(self.git.load("blob", entry.id).decode("utf-8-sig")).base.commit
 
     def _tree(self, commit: str) -> str:
         return Commit.parse(self.git.load("commit", commit)).tree

@@ -20,6 +20,7 @@ from release import versions
 from release.artifacts import BRANDS
 from release.git import GitError, WorkTree
 from release.product import settings
+from release.product.bases import Bases
 from release.product.errors import ProductError
 from release.product.history import VERSION, History
 from release.product.settings import Settings
@@ -59,13 +60,14 @@ class Layout:
     @classmethod
     def of(cls, root: Path, cache: Path) -> Layout:
         """That of a product's directory. Raises ProductError: strake.toml is wrong."""
-        key = hashlib.sha256(os.fsencode(root.resolve())).hexdigest()[:16]
-        return cls(settings.load(root), WorkTree(root), WorkTree(cache / "products" / key))
+        found = settings.load(root)
+        key = hashlib.sha256(os.fsencode(root.resolve() / found.name)).hexdigest()[:16]
+        return cls(found, WorkTree(root), WorkTree(cache / "products" / key))
 
     def lay_out(self, near: Path) -> None:
         """Have the whole tree be as the product is now, uncommitted changes included.
 
-        `near` is a checkout that may have the base; else it is fetched from its sources.
+        `near` is a clone or an unpacked package that may have the base, so that nothing is fetched.
 
         Raises:
             ProductError: strake.toml is not committed, or as for `take_back`.
@@ -84,8 +86,10 @@ class Layout:
                     f"git commit -m 'Change the base' {settings.FILE}",
                 )
             laid.whole = history.whole(laid.head)
-            if _head(self.whole) != laid.whole:
+            if _head(self.whole) != laid.whole or not self._is_there():
                 self.whole.check_out(laid.whole)
+                self._protect_base()
+            (self.product.root / "dist").mkdir(exist_ok=True)
             kept = self.whole.root / "dist" / f"repository-{self.settings.name}"
             _link(kept, self.product.root.resolve() / _REPOSITORY)
             laid.files = dict(self._lay())
@@ -101,7 +105,7 @@ class Layout:
             self._take_back(laid)
 
     def _take_back(self, laid: Laid) -> None:
-        if not laid.whole:
+        if not laid.whole or not self._is_there():
             return
         self._take_commits(laid)
         for built in (self.whole.root / "dist").glob("[!.]*"):
@@ -118,13 +122,13 @@ class Layout:
         made = [history.own(each) for each in new]
         if not made:
             return
-        if self.product.head() != laid.head:
+        if self.product.head() == laid.head:
+            self.product.follow(self.product.fetch(self.whole.root, made[-1]))
+        elif made[-1] not in self.product.ancestry("HEAD"):
             raise ProductError(
                 f"{self.product.root} is at another commit than when the command began",
-                f"to have what it committed: git pull {self.whole.root} {made[-1]}",
+                f"to have what it committed: git pull --no-rebase {self.whole.root} {made[-1]}",
             )
-        self.product.fetch(self.whole.root, made[-1])
-        self.product.follow(made[-1])
         laid.head, laid.whole = made[-1], end
 
     def _take_file(self, laid: Laid, name: str, there: Path | None) -> None:
@@ -174,18 +178,31 @@ class Layout:
     def _history(self, laid: Laid) -> History:
         return History(self.whole, self.settings.name, laid.commits)
 
+    def _is_there(self) -> bool:
+        """False when somebody has cleared the cache: no command has removed what is missing."""
+        return self._place(settings.FILE).exists()
+
+    def _protect_base(self) -> None:
+        """Make the files of the base read-only: a change to one would be lost."""
+        for path in (self.whole.root / name for name in self.whole.files()):
+            if not path.is_relative_to(self._place("")) and path != self._place(VERSION):
+                path.chmod(path.stat().st_mode & ~0o222)
+
     def _have(self, base: str, near: Path) -> None:
         if self.whole.has(base):
             return
-        with suppress(GitError):
-            self.whole.fetch(near, base)
-            return
-        sources = self.settings.sources
-        try:
-            self.whole.fetch(sources, base)
-        except GitError as error:
-            hint = f"see that git can fetch it: {error.message}"
-            raise GitError(f"the base {base[:12]} cannot be had from {sources}", hint) from error
+        for clone in (self.product, WorkTree(near)):
+            if (clone.root / ".git").exists() and clone.has(base):
+                self.whole.fetch(clone.root, base)
+                return
+        bases = Bases(self.whole)
+        if self.settings.sources:
+            bases.from_git(self.settings.sources, base)
+        elif bases.from_package(near).commit != base:
+            raise ProductError(
+                f"this clone lacks the base {base[:12]}, and the installed one is another",
+                "git push --tags where it was added, then git fetch --tags here",
+            )
 
     @contextmanager
     def _alone(self) -> Iterator[Laid]:
@@ -201,6 +218,8 @@ class Layout:
 
 
 def _link(path: Path, target: Path) -> None:
+    if path.is_symlink() and path.readlink() != target:
+        path.unlink()
     if not os.path.lexists(path):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.symlink_to(target)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -9,8 +10,10 @@ import pytest
 
 from release.cut.testkit import FakeTree, make_tree
 from release.git import WorkTree
-from release.product import Base, Layout, ProductError, begin, find, load, renew
-from release.product.bases import newest
+from release.product import Base, Bases, Layout, ProductError, begin, load, renew
+from tools.errors import StrakeError
+from tools.wheel.archive import pack
+from tools.wheel.tree import distribution, packed, unpack
 
 VERSION = "release/version.toml"
 
@@ -21,7 +24,8 @@ def base(tmp_path: Path) -> FakeTree:
 
 
 def product(tmp_path: Path, base: FakeTree) -> Path:
-    begin(tmp_path / "acme", base.root, title="Acme OS", domain="acme.example.org")
+    bases, sources = Bases.in_cache(tmp_path / "cache"), str(base.root)
+    begin(tmp_path / "acme", bases, bases.from_git(sources, "HEAD"), sources, title="Acme OS")
     return tmp_path / "acme"
 
 
@@ -164,7 +168,7 @@ def test_a_newer_base_is_one_line_and_joins_the_history(tmp_path: Path, base: Fa
     laid_out(root, tmp_path, base)
     text = (base.root / VERSION).read_text().replace("patch = 0", "patch = 9")
     commit(base.root, VERSION, text, "Cut the next")
-    found = newest(empty(tmp_path / "bases"), str(base.root))
+    found = Bases.in_cache(tmp_path).from_git(str(base.root))
     assert found.version.endswith(".9")
     assert found.commit == base.git("rev-parse", "HEAD").strip()
     renew(root, found)
@@ -173,12 +177,6 @@ def test_a_newer_base_is_one_line_and_joins_the_history(tmp_path: Path, base: Fa
     WorkTree(root).commit("Change the base", Path("strake.toml"))
     subjects = git(laid_out(root, tmp_path, base).whole.root, "log", "--format=%s")
     assert {"Cut the next", "Change the base", "Begin Acme OS"} <= set(subjects.splitlines())
-
-
-def empty(root: Path) -> WorkTree:
-    tree = WorkTree(root)
-    tree.begin()
-    return tree
 
 
 @pytest.mark.parametrize(
@@ -206,7 +204,61 @@ def test_a_base_can_be_written_into_a_file_from_another_system(tmp_path: Path) -
     assert (tmp_path / "strake.toml").read_bytes().endswith(b'"\r\n# mine\r\n')
 
 
-def test_a_product_is_found_from_within(tmp_path: Path, base: FakeTree) -> None:
+def test_the_base_is_read_only(tmp_path: Path, base: FakeTree) -> None:
+    whole = laid_out(product(tmp_path, base), tmp_path, base).whole
+    writable = {name for name in whole.files() if (whole.root / name).stat().st_mode & 0o222}
+    assert {name for name in writable if not name.startswith("os/brands/acme/")} == {VERSION}
+
+
+def test_a_cache_that_was_cleared_in_part_costs_no_file(tmp_path: Path, base: FakeTree) -> None:
     root = product(tmp_path, base)
-    assert find(root / "overlay/usr") == root
-    assert find(tmp_path) is None
+    shutil.rmtree(laid_out(root, tmp_path, base).whole.root / "os")
+    assert laid_out(root, tmp_path, base).whole.uncommitted() == ()
+    assert WorkTree(root).uncommitted() == ()
+
+
+def test_a_commit_during_a_command_is_merged_as_the_hint_says(
+    tmp_path: Path, base: FakeTree
+) -> None:
+    root = product(tmp_path, base)
+    layout = laid_out(root, tmp_path, base)
+    commit(layout.whole.root, "os/brands/acme/keys/secure-boot.json", "{}\n", "Sign it")
+    commit(root, "overlay/etc/motd", "hello\n", "Say hello")
+    with pytest.raises(ProductError, match="at another commit") as caught:
+        layout.take_back()
+    FakeTree(root).git(*caught.value.hint.partition(": git ")[2].split())
+    subjects = git(laid_out(root, tmp_path, base).whole.root, "log", "--format=%s")
+    assert {"Sign it", "Say hello"} <= set(subjects.splitlines())
+
+
+def test_every_form_of_a_package_is_the_same_base(tmp_path: Path, base: FakeTree) -> None:
+    wheel = pack("strake", "1", "py3-none-any", {"strake/tree.tar": packed(base.root)}, {})
+    (tmp_path / "a.whl").write_bytes(wheel.data)
+    (tmp_path / "a.tar.gz").write_bytes(distribution(base.root, "strake-1", ""))
+    unpack(packed(base.root), tmp_path / "a")
+    bases = Bases.in_cache(tmp_path)
+    (found,) = {bases.from_package(tmp_path / name) for name in ("a", "a.whl", "a.tar.gz")}
+    assert bases.git.load("commit", found.commit).decode() == (
+        f"tree {WorkTree(base.root).tree()}\n"
+        "author Base <> 315532800 +0000\ncommitter Base <> 315532800 +0000\n\n"
+        "Take another release of the base\n"
+    )
+
+
+@pytest.mark.parametrize("name", ["a.whl", "a.tar.gz"])
+def test_a_damaged_package(name: str, tmp_path: Path) -> None:
+    (tmp_path / name).write_text("<html>404</html>")
+    with pytest.raises(StrakeError, match="is damaged, or no package"):
+        Bases.in_cache(tmp_path).from_package(tmp_path / name)
+
+
+def test_a_packaged_base_travels_with_the_product(tmp_path: Path, base: FakeTree) -> None:
+    bases, root = Bases.in_cache(tmp_path), tmp_path / "acme"
+    begin(root, bases, bases.from_package(base.root))
+    git(tmp_path, "clone", "-q", f"file://{root}", "whole")
+    git(tmp_path, "clone", "-q", "--no-tags", f"file://{root}", "untagged")
+    first = laid_out(tmp_path / "untagged", tmp_path, base).whole.head()
+    commit(base.root, "other", "text", "Go on")
+    assert laid_out(tmp_path / "whole", tmp_path, base).whole.head() == first
+    with pytest.raises(ProductError, match="lacks the base"):
+        laid_out(tmp_path / "untagged", tmp_path, base, "other")

@@ -1,7 +1,7 @@
 """`strake.toml`: what a product is called, and which base it is made on.
 
 name = "acme"                                         of its targets, as in os/brands/acme
-sources = "https://example.org/strake.git"            where git finds the base
+sources = "https://example.org/strake.git"            where git finds the base, if git has it
 base = "324.0.1 fa8e0f0c55…"                          its version and commit
 """
 
@@ -42,18 +42,18 @@ class Settings:
     base: Base
 
     def __str__(self) -> str:
+        sources = f"sources = {toml.quote(self.sources)}\n" if self.sources else ""
         return (
             "# The base that this product is made on; `strake base update` writes the last line.\n"
             f"name = {toml.quote(self.name)}\n"
-            f"sources = {toml.quote(self.sources)}\n"
-            f"base = {toml.quote(str(self.base))}\n"
+            f"{sources}base = {toml.quote(str(self.base))}\n"
         )
 
 
 def parse(text: str) -> Settings:
     """Read the text of the file. Raises ProductError."""
     with toml.parse(text, FILE, ProductError) as top:
-        name, sources = top.text("name", _NAME), top.text("sources")
+        name, sources = top.text("name", _NAME), top.text("sources", toml.TEXT, "")
         version, _, commit = top.text("base", _BASE).partition(" ")
         return Settings(name, sources, Base(version, commit))
 
@@ -61,11 +61,6 @@ def parse(text: str) -> Settings:
 def load(root: Path) -> Settings:
     """Read the file of a product's directory. Raises ProductError."""
     return parse(textfile.read(root / FILE, ProductError))
-
-
-def find(place: Path) -> Path | None:
-    """The product's directory that a place is in, if it is in one."""
-    return next((each for each in (place, *place.parents) if (each / FILE).is_file()), None)
 
 
 def renew(root: Path, base: Base) -> None:

@@ -94,6 +94,8 @@ def copy_tree(root: Path, target: Path) -> None:
         if source.is_symlink() or source.is_file():
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(source, target / name, follow_symlinks=False)
+            if not source.is_symlink():  # the base of a product is read-only
+                (target / name).chmod(source.stat().st_mode | 0o200)
 
 
 def _command(target: str, variation: Variation, tree: Path, base: Path) -> list[str]:
