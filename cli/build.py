@@ -84,7 +84,7 @@ def run_build(*targets: str, run: str = "") -> pants.Built:
     started = time.monotonic()
     scratch_cleanup.sweep(store_dir() / "work")
     durations = Durations(cache_dir() / "durations.json")
-    with Progress(durations, run=run) as progress:
+    with Progress(durations, run=run, targets=targets) as progress:
         built = pants.package(targets, repo_root(), store_dir(), progress.report)
     steps = "nothing had changed" if progress.ran == 0 else f"{progress.ran} steps ran"
     seconds = time.monotonic() - started

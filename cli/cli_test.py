@@ -258,20 +258,20 @@ def test_progress_without_a_terminal_prints_lines(
 
 def test_a_run_is_told_how_much_is_left(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     plain = Console(force_terminal=False)
-    said = []
+    said, targets = [], ("os/x:two", "os/x:cached")
     for _ in range(2):
-        with Progress(Durations(tmp_path / "d.json"), plain, run="cut") as progress:
+        with Progress(Durations(tmp_path / "d.json"), plain, "cut", targets) as progress:
             for step in ("os.x-one", "os.x-two"):
                 progress.report(Line(step, "done in 1.0 s"))
         lines = capsys.readouterr().err.splitlines()
-        said.append([line.partition(", about")[0] for line in lines if "steps done" in line])
+        said.append([line.partition(", ")[0] for line in lines if "steps done" in line])
     assert [line.split(maxsplit=1)[1] for line in said[0]] == [
-        "steps done: 1",
-        "steps done: 2",
+        "steps done: 1 of about 3",
+        "steps done: 2 of about 3",
     ]
     assert [line.split(maxsplit=1)[1] for line in said[1]] == [
-        "steps done: 1 of 2",
-        "steps done: 2 of 2",
+        "steps done: 1 of about 2",
+        "steps done: 2 of about 2",
     ]
 
 

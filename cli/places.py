@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from pathlib import Path
 from typing import Any
 
@@ -55,4 +56,5 @@ def in_users_terms(text: str) -> str:
     if product is None:
         return text
     brand = f"os/brands/{os.environ['STRAKE_BRAND']}"
+    text = text.replace("./pants", shlex.quote(str(repo_root() / "pants")))
     return text.replace(str(repo_root() / brand), str(product)).replace(f"{brand}/", "")

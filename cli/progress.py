@@ -11,7 +11,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
@@ -81,11 +81,19 @@ class Progress:
 
     Nobody knows beforehand what a build finds in the cache. A `run` with a name takes the same
     steps each time: of that it is told how many there are, and how long they take together.
+    Until that has been seen once, its `targets` stand for them.
     """
 
-    def __init__(self, durations: Durations, console: Console | None = None, run: str = "") -> None:
+    def __init__(
+        self,
+        durations: Durations,
+        console: Console | None = None,
+        run: str = "",
+        targets: Collection[str] = (),
+    ) -> None:
         self._durations = durations
         self._run = run
+        self._targets = targets
         self._console = console or Console(stderr=True)
         self._rows: dict[str, StepRow] = {}
         self._live: Live | None = None
@@ -150,10 +158,10 @@ class Progress:
         done = sum(row.ended is not None for row in self._rows.values())
         steps = self._durations.last(f"{self._run}: steps")
         if steps is None or steps < self.ran:
-            return f"steps done: {done}"
+            steps = len({*self._targets, *map(shown, self._rows)})
         left = self._durations.left(f"{self._run}: seconds", now - self._started)
-        rest = f", about {_clock(left)} left" if left and left >= 1 else ""
-        return f"steps done: {done} of {steps:.0f}{rest}"
+        rest = f", {_clock(left)} left" if left and left >= 1 else ""
+        return f"steps done: {done} of about {steps:.0f}{rest}"
 
     def _rest(self, row: StepRow, now: float) -> Text:
         left = None if row.ended else self._durations.left(row.name, row.seconds(now))

@@ -47,10 +47,6 @@ from tools.version import Version
 CLEAN = Clean(("strake",), ("usr/lib/strake", "strake-"))
 
 
-def no_zstd(data: bytes, limit: int) -> tuple[bytes, bool]:
-    raise AssertionError("nothing here is packed with zstd")
-
-
 def test_a_new_brand_is_whole(tmp_path: Path) -> None:
     (tmp_path / "os/brands").mkdir(parents=True)
     brand = create(tmp_path, "acme", "Acme Box", "acme.example.com")
@@ -242,7 +238,7 @@ def image(tmp_path: Path, **files: str) -> Path:
     ],
 )
 def test_traces_in_an_image(tmp_path: Path, files: dict[str, str], where: list[str]) -> None:
-    found = find_traces(CLEAN, image(tmp_path, **files), [], no_zstd)
+    found = find_traces(CLEAN, image(tmp_path, **files), [])
     assert [trace.where for trace in found.traces] == where
 
 
@@ -265,7 +261,7 @@ def test_traces_that_are_packed(tmp_path: Path, data: bytes, where: str | None) 
         info = tarfile.TarInfo("x")
         info.size = len(data)
         archive.addfile(info, io.BytesIO(data))
-    found = find_traces(CLEAN, path, [], no_zstd)
+    found = find_traces(CLEAN, path, [])
     assert [trace.where for trace in found.traces] == ([where] if where else [])
 
 
@@ -274,7 +270,7 @@ def test_what_was_not_looked_into_is_told(tmp_path: Path) -> None:
     disk.touch()
     os.truncate(disk, 33 << 20)
     tree = image(tmp_path, etc__x="hsqs")
-    found = find_traces(CLEAN, tree, [disk], no_zstd)
+    found = find_traces(CLEAN, tree, [disk])
     assert found.traces == ()
     assert list(found.notes()) == [
         "not looked into: /etc/x: SquashFS is not read",
@@ -286,7 +282,7 @@ def test_traces_in_artifacts(tmp_path: Path) -> None:
     (tmp_path / "strake_1.efi").write_bytes(b"\0\0NAME=Strake\0")
     (tmp_path / "acme_1.efi").write_bytes(b"NAME=Acme")
     artifacts = [tmp_path / "strake_1.efi", tmp_path / "acme_1.efi"]
-    found = [str(each) for each in find_traces(CLEAN, image(tmp_path), artifacts, no_zstd).traces]
+    found = [str(each) for each in find_traces(CLEAN, image(tmp_path), artifacts).traces]
     assert found[0] == "strake_1.efi (its name): …strake_1.efi…"
     assert "NAME=Strake" in found[1]
     assert len(found) == 2
@@ -324,7 +320,7 @@ def services(tmp_path: Path) -> Path:
 )
 def test_what_the_machinery_is_called(services: Path, text: str, left: bool) -> None:
     clean = without_machinery(Clean(("strake",)), services)
-    found = find_traces(clean, image(services, file=text), [], no_zstd)
+    found = find_traces(clean, image(services, file=text), [])
     assert bool(found.traces) == left
 
 
@@ -373,12 +369,12 @@ def test_our_own_files_say_nothing_that_a_brand_has_to_hide(tmp_path: Path) -> N
             if not path.stem.endswith(("_test", "kit", "bus"))
         }
     assert files
-    found = find_traces(without_machinery(brand.clean, root), image(tmp_path, **files), [], no_zstd)
+    found = find_traces(without_machinery(brand.clean, root), image(tmp_path, **files), [])
     assert [str(trace) for trace in found.traces] == []
 
 
 def test_a_brand_without_words_is_not_searched(tmp_path: Path) -> None:
-    assert find_traces(Clean(), tmp_path / "none.tar", [], no_zstd) == Findings()
+    assert find_traces(Clean(), tmp_path / "none.tar", []) == Findings()
 
 
 BASH = LockedPackage("bash", "5.2", "amd64", "s", "debian/b.deb", "ab" * 32, 1, ("image",))

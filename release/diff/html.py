@@ -28,13 +28,13 @@ _OPEN = 20
 _MARKS = {"added": "+", "removed": "\N{MINUS SIGN}", "changed": "~"}
 
 
-def page(difference: Difference, face: Face, back: str = "") -> str:
-    """The whole page; `back` is the address of the page that led here."""
+def page(difference: Difference, face: Face, back: str = "", about: str = "") -> str:
+    """The whole page; `back` is the address of the page that led here, `about` is HTML."""
     title = _title(difference)
     link = f'<a href="{escape(back)}">All releases</a>' if back else ""
     return document(
         title,
-        f"{banner(face, link)}<main><h2>{escape(title)}</h2>{_body(difference)}</main>",
+        f"{banner(face, link)}<main><h2>{escape(title)}</h2>{about}{_body(difference)}</main>",
         face,
         style=_STYLE,
     )

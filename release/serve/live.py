@@ -53,7 +53,7 @@ def answer(
             return page.release(site, entry)
     for before, after in _pairs(site, path):
         found = _compare(targets, before, after, look.read)
-        return diff.page(found, look.face, "../../index.html") if found else None
+        return page.comparison(look.face, before, after, found) if found else None
     return None
 
 

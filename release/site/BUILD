@@ -5,7 +5,8 @@ python_test_utils(name="kit", sources=["testkit.py"])
 python_tests(
     name="tests",
     overrides={
-        "publish_test.py": {
+        "browser_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]},
+        ("browser_test.py", "publish_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
     },

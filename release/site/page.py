@@ -95,6 +95,14 @@ def release(site: Site, entry: Entry) -> str:
     return document(f"{site.face.name} {entry.version}", "\n".join(parts), site.face)
 
 
+def comparison(face: Face, before: Entry, after: Entry, found: diff.Difference) -> str:
+    """The page of what two releases differ in, with their dates and the notes of the newer."""
+    up = "../../"
+    days = f"{_day(before.offer.since)} → {_day(after.offer.since)}"
+    about = f'<p class="soft">{" · ".join([days, *_notes(after, up)])}</p>'
+    return diff.page(found, face, f"{up}index.html", about)
+
+
 def missing(face: Face) -> str:
     """The page at an address where nothing is."""
     words = '<main><p>There is nothing at this address. <a href="/">All releases</a></p></main>'
@@ -108,13 +116,17 @@ def _verdict(verdict: Verdict) -> Iterator[str]:
     yield "</div>"
 
 
-def _take(site: Site, entry: Entry, up: str) -> Iterator[str]:
-    yield f'<section id="get"><h2>Get {escape(site.face.name)} {entry.version}</h2>'
-    notes = [
+def _notes(entry: Entry, up: str) -> list[str]:
+    return [
         f'<a href="{escape(up + entry.link(file))}">Release notes</a>'
         for file in entry.files
         if file.kind == "notes" and not entry.fault(file.name)
     ]
+
+
+def _take(site: Site, entry: Entry, up: str) -> Iterator[str]:
+    yield f'<section id="get"><h2>Get {escape(site.face.name)} {entry.version}</h2>'
+    notes = _notes(entry, up)
     old = site.before(entry)
     where = changes_address(entry.channel, old.version, entry.version) if old else ""
     if old and where in site.compared:

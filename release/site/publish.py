@@ -19,6 +19,7 @@ from release.site.page import (
     Site,
     Verdict,
     changes_address,
+    comparison,
     front,
     release,
     release_address,
@@ -28,7 +29,6 @@ from tools.formats.table import Format
 
 FRONT = "index.html"
 _FOLDERS = ("releases", "changes")
-_BACK = "../../index.html"
 
 
 def write(
@@ -55,7 +55,7 @@ def write(
         if address not in there and after in held[after.channel][:NEWEST]:
             found = between(store.targets, before, after, read)
             if found is not None:
-                pages[address] = diff.page(found, face, _BACK)
+                pages[address] = comparison(face, before, after, found)
     addresses = frozenset(there | pages.keys())
     site = Site(face, formats, channels, held, _verdict(state), compared=addresses)
     for entry in (entry for each in held.values() for entry in each):

@@ -70,4 +70,7 @@ def explain(
             )
         case tuf_errors.DownloadError():
             return UnreachableError(f"cannot be had: {said}", "is the address right?")
-    return MetadataError(f"{file} is not valid metadata: {said}")
+    return MetadataError(
+        f"{file} is not valid metadata: {said}",
+        "whoever publishes it has to copy it there again, or restore it",
+    )
