@@ -89,7 +89,7 @@ def strake() -> None:
     ./strake boot            build the image and log in on its console
     ./strake boot --check    the same headless; exit 0 when it came up healthy
     ./strake cut alpha       publish a release of what is committed
-    ./pants test ::          run every test
+    ./strake refresh         keep what is published trusted; run it daily
 
     What is built is cached by content under $XDG_CACHE_HOME/strake (~/.cache/strake), and can
     be deleted at any time.

@@ -134,7 +134,8 @@ def update(wanted: str) -> None:
     packaged = wanted.endswith(_PACKAGE) or not found.sources
     chosen = _from_package(bases, wanted) if packaged else bases.from_git(found.sources, wanted)
     newer = parse_version(chosen.version) > parse_version(found.base.version)
-    if chosen == found.base or not (wanted or newer):
+    rebuilt = packaged and chosen.version == found.base.version
+    if chosen == found.base or not (wanted or newer or rebuilt):
         where = "here; install a newer strake first" if packaged else f"of {found.sources}"
         state = "the base already" if wanted else f"the newest release {where}"
         click.echo(f"{found.base.version} is {state}")

@@ -46,7 +46,7 @@ CHOICES = (
             Way(
                 "qcow2",
                 "QEMU, libvirt, Proxmox",
-                "qemu-system-x86_64 -M q35 -accel kvm -m 2G -nographic"
+                "qemu-system-x86_64 -M q35 -accel kvm -accel tcg -m 2G -nographic"
                 " -bios /usr/share/ovmf/OVMF.fd \\\n"
                 "  -drive file=FILE,if=virtio"
                 " -nic user,model=virtio-net-pci,hostfwd=tcp:127.0.0.1:2222-:22 \\\n"
