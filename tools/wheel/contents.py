@@ -105,7 +105,7 @@ def programs(root: Path) -> Package:
     version = str(load_version(root / VERSION))
     summary = f"{', '.join(sorted(PROGRAMS))} as commands of these names"
     commands = {name: program.module for name, program in PROGRAMS.items()}
-    needs = (f"strake=={version}",)
+    needs = (f"strake>={version}",)  # pipx refuses an upgrade that an exact version forbids
     about = description.files(root, "strake-programs", version, summary, needs, commands)
     return Package("strake_programs", version, {}, about)
 
