@@ -6,6 +6,9 @@ from tools.lab import Lab, System, Way
 from tools.trials.cluster import start, with_fleet
 
 UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
+JOB = b"[Service]\nType=oneshot\nExecStart=/usr/bin/sleep 1\nExecStart=/usr/bin/touch /run/done\n"
+TIMER = b"[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n[X-Fleet]\nMachineOf=job.service\n"
+BESIDE = b"[X-Fleet]\nMachineOf=web.service\n"
 PLACE = "fleetctl list-units --no-legend --full --fields=machine,active"
 RUN = "systemctl show -P MainPID -P InvocationID web"
 
@@ -23,6 +26,11 @@ def test_units_run_on_whatever_goes_away(way: Way) -> None:
         first = where(systems)
         first.run("systemctl is-active web")
         first.run("fleetctl status web; fleetctl journal web")
+
+        # A unit that is only loaded does its whole work when a timer starts it.
+        first.run("cat >/run/job.service; fleetctl load /run/job.service", stdin=JOB + BESIDE)
+        first.run("cat >/run/job.timer; fleetctl start /run/job.timer", stdin=TIMER)
+        first.run("until [ -e /run/done ]; do sleep 0.2; done; fleetctl unload job.timer job")
 
         systems.remove(first)
         first.run("systemctl --force --force poweroff", check=False)

@@ -150,8 +150,8 @@ def _obey(wanted: Wanted, state: UnitState | None) -> list[Step]:
     if state is not None and state.hash == order.hash:
         if launched:
             return [Start()] if not state.since or state.since < order.restarted else []
-        if not state.since and state.active not in RUNNING:
-            return []
+        if not state.since:
+            return []  # If it runs, a timer, a socket or another unit has started it.
         # Loaded anew, it has never been started: the next order to launch it will.
     before = _end(state) if state is not None else []
     return [*before, Load(unit), *([Start()] if launched else [])]

@@ -36,7 +36,7 @@ CASES = {
     "stopped": (LOADED, ACTIVE, [Stop(), Unload(), Load(UNIT)]),
     "stopped after it failed": (LOADED, FAILED, [Unload(), Load(UNIT)]),
     "still stopped": (LOADED, DEAD, []),
-    "an agent was killed before it could stop it": (LOADED, TOLD, [Stop(), Unload(), Load(UNIT)]),
+    "loaded, and started by its timer": (LOADED, TOLD, []),
     "it was killed while it stopped it for want of a lease": (LAUNCHED, TOLD, [Start()]),
     "let go of": (INACTIVE, ACTIVE, [Stop(), Unload()]),
     "let go of while dead": (INACTIVE, DEAD, [Unload()]),

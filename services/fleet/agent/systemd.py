@@ -52,12 +52,16 @@ class Systemd:
         self._asked = self._done = 0
 
     async def status(self, names: Iterable[str]) -> Mapping[str, UnitStatus]:
-        """How units are. One that waits for its turn to start counts as starting."""
+        """How units are. One that waits for its turn to start or stop counts as doing so."""
         (rows,) = await self._call("ListUnitsByNames", "as", list(names))
         found = {}
-        for name, _, load, active, sub, _, _, job, job_type, _ in rows:
-            starts = job and job_type in ("start", "restart")
-            found[name] = UnitStatus(load, "activating" if starts else active, sub)
+        for name, _, load, active, sub, _, _, _, job_type, _ in rows:
+            starts, stops = (
+                job_type in ("start", "restart"),
+                (job_type, active) == ("stop", "active"),
+            )
+            shown = "activating" if starts else "deactivating" if stops else active
+            found[name] = UnitStatus(load, shown, sub)
         return found
 
     async def ends(self, name: str) -> bool:

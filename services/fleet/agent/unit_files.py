@@ -4,7 +4,8 @@ All of it is in memory, so a machine that was restarted begins with nothing, as 
 
     /run/fleet/units/NAME        a unit's file, to which a link in /run/systemd/system leads, and
                                  those that its `[Install]` asks for
-    /run/fleet/started/NAME      when it was started last, in seconds since 1970; gone when stopped
+    /run/fleet/started/NAME      when it was started last, in seconds since 1970; 0 while systemd is
+                                 being told to stop it, and gone after that
     /run/fleet/lease             when the machine's lease is over, on the clock of `now`
 """
 
@@ -80,6 +81,14 @@ class UnitFiles:
         rounded = math.ceil(when * 1000) / 1000
         self._write(self._started / name, str(rounded))
         return rounded
+
+    def stopping(self, name: str) -> bool:
+        """Whether a unit was to be stopped, and systemd may not have been told."""
+        return (self._started / name).exists() and not self.started(name)
+
+    def note_stopping(self, name: str) -> None:
+        """Note that systemd is about to be told to stop a unit."""
+        self._write(self._started / name, "0")
 
     def note_stop(self, name: str) -> None:
         """Note that a unit is stopped: whoever wants it to run has to start it."""

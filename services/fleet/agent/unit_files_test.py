@@ -68,3 +68,13 @@ def test_only_its_own_links_are_removed(tmp_path):
 def test_names_on_the_bus():
     path = "/org/freedesktop/systemd1/unit/web_401_2eservice"
     assert unescaped(path) == "web@1.service"
+
+
+def test_a_stop_that_was_cut_short_is_found_again(tmp_path):
+    files = UnitFiles(tmp_path / "fleet", tmp_path / "system")
+    files.note_start("web.service", 7.0)
+    assert not files.stopping("web.service")
+    files.note_stopping("web.service")
+    assert (files.stopping("web.service"), files.started("web.service")) == (True, 0)
+    files.note_stop("web.service")
+    assert not files.stopping("web.service")

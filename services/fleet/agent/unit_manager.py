@@ -54,6 +54,9 @@ class UnitManager:
                 log.warning("cannot read %s: %s", name, error)
                 found = Unit(name, text)
             self._add(found)
+            if self._files.stopping(name):
+                with suppress(SystemdError):
+                    await self._request_stop(name)
         await self._refresh(tuple(self.local))
 
     async def follow(self) -> None:
@@ -90,10 +93,7 @@ class UnitManager:
 
     async def stop(self, name: str, by: float | None = None) -> None:
         """Stop a unit, and kill what is left of it at a time on the clock of `now`."""
-        # Noted before, for the next agent: this one may be killed, and the unit not end by itself.
-        self._files.note_stop(name)
-        self._since[name] = 0.0
-        await self._systemd.stop(name)
+        await self._request_stop(name)
         await self._refresh([name])
         while self.local[name].state.active in RUNNING:
             left = _AGAIN_S if by is None else by - now()
@@ -105,6 +105,13 @@ class UnitManager:
                     await refreshed.wait()
                     continue
             await self._refresh([name])
+
+    async def _request_stop(self, name: str) -> None:
+        # Noted before, for the next agent: this one may be killed, and the unit not end by itself.
+        self._files.note_stopping(name)
+        await self._systemd.stop(name)
+        self._files.note_stop(name)
+        self._since[name] = 0.0
 
     async def unload(self, name: str) -> None:
         """Have systemd forget a unit."""

@@ -9,7 +9,7 @@ from services.fleet.model import Desired, Order, Unit, UnitState
 from services.fleet.registry import Item, Registry, changes
 from services.fleet.registry.feed import DECODE_ERRORS, unit_from
 
-_RUNS = ("active", "activating", "deactivating", "reloading")
+_RUNS = ("active", "activating", "reloading")
 _OF_UNITS = ("units", "holder", "placed", "states")
 """Keys that say something of a unit, whose name is their last part."""
 
@@ -18,7 +18,9 @@ def current(order: Order | None, state: UnitState | None) -> Desired:
     """How far a machine is with a unit that it holds."""
     if order is None or state is None:
         return Desired.INACTIVE
-    if order.desired is Desired.LAUNCHED or state.active in _RUNS:
+    # What runs without the agent having started it, by a timer say, is only loaded.
+    not_stopped_yet = state.active == "deactivating" or (state.since and state.active in _RUNS)
+    if order.desired is Desired.LAUNCHED or not_stopped_yet:
         return Desired.LAUNCHED
     return Desired.LOADED
 
