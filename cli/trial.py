@@ -7,7 +7,6 @@ import sys
 import tempfile
 import time
 from contextlib import AbstractContextManager
-from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from threading import Lock
@@ -34,9 +33,10 @@ from tools.bench import Row, table
 from tools.lab import Containers, FirstAllowed, Lab, Machines
 from tools.trials import cluster as clusters
 from tools.trials import manuals as guide
+from tools.trials import power_cuts
 from tools.trials import update as trials
 from tools.trials.attacks import LEAST, TTL_S, follow
-from tools.trials.release import Release
+from tools.trials.release import Release, neighbours
 from tools.trials.repository import CHANNEL, publish
 from tools.trials.serving import served
 from tools.version import Version, parse_version
@@ -60,7 +60,7 @@ def try_() -> None:
     type=click.Choice([fault.value for fault in trials.Fault]),
     help="Let the new release be unhealthy, or the power or the network go meanwhile.",
 )
-@click.option("--power-cuts", type=click.IntRange(1), help="Cut the power so many times.")
+@click.option("--power-cuts", "cuts", type=click.IntRange(1), help="Cut the power so many times.")
 @click.option("--seed", default=1, show_default=True, help="Of the moments of power cuts.")
 @click.option(
     "--first", default=1, show_default=True, type=click.IntRange(1), help="Go on at this cut."
@@ -71,7 +71,7 @@ def update(
     before: str | None,
     after: str | None,
     fault: str | None,
-    power_cuts: int | None,
+    cuts: int | None,
     seed: int,
     first: int,
     repository: Path | None,
@@ -86,9 +86,18 @@ def update(
     ./strake try update --break health             the new one fails, the old one returns
     ./strake try update --power-cuts 50 --seed 7   at random moments; the same for each seed
 
-    Releases are those of a repository; without any, the tree's image is built and a second
-    release is made of it. Ctrl-C ends it; --first goes on with the cut that it had come to.
+    Releases are those of a repository; without any, the tree's image is built and others are made
+    of it. Power cuts then hit updates to a newer release, to an older one, and back to the tree's.
+    Ctrl-C ends it; the same command with --first N goes on at cut N.
     """
+    if before and not after:
+        raise click.UsageError("name two releases, the one to start from and the next, or none")
+    if cuts and fault:
+        raise click.UsageError("--break and --power-cuts are two trials: choose one")
+    if first > (cuts or 1):
+        raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
+    if before and after and _named(before)[1] == _named(after)[1]:
+        raise click.UsageError(f"{before} and {after} are the same release")
     begun = time.monotonic()
 
     def say(text: str) -> None:
@@ -101,16 +110,20 @@ def update(
             source = existing_repository(repository, brand)
             root = pinned_root(None, keys, brand)
             old, new = _named(before), _named(after)
-            image = _published(source, root, old, brand, place)
-            versions = (old[1], new[1])
+            image = _published(source, root, old, new, brand, place)
+            channel, route = new[0], [old[1], new[1]]
         else:
-            image, source, root, versions = _of_the_tree(keys, brand, place)
+            image, source, root, route = _of_the_tree(keys, brand, place, round_trip=bool(cuts))
+            channel = CHANNEL
         with served(source, root) as server:
-            situation = trials.Situation(image, machine_programs(), place, server)
-            if power_cuts:
-                trials.follow_cuts(situation, versions, power_cuts, seed, say, first)
+            situation = trials.Situation(image, machine_programs(), place, server, channel)
+            if cuts:
+                planned = power_cuts.cuts(seed, cuts)[first - 1 :]
+                durations = power_cuts.rehearse(situation, route[1], say)
+                updates = power_cuts.follow(situation, route, planned, durations, say)
+                say(f"a whole release started after every cut; updates completed: {updates}")
             else:
-                trials.follow(situation, versions[1], say, trials.Fault(fault) if fault else None)
+                trials.follow(situation, route[1], say, trials.Fault(fault) if fault else None)
 
 
 @try_.command(context_settings={"ignore_unknown_options": True})
@@ -228,12 +241,19 @@ def _named(text: str) -> tuple[str, Version]:
 
 
 def _published(
-    source: Path, root: bytes, release: tuple[str, Version], brand: str, place: Path
+    source: Path,
+    root: bytes,
+    old: tuple[str, Version],
+    new: tuple[str, Version],
+    brand: str,
+    place: Path,
 ) -> Image:
-    """The disk of a published release, verified."""
-    channel, version = release
+    """The verified disk of the old release, provided that the new one is published too."""
+    channel, version = old
     name = _DISK.format(brand=brand, version=version)
     with trust.session(place / "trust", root, trust.Source.at(str(source)), now()) as session:
+        if session.channel(new[0]).offer(new[1]) is None:
+            raise ReleaseError(f"{new[0]} holds no version {new[1]}", "see ./strake channels")
         target = session.find(target_path(channel, str(version), name))
         if target is None:
             raise ReleaseError(f"{channel} has no {name}", "see ./strake channels")
@@ -243,13 +263,15 @@ def _published(
 
 
 def _of_the_tree(
-    keys: Path | None, brand: str, place: Path
-) -> tuple[Image, Path, bytes, tuple[Version, Version]]:
-    """The tree's own release and a second one made of it, published for this trial."""
+    keys: Path | None, brand: str, place: Path, *, round_trip: bool
+) -> tuple[Image, Path, bytes, list[Version]]:
+    """The tree's own release and others made of it, published, and the route through them."""
     directory = image_dir(run_build(IMAGE).artifacts)
     release = Release.load(directory)
-    newer = replace(release.version, patch=release.version.patch + 1)
-    published = publish([release, release.other(place, newer)], open_keys(keys, brand), place)
-    root = pinned_root(None, keys, brand)
-    versions = (release.version, newer)
-    return Image.load(directory), published.store.directory, root, versions
+    newer, older = neighbours(release.version)
+    route = [release.version, newer]
+    if round_trip and older:
+        route += [older, release.version]
+    others = [release.other(place, version) for version in route if version != release.version]
+    published = publish([release, *others], open_keys(keys, brand), place)
+    return Image.load(directory), published.store.directory, pinned_root(None, keys, brand), route

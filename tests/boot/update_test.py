@@ -12,17 +12,18 @@ import pytest
 from release.keys import KeyDirectory
 from release.testkit import never_ask
 from tests.boot.conftest import root
+from tools.trials import power_cuts
 from tools.trials import update as trial
 from tools.trials.release import Release
 from tools.trials.repository import publish
 from tools.trials.serving import served
 from tools.trials.update import Situation
+from tools.trials.update_progress import Stage
 from tools.version import Version
 from tools.vm import Image, Machine, Programs
 from tools.vm.serial import Serial
 
 KEYS = Path(trial.__file__).resolve().parents[2] / "os/brands/strake/trust"
-SEED = 15
 
 
 @pytest.fixture(scope="module")
@@ -60,10 +61,9 @@ def test_power_cuts(situation: Situation, release: Release, newer: Version) -> N
 
     It comes first: `updated` runs to the end of the file, and on the same disk.
     """
-    said: list[str] = []
-    versions = (release.version, newer)
-    trial.follow_cuts(situation, versions, 2, SEED, said.append, longest=30.0)
-    assert "is installed, and healthy" in said[-1]
+    cuts = [power_cuts.Cut(1, Stage.WRITE, 0.5), power_cuts.Cut(2, Stage.ARM, 0.5)]
+    durations = {Stage.WRITE: 10.0, Stage.ARM: 1.0}
+    assert power_cuts.follow(situation, (release.version, newer), cuts, durations, print) == 1
 
 
 @pytest.fixture(scope="module")

@@ -7,6 +7,7 @@ Such an image is not signed any more, which matters under Secure Boot only.
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import shutil
@@ -60,7 +61,7 @@ class Release:
         slot = directory / f"{version}.slot"
         shutil.copyfile(self.slot, slot)
         os.truncate(slot, self.erofs_bytes)
-        salt = bytes(byte ^ 0xFF for byte in bytes.fromhex(self.salt))
+        salt = hashlib.shake_256(f"{self.salt} {version}".encode()).digest(len(self.salt) // 2)
         found = verity.append(slot, salt, _TREE_UUID)
         uki = retargeted(self.uki, self, found.root_hash, found.salt)
         if version != self.version:
@@ -68,6 +69,17 @@ class Release:
         return replace(
             self, version=version, slot=slot, uki=uki, root_hash=found.root_hash, salt=found.salt
         )
+
+
+def neighbours(version: Version) -> tuple[Version, Version | None]:
+    """A newer version and, if there is one, an older one for `Release.other`: as long as this."""
+    near = [
+        replace(version, build=max(0, version.build + days), patch=max(0, version.patch + patches))
+        for days, patches in ((0, 1), (1, 0), (0, -1), (-1, 0))
+    ]
+    fitting = [one for one in near if len(str(one)) == len(str(version))]
+    newer = next((one for one in fitting if one > version), near[0])
+    return newer, next((one for one in fitting if one < version), None)
 
 
 def retargeted(uki: bytes, old: Release, root_hash: str, salt: str) -> bytes:

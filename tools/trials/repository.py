@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -30,7 +31,7 @@ def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path) ->
         folder.mkdir()
         name = f"strake_{release.version}"
         slot, kernel = folder / f"{name}.root", folder / f"{name}.efi"
-        slot.hardlink_to(release.slot)
+        shutil.copyfile(release.slot, slot)
         kernel.write_bytes(release.uki)
         artifacts = (describe_file(slot, "slot"), describe_file(kernel, "uki"))
         (folder / MANIFEST).write_bytes(Manifest(release.version, artifacts).encode())

@@ -3,26 +3,17 @@
 from __future__ import annotations
 
 import base64
-from itertools import islice
 from pathlib import Path
 
 import pytest
 
 from tools.trials.serving import TrialServer, served
-from tools.trials.update import File, Situation, TrialError, cuts, expect, unhealthy
+from tools.trials.update import File, Situation, expect, unhealthy
+from tools.trials.update_progress import TrialError
 from tools.version import Version
 from tools.vm import Image, Programs
 
 OLD, NEW = Version(324, 0, 0), Version(325, 0, 0)
-
-
-def test_a_seed_gives_the_same_cuts() -> None:
-    first = list(islice(cuts(7, (OLD, NEW), 60.0), 50))
-    assert first == list(islice(cuts(7, (OLD, NEW), 60.0), 50))
-    assert first != list(islice(cuts(8, (OLD, NEW), 60.0), 50))
-    assert [cut.number for cut in first] == list(range(1, 51))
-    assert {cut.wanted for cut in first} == {OLD, NEW}
-    assert all(0 <= cut.after <= 60 for cut in first)
 
 
 def test_a_file_is_there_as_written() -> None:
