@@ -117,7 +117,7 @@ def etcd(
 @click.option(
     "--old",
     type=click.Path(exists=True, file_okay=False, path_type=Path),
-    help="Directory of another built image to start from.  [default: one unit file changed]",
+    help="Also measure the step from the built image of an earlier release in this directory.",
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def update(old: Path | None, as_json: bool) -> None:
@@ -127,16 +127,18 @@ def update(old: Path | None, as_json: bool) -> None:
     ./strake bench update
     ./strake bench update --old ~/before/dist/os.image/strake
 
-    It leads to the image of this tree. All get the same two images.
+    It leads to the image of this tree. All get the same two images. Then come a check for news, and
+    virtual machines: one idle, one whose etcd is written to during an update.
     """
-    from cli.boot import image_dir
+    from cli.boot import image_dir, machine_programs
     from cli.build import IMAGE, run_build
-    from tools.bench import updates
+    from cli.releases import open_keys, pinned_root
+    from release.artifacts import DEFAULT_BRAND
+    from tools.bench.updates import suite
 
-    work = cache_dir() / "bench"
-    new = updates.Built(image_dir(run_build(IMAGE).artifacts))
-    before = updates.Built(old or builds.one_unit_changed(repo_root(), work, _say))
-    rows = updates.rows(before, new, work / "update", _say)
+    new = image_dir(run_build(IMAGE).artifacts)
+    keys, root = open_keys(None, DEFAULT_BRAND), pinned_root(None, None, DEFAULT_BRAND)
+    rows = list(suite.rows(old, new, keys, root, machine_programs(), cache_dir() / "bench", _say))
     if as_json:
         click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
     else:

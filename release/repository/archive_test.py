@@ -13,8 +13,9 @@ from tuf.ngclient import Updater
 from release import trust
 from release.manifest import MANIFEST, Policy
 from release.repository import Repository, add, collect, promote, refresh, withdraw
-from release.repository.documents import delegations, release_targets, with_offer
+from release.repository.documents import with_offer
 from release.repository.edit import Edit
+from release.repository.synthetic import SHA, VERSIONS, offer, publish_all
 from release.testkit import (
     DAY,
     HOUR,
@@ -27,37 +28,8 @@ from release.testkit import (
     pinned_root,
     publish,
 )
-from release.trust.layout import NEWEST, WITHDRAWN, Blob, Offer, release_role, target_path
+from release.trust.layout import NEWEST, WITHDRAWN, target_path
 from tools.version import Version
-
-COUNT = 300
-VERSIONS = [Version(day, 0, 0) for day in range(1, COUNT + 1)]
-SHA = "ab" * 32
-
-
-def offer(version: Version, floor: Version | None = None) -> Offer:
-    """A release as large in metadata as real ones."""
-    slot, uki = f"strake_{version}.root", f"strake_{version}.efi"
-    blobs = (Blob(MANIFEST, SHA, 4009), Blob(slot, SHA, 105_472_000), Blob(uki, SHA, 10_124_280))
-    return Offer(version, *blobs, NOW, floor)
-
-
-def publish_all(repository: Repository, old_form: bool = False) -> None:
-    """Publish the metadata of 300 releases in one step; `old_form` is that of release 351."""
-    with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, NOW)
-        held = Targets()
-        for version in VERSIONS:
-            held.targets |= with_offer(Targets(), "alpha", offer(version)).targets
-            names = [f"strake_{version}-{number}.raw.zst" for number in range(56)]
-            files = release_targets("alpha", version, [Blob(name, SHA, 1) for name in names])
-            edit.set(release_role("alpha", version), files)
-        if old_form:
-            held.delegations = delegations("alpha", VERSIONS, edit.signatories("alpha"))
-            edit.set("alpha", held)
-        else:
-            edit.hold("alpha", held)
-        edit.publish()
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["as now", "as release 351 did"])
@@ -67,7 +39,7 @@ def published(
     """300 releases, and one that was published after them."""
     directory = tmp_path_factory.mktemp("published")
     made = make_repository(directory)
-    publish_all(made, old_form=request.param)
+    publish_all(made, NOW, old_form=request.param)
     publish(made, directory, ONE)
     return made
 
@@ -186,7 +158,7 @@ def test_a_floor_leads_to_the_archive(tmp_path: Path) -> None:
         held = Targets()
         for day in range(1, 31):
             floor = Version(10, 0, 0) if day > 10 else None
-            held = with_offer(held, "alpha", offer(Version(day, 0, 0), floor))
+            held = with_offer(held, "alpha", offer(Version(day, 0, 0), NOW, floor))
             edit.set(f"alpha-{day}.0.0", Targets())
         edit.hold("alpha", held)
         edit.publish()

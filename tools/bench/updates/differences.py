@@ -7,29 +7,44 @@ them; none of them gives the slot itself and is as small.
 from __future__ import annotations
 
 import json
-import shutil
+import os
 import statistics
 import sys
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.update.payload import make
+from services.update.payload import Old, make
+from services.update.payload.build import build, library
+from services.update.payload.lz4 import Lz4
 from services.update.payload.wire import PARTS, STREAMS, Reader
-from tools.bench._row import Row
+from tools.bench import Row
 from tools.bench.builds import BenchError
+from tools.bench.updates import apply_probe
 from tools.debian import lock, toolstree
 from tools.debian.launchers import launchers
 from tools.proc import run
 from tools.workspace import repo_root, store_dir
 
 KERNEL_LIMIT = 2500.0
-SHARE_OF_OSTREE = 0.8
 MEMORY_LIMIT = 64.0
 TIME_LIMIT = 1.3
 ROUNDS = 5
 
 _KB = 1e3
+_OSTREE = "ostree's static delta"
+_PODMAN = "usr/bin/podman"
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """What lies between two images, and the share of ostree's bytes that it may take."""
+
+    name: str
+    share: float
+
+
+RELEASE, ONE_UNIT = Change("release", 0.8), Change("one unit", 0.4)
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +64,9 @@ class Built:
         return self.directory / "strake.efi"
 
 
-def rows(old: Built, new: Built, work: Path, say: Callable[[str], None]) -> list[Row]:
+def rows(
+    change: Change, old: Built, new: Built, work: Path, say: Callable[[str], None]
+) -> list[Row]:
     """Bytes, then time and memory.
 
     Raises:
@@ -58,30 +75,33 @@ def rows(old: Built, new: Built, work: Path, say: Callable[[str], None]) -> list
     for path in (old.slot, old.uki, new.slot, new.uki):
         if not path.is_file():
             raise BenchError(f"{path} does not exist", "name the directory of a built image")
-    shutil.rmtree(work, ignore_errors=True)
-    work.mkdir(parents=True)
-    try:
-        say("make the difference")
-        if make.difference(old, new, work / "difference") is None:
-            raise BenchError("machines of the old image take no differences: it has no liblz4")
-        uki, slot = _sizes(work / "difference")
-        trees = [_extracted(one, work / name) for one, name in ((old, "old"), (new, "new"))]
-        others = _others(old, new, trees, work, say)
-        limit = others["ostree, static delta of the trees"] * SHARE_OF_OSTREE
-        return [
-            Row("kernel image, difference", uki / _KB, "kB", KERNEL_LIMIT),
-            Row(
-                "root slot, difference",
-                slot / _KB,
-                "kB",
-                round(limit / _KB, 1),
-                "0.8 times ostree's",
-            ),
-            *(Row(f"root slot, {name}", size / _KB, "kB") for name, size in others.items()),
-            *_applying(old, new, trees[0], work, say),
-        ]
-    finally:
-        shutil.rmtree(work, ignore_errors=True)
+    say("make the difference")
+    if make.difference(old, new, work / "difference") is None:
+        raise BenchError("machines of the old image take no differences: it has no liblz4")
+    uki, slot = _sizes(work / "difference")
+    trees = [_extracted(one, work / name) for one, name in ((old, "old"), (new, "new"))]
+    others = _others(old, new, trees, work, say)
+    limit = round(others[_OSTREE] * change.share / _KB, 1)
+    say("install the root slot, from the difference and whole")
+    found = [
+        Row("kernel image", uki / _KB, "kB", KERNEL_LIMIT),
+        Row("root slot", slot / _KB, "kB", limit, f"{change.share} times ostree's"),
+        *(Row(f"root slot by {name}", size / _KB, "kB") for name, size in others.items()),
+        *_applying(old, new, trees[0], work),
+    ]
+    return [replace(row, name=f"{change.name}: {row.name}") for row in found]
+
+
+def podman(image: Built, work: Path) -> Row:
+    """The memory of applying when all of the largest program is patched and packed again."""
+    old, new = (Old(image.slot, _extracted(image, work / at), image.uki) for at in ("old", "new"))
+    program = bytearray((old.root / _PODMAN).read_bytes())
+    program[::256] = bytes(byte ^ 1 for byte in program[::256])
+    (old.root / _PODMAN).write_bytes(program)
+    build(old, new, work / "difference", library(old.root) or Lz4())
+    _, mib = _probe("difference", old.slot, old.root, old.uki, work / "difference", work / "made")
+    note = f"{len(program) / 1e6:.0f} MB, one byte in 256 changed"
+    return Row("podman: memory of applying", mib, "MiB", MEMORY_LIMIT, note)
 
 
 def _sizes(difference: Path) -> tuple[int, int]:
@@ -128,7 +148,7 @@ def _others(
             f"--filename={out}",
         ]
     )
-    found["ostree, static delta of the trees"] = out.stat().st_size
+    found[_OSTREE] = out.stat().st_size
     window = max(one.slot.stat().st_size for one in (old, new))
     run([programs / "xdelta3", "-e", "-9", "-f", f"-B{window}", "-s", old.slot, new.slot, out])
     found["xdelta3 -9"] = out.stat().st_size
@@ -147,31 +167,26 @@ def _size_of(directory: Path) -> int:
     return sum(path.stat().st_size for path in directory.rglob("*") if path.is_file())
 
 
-def _applying(
-    old: Built, new: Built, root: Path, work: Path, say: Callable[[str], None]
-) -> list[Row]:
+def _applying(old: Built, new: Built, root: Path, work: Path) -> list[Row]:
     """Both ways in turn, since a disk is not always as fast."""
-    say("install the root slot, from the difference and whole")
-    difference = ["difference", old.slot, root, old.uki, work / "difference"]
-    taken: dict[str, list[tuple[float, int]]] = {"difference": [], "whole": []}
+    os.sync()  # what the others wrote is not to be timed
+    applied, written, target = [], [], work / "made"
     for _ in range(ROUNDS):
-        for words in (difference, ["whole", new.slot, new.uki]):
-            module = [sys.executable, "-m", "tools.bench.installing"]
-            argv = [*module, *map(str, words), str(work / "made")]
-            done = run(argv, env={"PYTHONPATH": str(repo_root())})
-            seconds, kib = json.loads(done.text)
-            taken[str(words[0])].append((seconds, kib))
-    times = {name: statistics.median(one for one, _ in found) for name, found in taken.items()}
-    peak = max(kib for _, kib in taken["difference"]) / 1024
-    note = f"median of {ROUNDS}, synced; Python's start not counted"
+        applied.append(_probe("difference", old.slot, root, old.uki, work / "difference", target))
+        written.append(_probe("whole", new.slot, new.uki, target))
+    applying, writing = (statistics.median(ms for ms, _ in one) for one in (applied, written))
+    note = f"median of {ROUNDS}, synced, not throttled"
     return [
-        Row("write the root slot whole", times["whole"], "s", note=note),
-        Row(
-            "apply the difference",
-            times["difference"],
-            "s",
-            round(TIME_LIMIT * times["whole"], 2),
-            note,
-        ),
-        Row("memory for it", peak, "MiB", MEMORY_LIMIT),
+        Row("time of writing the slot", writing, "ms", note=note),
+        Row("time of applying", applying, "ms", round(TIME_LIMIT * writing), note),
+        Row("memory of applying", max(mib for _, mib in applied), "MiB", MEMORY_LIMIT),
     ]
+
+
+def _probe(*words: str | Path) -> tuple[float, float]:
+    """Milliseconds and MiB of one installation."""
+    env = {"PYTHONPATH": str(repo_root())}
+    seconds, kib = json.loads(
+        run([sys.executable, "-m", apply_probe.__name__, *words], env=env).text
+    )
+    return seconds * 1e3, kib / 1024

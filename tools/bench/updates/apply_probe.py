@@ -1,7 +1,7 @@
 """Install a root slot as a machine does, and say what it took.
 
-    python -m tools.bench.installing difference OLD.slot OLD_ROOT OLD.efi DIFFERENCE TARGET
-    python -m tools.bench.installing whole NEW.slot NEW.efi TARGET
+    python -m tools.bench.updates.apply_probe difference OLD.slot OLD_ROOT OLD.efi DIFFERENCE TARGET
+    python -m tools.bench.updates.apply_probe whole NEW.slot NEW.efi TARGET
 
 A process of its own, so that its memory is that of nothing else.
 """

@@ -1,0 +1,68 @@
+"""The image in a virtual machine: its memory when idle, and what an etcd notices of an update."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import statistics
+from collections.abc import Sequence
+from pathlib import Path
+
+from release.keys import KeyDirectory
+from tools.bench import Row
+from tools.bench.builds import BenchError
+from tools.bench.updates import etcd_probe
+from tools.bench.updates.differences import MEMORY_LIMIT
+from tools.trials.release import Release, neighbours
+from tools.trials.repository import publish
+from tools.trials.serving import served
+from tools.trials.update import Situation, started
+from tools.trials.update_progress import UPDATE_S
+from tools.vm import Image, Options, Programs
+from tools.vm.bench import IDLE_MIB, SLOT_MB
+from tools.vm.check import boot_check
+
+P99_LIMIT = 1.5
+
+_REAL_SYNCS = ("-set", "drive.disk0.cache=writeback")
+"""Machines of trials ignore syncs, and it is syncs that etcd waits for."""
+
+
+def idle(image: Path, programs: Programs, work: Path) -> list[Row]:
+    """What the image takes with the agent on it. Raises BenchError."""
+    report = boot_check(image, Options(name="bench", memory=512), programs, base=work)
+    if report.memory_used is None:
+        raise BenchError(f"the image did not start: {'; '.join(report.problems)}")
+    return [
+        Row("image: 512 MB minus available, idle", report.memory_used, "MiB", IDLE_MIB),
+        Row("image: root slot", Release.load(image).slot.stat().st_size / 1e6, "MB", SLOT_MB),
+    ]
+
+
+def updating(
+    old: Path, new: Path, keys: KeyDirectory, root: bytes, programs: Programs, work: Path
+) -> list[Row]:
+    """Update a machine from one built image to another while its etcd is written to."""
+    before, after = Release.load(old), Release.load(new)
+    if after.version <= before.version:
+        after = after.other(work, neighbours(before.version)[0])
+    repository = publish([before, after], keys, work)
+    with served(repository.store.directory, root) as server:
+        situation = Situation(Image.load(old), programs, work, server, qemu=_REAL_SYNCS)
+        with situation.machine(fresh=True) as machine:
+            started(machine)
+            machine.ssh("sudo systemctl stop update-engine.timer && sudo systemctl start etcd")
+            script = inspect.getsource(etcd_probe).encode()
+            found = json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
+    quiet = _p99("before an update", found["before"])
+    return [
+        quiet,
+        _p99("during it", found["during"], round(P99_LIMIT * quiet.value, 1)),
+        Row("machine: agent's memory", found["kib"] / 1024, "MiB", MEMORY_LIMIT, "with page cache"),
+    ]
+
+
+def _p99(when: str, seconds: Sequence[float], limit: float | None = None) -> Row:
+    centiles = [1e3 * one for one in statistics.quantiles(seconds, n=100, method="inclusive")]
+    note = f"{len(seconds)} writes, median {centiles[49]:.1f}, slowest {1e3 * max(seconds):.0f}"
+    return Row(f"machine: p99 of etcd {when}", centiles[98], "ms", limit, note)

@@ -1,0 +1,53 @@
+"""All measurements of updates, one after the other."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from release.keys import KeyDirectory
+from tools.bench import Row, builds
+from tools.bench.updates import checks, differences, machine
+from tools.bench.updates.differences import Built
+from tools.vm import Programs
+from tools.workspace import repo_root
+
+
+def rows(
+    old: Path | None,
+    new: Path,
+    keys: KeyDirectory,
+    root: bytes,
+    programs: Programs,
+    base: Path,
+    say: Callable[[str], None],
+) -> Iterator[Row]:
+    """The rows for a built image; `old` is that of an earlier release.
+
+    Raises:
+        BenchError: an image is not whole, or the old one cannot apply differences.
+    """
+
+    @contextmanager
+    def part(about: str) -> Iterator[Path]:
+        say(about)
+        base.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix="update-", dir=base) as work:
+            yield Path(work)
+
+    if old is not None:
+        with part(f"the step from {old}") as work:
+            yield from differences.rows(differences.RELEASE, Built(old), Built(new), work, say)
+    with part("one changed unit") as work:
+        changed = Built(builds.one_unit_changed(repo_root(), work, say))
+        yield from differences.rows(differences.ONE_UNIT, changed, Built(new), work, say)
+    with part("a changed podman") as work:
+        yield differences.podman(Built(new), work)
+    with part("checks for news") as work:
+        yield from checks.rows(keys, root, work)
+    with part("an idle machine") as work:
+        yield from machine.idle(new, programs, work)
+    with part("a machine with etcd, during an update") as work:
+        yield from machine.updating(old or new, new, keys, root, programs, work)
