@@ -68,6 +68,6 @@ def test_everybody_may_ask_how_updates_stand_and_only_root_changes_that(system: 
 
 def test_the_update_service_has_few_privileges_and_ends(system: System) -> None:
     system.run("systemd-analyze verify update-engine.service update-engine.timer update.slice")
-    system.run("systemd-analyze security --threshold=20 update-engine.service")
+    system.run("systemd-analyze security --threshold=20 update-engine update-engine-check")
     system.run("systemctl start update-engine-check && systemctl is-active update-engine")
     system.run("until [ $(systemctl is-active update-engine) = inactive ]; do sleep 1; done")

@@ -127,6 +127,13 @@ class Engine:
         seconds = int(checked.timestamp()) if checked else 0
         return seconds, now.progress, now.operation, now.version or status.NO_VERSION, now.size
 
+    def last_error(self) -> tuple[int, str, str]:
+        """When and why the last attempt failed, and what to do; empty if it did not."""
+        failure = self._status.failure or self._state.last_error
+        if failure is None:
+            return 0, "", ""
+        return int(failure.time.timestamp()), failure.message, failure.hint
+
     def check(self) -> None:
         """Look for an update as the timer does."""
         if is_due(self._load_or_new(), self._around.now()):

@@ -55,6 +55,11 @@ _ABOUT = """\
  </interface>
  <interface name="com.coreos.update1.Control">
   <method name="Check"/>
+  <method name="GetLastError">
+   <arg name="time" type="x" direction="out"/>
+   <arg name="message" type="s" direction="out"/>
+   <arg name="hint" type="s" direction="out"/>
+  </method>
   <method name="Preview">
    <arg name="version" type="s" direction="in"/>
    <arg name="channel" type="s" direction="in"/>
@@ -110,6 +115,7 @@ def on_bus(engine: Engine) -> Object:
         (MANAGER, "AttemptUpdate"): Method("", "", _nothing(engine.update), True, at_once=True),
         (MANAGER, "ResetStatus"): Method("", "", engine.reset, long=True),
         (CONTROL, "Check"): Method("", "", engine.check, long=True, at_once=True),
+        (CONTROL, "GetLastError"): Method("", "xss", engine.last_error),
         (CONTROL, "Preview"): Method("ss", "s", preview, long=True),
         (CONTROL, "Update"): Method("ss", "sst", update, long=True),
         (CONTROL, "Rollback"): Method("", "ss", roll_back, long=True),

@@ -29,7 +29,7 @@ KEPT = 50
 """Entries of the history."""
 
 NO_VERSION = "0.0.0"
-"""What clients of the original see while there is no new version."""
+"""What clients of CoreOS see while there is no new version."""
 
 _PREFIX = "UPDATE_STATUS_"
 

@@ -235,7 +235,7 @@ def without_end(kind: str, says: str) -> Trouble:
 
 
 def whole_files(trouble: Trouble) -> Trouble:
-    """The same from a server that has no parts of files."""
+    """A trouble, from a server that has no parts of files."""
 
     def do(world: World) -> None:
         world.server.parts = False
@@ -369,6 +369,13 @@ def test_trouble(trouble: Trouble, world: World) -> None:
         world.mend()
         assert world.update(trouble.installs)[0] == trouble.installs
         assert "error" not in world.status
+
+
+def test_anybody_on_the_bus_can_learn_that_updates_are_withheld(world: World) -> None:
+    expired(world)
+    _, message, hint = world.update()
+    with on_test_bus(world) as client:
+        assert client.call(CONTROL, "GetLastError") == (int(world.now.timestamp()), message, hint)
 
 
 def test_a_preview_is_exact_where_a_difference_leads_there(world: World) -> None:

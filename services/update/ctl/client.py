@@ -40,7 +40,7 @@ def lines(shown: Shown) -> str:
 
 
 def watch(connection: DBusConnection) -> None:
-    """Print each change, where and as the original logs it, until somebody interrupts."""
+    """Print each change, where and as upstream logs it, until somebody interrupts."""
     names = ("last_checked_time", "progress", "current_operation", "new_version", "new_size")
     listen(connection)
     while True:
