@@ -136,8 +136,9 @@ def _uki(old: bytes, new: bytes, lz4: Lz4) -> Part:
         }
         part.patch(old[: before.start], new[: after.start])
         plain = b"".join(before.pieces)
+        growth = sum(map(len, after.pieces)) - len(plain)  # its sections move by 2 MiB at once
         for number, piece in enumerate(after.pieces):
-            part.patch(plain, piece, number * KERNEL_PIECE)
+            part.patch(plain, piece, number * KERNEL_PIECE, growth)
         part.patch(old[before.end :], new[after.end :])
     else:
         part.plan = {"before": len(new), "after": 0, "old": [], "pieces": []}
@@ -213,7 +214,7 @@ def _slot(old: Old, new: Old, verity: Verity, packer: Packer) -> tuple[Part, Par
     sources: list[tuple[int, int]] = [(2, 0)] * len(new_blocks)
     for one in files:
         if one.tail_at:
-            files_part.patch(one.old, one.new[: one.tail_at])
+            files_part.patch(one.old, one.new[: one.tail_at], 0, len(one.new) - len(one.old))
         for number, block in enumerate(one.blocks, one.place):
             if number < len(new_blocks) and new_blocks[number] == block and sources[number][0] == 2:
                 sources[number] = (1, len(made))

@@ -37,15 +37,17 @@ class Stretch:
     shift: int
 
 
-def stretches(old: bytes, new: bytes, place: int = 0) -> Iterator[Stretch]:
+def stretches(old: bytes, new: bytes, place: int = 0, growth: int = 0) -> Iterator[Stretch]:
     """In the order of the new bytes; those in between resemble nothing.
 
-    `place` is about where in the old bytes the new ones begin.
+    `place` is about where in the old bytes the new ones begin. `growth` is how much longer the
+    whole has become: content may have moved by that much, so the search reaches further that way.
     """
+    back, ahead = (REACH + max(0, min(moved, WINDOW)) for moved in (growth, -growth))
     last: Stretch | None = None
     for at in range(0, len(new), WINDOW):
-        begin = max(0, min(place + at, len(old) - WINDOW) - REACH)
-        near = old[begin : max(0, place + at) + WINDOW + REACH]
+        begin = max(0, min(place + at, len(old) - WINDOW) - back)
+        near = old[begin : max(0, place + at) + WINDOW + ahead]
         shift = (last.shift if last else place) + at - begin
         for one in _Search(near, new[at : at + WINDOW], shift).run():
             found = Stretch(one.start + at, one.end + at, one.shift + begin - at)

@@ -23,11 +23,11 @@ class Part:
         self._control, self._fresh = bytearray(), bytearray()
         self._gaps, self._changes = bytearray(), bytearray()
 
-    def patch(self, old: bytes, new: bytes, place: int = 0) -> None:
-        """Append what makes `new` out of `old`, in which it begins at about `place`."""
+    def patch(self, old: bytes, new: bytes, place: int = 0, growth: int = 0) -> None:
+        """Append what makes `new` out of `old`; `place` and `growth` guide `stretches`."""
         alike = bytearray(new)
         done = there = seek = add = 0
-        for one in stretches(old, new, place):
+        for one in stretches(old, new, place, growth):
             if done or one.start:
                 self._step(seek, add, new[done : one.start])
             seek, add = one.start + one.shift - there, one.end - one.start
