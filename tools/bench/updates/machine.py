@@ -24,7 +24,7 @@ from tools.vm.check import boot_check
 
 P99_LIMIT = 1.5
 
-_REAL_SYNCS = ("-set", "drive.disk0.cache=writeback")
+_REAL_SYNCS = ("-set", "drive.disk0.cache.no-flush=off")
 """Machines of trials ignore syncs, and it is syncs that etcd waits for."""
 
 
