@@ -138,11 +138,14 @@ def update(old: Path | None, as_json: bool) -> None:
 
     new = image_dir(run_build(IMAGE).artifacts)
     keys, root = open_keys(None, DEFAULT_BRAND), pinned_root(None, None, DEFAULT_BRAND)
-    rows = list(suite.rows(old, new, keys, root, machine_programs(), cache_dir() / "bench", _say))
-    if as_json:
-        click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
-    else:
-        click.echo(table(rows))
+    rows: list[Row] = []
+    try:
+        rows += suite.rows(old, new, keys, root, machine_programs(), cache_dir() / "bench", _say)
+    finally:  # a part that fails does not cost the minutes before it
+        if as_json:
+            click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
+        elif rows:
+            click.echo(table(rows))
     sys.exit(1 if any(row.met is False for row in rows) else 0)
 
 

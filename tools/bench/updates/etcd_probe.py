@@ -1,7 +1,8 @@
 """Runs on a machine of the image: times writes to its etcd, before an update and during it.
 
-Prints JSON: the seconds of each write `before` and `during`, and the agent's peak memory in `kib`.
-It is sent as text, so it imports nothing of ours.
+Prints JSON: the seconds of each write `before` and `during`, and the agent's peak memory in KiB: of
+its `process`, and of its `unit` with the page cache. It is sent as text, so it imports nothing of
+ours.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _UPDATE = (
     *("busctl", "--quiet", "--timeout=1200", "call", "com.coreos.update1", "/com/coreos/update1"),
     *("com.coreos.update1.Control", "Update", "ss", "", ""),
 )
-_PEAK = Path("/sys/fs/cgroup/update.slice/update-engine.service/memory.peak")
+_AGENT = Path("/sys/fs/cgroup/update.slice/update-engine.service")
 
 
 def main() -> None:
@@ -35,7 +36,13 @@ def main() -> None:
             during.append(_write(etcd))
     if update.returncode:
         sys.exit(update.returncode)
-    print(json.dumps({"before": before, "during": during, "kib": int(_PEAK.read_text()) // 1024}))
+    print(json.dumps({"before": before, "during": during, **_peaks()}))
+
+
+def _peaks() -> dict[str, int]:
+    pid = (_AGENT / "cgroup.procs").read_text().split()[0]
+    process = Path("/proc", pid, "status").read_text().partition("VmHWM:")[2].split()[0]
+    return {"process": int(process), "unit": int((_AGENT / "memory.peak").read_text()) // 1024}
 
 
 def _write(etcd: HTTPConnection) -> float:

@@ -54,11 +54,12 @@ def updating(
             machine.ssh("sudo systemctl stop update-engine.timer && sudo systemctl start etcd")
             script = inspect.getsource(etcd_probe).encode()
             found = json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
+    cached = f"its unit, with the page cache: {found['unit'] / 1024:.1f}"
     quiet = _p99("before an update", found["before"])
     return [
         quiet,
         _p99("during it", found["during"], round(P99_LIMIT * quiet.value, 1)),
-        Row("machine: agent's memory", found["kib"] / 1024, "MiB", MEMORY_LIMIT, "with page cache"),
+        Row("machine: agent's memory", found["process"] / 1024, "MiB", MEMORY_LIMIT, cached),
     ]
 
 
