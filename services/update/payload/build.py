@@ -11,9 +11,11 @@ import hashlib
 import os
 import re
 import struct
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from pathlib import Path
 
 from services.update.errors import DamagedError, UpdateError
@@ -30,6 +32,8 @@ from services.update.payload.rebuild import (
 from services.update.payload.wire import PIECE
 
 _KERNEL_LEVEL = 9
+_KEPT_BLOCKS = (8 << 20) // BLOCK
+"""Of the old slot, which a machine holds in memory. A month of updates takes 4.7 MB."""
 _LEGACY = struct.pack("<I", 0x184C2102)
 """How `lz4 -l` begins, which packs kernels."""
 _NEEDED = "libxxhash.so.0"
@@ -226,9 +230,10 @@ def _slot(old: Old, new: Old, verity: Verity, packer: Packer) -> tuple[Part, Par
     rest = [block for block, (source, _) in zip(new_blocks, sources, strict=True) if source == 2]
     packed = {block for one in files for block in _blocks_of(packer, one.old)}
     used = {at for source, at in sources if source == 0}
-    kept = _runs(
+    unused = _runs(
         [(0, at) for at, block in enumerate(old_blocks) if at not in used and block not in packed]
     )
+    kept = _affordable(unused)
     base = b"".join(b"".join(old_blocks[at : at + count]) for _, at, count in kept)
     rest_part.patch(base + bytes(tails), b"".join(rest))
     steps, expected = [], [0, 0, 0]
@@ -241,6 +246,13 @@ def _slot(old: Old, new: Old, verity: Verity, packer: Packer) -> tuple[Part, Par
         end = at + count
     rest_part.plan = {"steps": steps, "kept": gaps, "rest": len(rest)}
     return files_part, rest_part
+
+
+def _affordable(runs: Sequence[tuple[int, int, int]]) -> list[tuple[int, int, int]]:
+    """The shortest runs that fit a machine's memory: those are inodes, long ones removed files."""
+    by_length = sorted(runs, key=lambda run: run[2])
+    totals = list(accumulate(count for _, _, count in by_length))
+    return sorted(by_length[: bisect_right(totals, _KEPT_BLOCKS)])
 
 
 def _reuse(old: Sequence[bytes], new: Sequence[bytes], sources: list[tuple[int, int]]) -> None:

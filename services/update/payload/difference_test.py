@@ -101,6 +101,16 @@ def test_files_moved_renamed_and_gone(tmp_path: Path) -> None:
     assert size < 6000, "a renamed library is sent as what changed in it"
 
 
+def test_a_large_file_that_is_gone_takes_no_memory(tmp_path: Path) -> None:
+    large = {"usr/share/large": random.Random(6).randbytes(9 << 20)}
+    one = release(tmp_path / "one", FILES | large, KERNEL, SMALL)
+    other = release(tmp_path / "other", FILES, KERNEL, SMALL)
+    build(one, other, tmp_path / "difference", lz4(), SMALL)
+    with wire.Reader(tmp_path / "difference") as reader:
+        plan, _ = reader.part("rest")
+    assert 0 < sum(plan["kept"][1::2]) < 10
+
+
 def test_a_difference_is_small(tmp_path: Path) -> None:
     one = release(tmp_path / "one", FILES, KERNEL, SMALL)
     other = release(
