@@ -73,7 +73,9 @@ class RunningUpdate:
         self._port = machine.probe
         self._since = self._port.mark()
         command = f"strakectl update --to {wanted}" if wanted else "strakectl update"
-        script = f"echo; {_MONITOR} & {command} && echo {_INSTALLED} || echo {_REFUSED}"
+        judged = f"{command} && echo {_INSTALLED} || echo {_REFUSED}"
+        # Through a pipe: on a terminal the command would draw its progress between the signals.
+        script = f"echo; {_MONITOR} & ({judged}) 2>&1 | cat"
         machine.ssh(
             f"sudo systemd-run --quiet --collect -p StandardOutput=file:{probe.PORT}"
             f" sh -c {shlex.quote(script)}"
