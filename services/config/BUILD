@@ -5,6 +5,6 @@ python_tests(
     overrides={
         "places_test.py": {"dependencies": ["os/rootfs:tree.toml"]},
         # It runs these in a program of its own.
-        "quickstart_test.py": {"dependencies": ["./__main__.py", "./read.py"]},
+        "fast_imports_test.py": {"dependencies": ["./__main__.py", "./read.py"]},
     },
 )

@@ -21,8 +21,8 @@ from services.config.addresses import NAMES
 from services.config.apply.machine import Local
 from services.config.apply.perform import perform
 from services.config.read import is_once
-from services.config.sources.found import Found, SourceError
-from services.config.start import Outside, Started, start
+from services.config.sources.metadata import Metadata, SourceError
+from services.config.provision import Outside, Started, start
 from services.config.userdata import decode
 
 KEPT = Path("/var/lib/strake/config/user-data")
@@ -50,16 +50,16 @@ def main() -> int:
     if waits and not online:
         started.append(start(replace(found, addresses=_addresses(system)), outside))
     if online:
-        from services.config.sources.web import Web
+        from services.config.sources.client import Client
 
-        more = sources.network(here, system, Web(here.service))
+        more = sources.network(here, system, Client(here.service))
         started.append(start(_kept(found.then(more)), outside, only_platform=bool(started)))
         if here.name == "azure":
             _report_to_azure()
     return _finish(started)
 
 
-def _mentions_address(found: Found) -> bool:
+def _mentions_address(found: Metadata) -> bool:
     """Whether the owner's text speaks of an address of the machine that nobody has said yet."""
     data = found.user_data or b""
     given = decode(data)
@@ -93,11 +93,11 @@ def _finish(started: Sequence[Started]) -> int:
     return 1 if report.problems else 0
 
 
-def _kept(found: Found) -> Found:
+def _kept(found: Metadata) -> Metadata:
     """With what an earlier start was given for good."""
     if found.user_data is None and KEPT.exists():
         return replace(found, user_data=KEPT.read_bytes())
-    if found.user_data is not None and found.fleeting:
+    if found.user_data is not None and found.first_boot_only:
         KEPT.parent.mkdir(parents=True, exist_ok=True)
         KEPT.touch(0o600)
         KEPT.write_bytes(found.user_data)
@@ -106,10 +106,10 @@ def _kept(found: Found) -> Found:
 
 def _report_to_azure() -> None:
     from services.config.sources import azure
-    from services.config.sources.web import Web
+    from services.config.sources.client import Client
 
     try:
-        azure.report_ready(Web(azure.WIRE_SERVER))
+        azure.report_ready(Client(azure.WIRE_SERVER))
     except SourceError as error:
         _tell(error.message)
 

@@ -15,8 +15,8 @@ from services.config.apply.machine import Local
 from services.config.apply.perform import perform
 from services.config.desired import Remote
 from services.config.read import validate
-from services.config.sources.found import Found
-from services.config.start import Outside, start
+from services.config.sources.metadata import Metadata
+from services.config.provision import Outside, start
 from tools.errors import StrakeError
 
 VERSION = "1.13.0"
@@ -64,24 +64,24 @@ def options(argv: Sequence[str]) -> dict[str, str]:
     return {**PLATFORMS.get(platform or "", {}), **found}
 
 
-def _found(wanted: dict[str, str], system: sources.System) -> Found | None:
+def _found(wanted: dict[str, str], system: sources.System) -> Metadata | None:
     """What the first source has that is there. Raises StrakeError."""
     for name, value in wanted.items():
         read: Callable[[str], bytes | None] = _reader(Path(value))
         match name:
             case "from-file":
-                return Found(user_data=Path(value).read_bytes())
+                return Metadata(user_data=Path(value).read_bytes())
             case "from-url":
-                return Found(user_data=fetching.fetch(Remote(value)))
+                return Metadata(user_data=fetching.fetch(Remote(value)))
             case "from-proc-cmdline":
                 if address := system.arguments.get("cloud-config-url"):
-                    return Found(user_data=fetching.fetch(Remote(address)))
+                    return Metadata(user_data=fetching.fetch(Remote(address)))
             case "from-configdrive" if Path(value).is_dir():
                 from services.config.sources.drives import config_drive
 
                 return config_drive(read, system.macs)
             case "from-waagent" if data := read("CustomData"):
-                return Found(user_data=data)
+                return Metadata(user_data=data)
             case "from-vmware-ovf-env" | "from-vmware-guestinfo":
                 if found := _of_vmware(name, value, system):
                     return found
@@ -98,7 +98,7 @@ def _reader(directory: Path) -> Callable[[str], bytes | None]:
     return read
 
 
-def _of_vmware(name: str, value: str, system: sources.System) -> Found | None:
+def _of_vmware(name: str, value: str, system: sources.System) -> Metadata | None:
     from services.config.sources import guestinfo, ovf
 
     notes: list[str] = []
@@ -117,14 +117,14 @@ def is_elsewhere(address: str, name: str, here: str) -> bool:
     return name != here and any(part in address.lower() for part in reserved)
 
 
-def _served(name: str, address: str, system: sources.System) -> Found:
+def _served(name: str, address: str, system: sources.System) -> Metadata:
     """A metadata service is only asked on the platform that has it."""
     from services.config.sources import online
-    from services.config.sources.web import Web
+    from services.config.sources.client import Client
 
     if is_elsewhere(address, name, sources.platform(system).name):
         raise StrakeError(f"{address} is a service of {name}, and this machine is not there")
-    return online.served(name, Web([address.rstrip("/")]))
+    return online.served(name, Client([address.rstrip("/")]))
 
 
 def main(argv: Sequence[str] | None = None) -> int:

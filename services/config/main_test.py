@@ -4,8 +4,8 @@ import pytest
 
 from services.config import __main__ as program
 from services.config.apply.record import Report
-from services.config.sources.found import Found
-from services.config.start import Started
+from services.config.sources.metadata import Metadata
+from services.config.provision import Started
 
 TEXT = b"#cloud-config\nhostname: a"
 SPEAKS = b"#cloud-config\nwrite_files: [{path: /a, content: $private_ipv4}]"
@@ -40,9 +40,9 @@ def test_what_is_applied_when(monkeypatch, tmp_path, text, service, done):
     stand_in = SimpleNamespace(
         System=lambda: SimpleNamespace(value=lambda _: "", addresses=lambda: HERE),
         platform=lambda _: SimpleNamespace(name="test", service=("http://127.0.0.1",)),
-        local=lambda *_: Found("test", text),
+        local=lambda *_: Metadata("test", text),
         is_online=lambda *_: service,
-        network=lambda *_: Found("test", addresses=THERE),
+        network=lambda *_: Metadata("test", addresses=THERE),
     )
     monkeypatch.setattr(program, "sources", stand_in)
     monkeypatch.setattr(program, "start", start)

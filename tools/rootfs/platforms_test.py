@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from services.config.sources import PLATFORMS
-from services.config.sources.handed import FILES, KEPT
+from services.config.sources.locations import FILES, KEPT
 
 UNIT = Path("os/rootfs/overlay/usr/lib/systemd/system/strake-config.service").read_text()
 FIELDS = re.findall(r'smbios-field\((\w+) \$?= "([^"]*)"\)', UNIT)

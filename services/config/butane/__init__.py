@@ -21,7 +21,7 @@ from services.config.desired import Context, Finding, Level, Reading
 from services.config.ignition import rules, values
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Shape, Version, ordered
-from services.config.ignition.web import Fetch
+from services.config.ignition.fetcher import Fetch
 from tools.errors import StrakeError
 
 Tree = Mapping[str, Any]

@@ -14,10 +14,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path as File
 from typing import Any
 
-from services.config import places
+from services.config import writable_paths
 from services.config.ignition import merge, schema
 from services.config.ignition.content import data_source
-from services.config.ignition.limits import escaped
+from services.config.ignition.unsupported import escaped
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import SPEC_3, Version
 from tools.errors import StrakeError
@@ -282,7 +282,7 @@ def _swap_unit(one: Mapping[str, Any]) -> Tree:
 
 def _mount_unit(one: Mapping[str, Any], remote: bool) -> Tree:
     """What mounts a file system; where the image has a link, behind it."""
-    where = places.real(one["path"])
+    where = writable_paths.real(one["path"])
     check = f"systemd-fsck@{escaped(one['device'])}.service"
     target = "remote-fs" if remote else "local-fs"
     text = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from services.config import words
+from services.config import spelling
 from services.config.cloudconfig.services import LOCKSMITH, MISSING, SERVICES
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import Desired, Level
@@ -41,7 +41,7 @@ def _check_units(
         told.add(name)
         stem, _, kind = name.rpartition(".")
         alike = [other.removesuffix(f".{kind}") for other in there if other.endswith(f".{kind}")]
-        near = words.meant(stem, alike)
+        near = spelling.closest(stem, alike)
         cure = f'did you mean "{near}.{kind}"?' if near else "what is said of it has no effect"
         report.remark(line, f"this release has no {name}: {cure}")
 

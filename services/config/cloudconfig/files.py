@@ -6,7 +6,7 @@ import binascii
 from collections.abc import Iterator, Sequence
 from posixpath import normpath
 
-from services.config import packing, places
+from services.config import packing, writable_paths
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import File
 
@@ -85,9 +85,9 @@ def _path(record: Record, report: Report) -> str:
         report.remark(line, "a file without a path is skipped")
         return ""
     path = "/" + normpath("/" + written).lstrip("/")
-    if cure := places.obstacle(path):
+    if cure := writable_paths.obstacle(path):
         report.error(line, f"file cannot be written to a read-only filesystem: {path}: {cure}")
         return ""
-    if reason := places.idle(path):
+    if reason := writable_paths.idle(path):
         report.remark(line, f"{path} has no effect: {reason}")
     return path

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from services.config import words
+from services.config import spelling
 from services.config.cloudconfig import keys
 from services.config.cloudconfig.keys import Key
 
@@ -50,5 +50,5 @@ def hint(name: str, known: Mapping[str, Key]) -> str:
     for cure, names in _CLOUD_INIT.items():
         if name in names.split():
             return cure
-    near = words.meant(name, known)
+    near = spelling.closest(name, known)
     return near and f'did you mean "{near}"?'

@@ -45,7 +45,7 @@ def _unit(name: str, record: Record, report: Report) -> Unit:
     network = name.endswith(_NETWORK)
     command = record.text("command")
     if name.endswith((".mount", ".automount")) and record.text("content"):
-        from services.config.ignition.limits import mount_problem
+        from services.config.ignition.unsupported import mount_problem
 
         if problem := mount_problem({"name": name, "contents": record.text("content")}):
             report.remark(record.line_of("content"), problem)

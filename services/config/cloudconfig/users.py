@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from services.config import words
+from services.config import ssh_keys
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import User
 from services.config.yamltext import Scalar
@@ -62,7 +62,7 @@ def keys(texts: Sequence[Scalar], report: Report) -> Iterator[str]:
     """Public keys, one a line, as sshd reads them."""
     for text in texts:
         for key in filter(None, map(str.strip, text.text.splitlines())):
-            if not words.is_public_key(key) and not key.startswith("#"):
+            if not ssh_keys.is_public_key(key) and not key.startswith("#"):
                 shown = key if len(key) <= 40 else f"{key[:39]}…"
                 report.remark(text.line, f"{shown} is no public key")
             yield key

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.config import words, yamltext
+from services.config import spelling, yamltext
 from services.config.cloudconfig.hints import hint
 from services.config.cloudconfig.keys import Key
 from services.config.desired import Finding, Level
@@ -222,7 +222,7 @@ def _valid(value: Scalar, line: int, pattern: str, report: Report) -> Scalar:
     cure = ""
     if "(" not in pattern and "[" not in pattern:
         known = pattern.split("|")
-        near = words.meant(value.text, known)
+        near = spelling.closest(value.text, known)
         cure = f'did you mean "{near}"?' if near else f"want {', '.join(known[:-1])} or {known[-1]}"
     report.error(line, f"invalid value {value.text}" + (cure and f": {cure}"))
     return value

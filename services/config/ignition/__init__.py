@@ -1,8 +1,8 @@
 """Ignition's configurations, versions 2.0 to 2.4 and 3.0 to 3.6, as the desired state of a machine.
 
 A text is parsed (`jsontext`), reduced to what its version knows (`schema`), and checked for what
-Ignition refuses (`rules`) and for what this image cannot do (`limits`). Version 2 is said as
-version 3 first (`old`). Configurations that it refers to are fetched, checked alike, and put over
+Ignition refuses (`rules`) and for what this image cannot do (`unsupported`). Version 2 is said as
+version 3 first (`spec2`). Configurations that it refers to are fetched, checked alike, and put over
 it (`merge`), deepest first. Only a text without errors becomes a desired state (`convert`).
 """
 
@@ -13,13 +13,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from services.config import words
+from services.config import ssh_keys
 from services.config.desired import Context, Finding, Level, Reading, Remote
-from services.config.ignition import convert, jsontext, limits, merge, old, rules, schema
+from services.config.ignition import convert, jsontext, unsupported, merge, spec2, rules, schema
 from services.config.ignition.jsontext import JsonError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
-from services.config.ignition.web import Fetch, Web
+from services.config.ignition.fetcher import Fetch, Fetcher
 from tools.errors import StrakeError
 
 Object = Mapping[str, Any]
@@ -64,7 +64,7 @@ class _Config:
 class _Reader:
     def __init__(self, context: Context, fetch: Fetch) -> None:
         self._context = context
-        self._web = Web(fetch)
+        self._fetcher = Fetcher(fetch)
         self._sources: list[str] = []
         """Of the configurations that are being read, each within the one before."""
 
@@ -96,8 +96,8 @@ class _Reader:
             return Reading(None, report.findings, keys_of(tree))
         if config.version < (3, 0):
             told = Report(report.lines)  # all of it was reported when it was checked
-            tree = old.fold(old.Translation(tree, config.version, told, whole=True).tree)
-        desired = convert.convert(tree, self._web.transport)
+            tree = spec2.fold(spec2.Translation(tree, config.version, told, whole=True).tree)
+        desired = convert.convert(tree, self._fetcher.transport)
         return Reading(desired, report.findings, keys_of(tree))
 
     def _config(self, document: jsontext.Document, report: Report) -> _Config | None:
@@ -133,14 +133,14 @@ class _Reader:
         rules.drop_special_bits(tree, config.version, report)
         if config.version < (3, 0):
             whole = whole and not references.get("append")
-            translation = old.Translation(tree, config.version, report, whole=whole)
+            translation = spec2.Translation(tree, config.version, report, whole=whole)
             tree, report = translation.tree, report.of(translation.origins)
         rules.check(tree, config.version, report)
-        limits.check(tree, self._context.kernel_line, report)
+        unsupported.check(tree, self._context.kernel_line, report)
 
     def _rendered(self, config: _Config, report: Report) -> _Config:
         """A configuration with all that it refers to put over it or in its place."""
-        self._web.set_transport(config.tree.get("ignition", {}), report)
+        self._fetcher.set_transport(config.tree.get("ignition", {}), report)
         references = config.tree.get("ignition", {}).get("config", {})
         if references.get("replace", {}).get("source"):
             place: Path = ("ignition", "config", "replace")
@@ -154,7 +154,7 @@ class _Reader:
                 newest = max(result.version, other.version)
                 result = _Config(merge.merge(result.tree, other.tree), newest)
             elif other:
-                result = _Config(old.append(result.tree, other.tree), result.version)
+                result = _Config(spec2.append(result.tree, other.tree), result.version)
         if result is not config and not report.failed:
             self._check_together(result, report)
         return result
@@ -203,7 +203,7 @@ class _Reader:
 
     def _fetched(self, reference: Object) -> jsontext.Document:
         try:
-            return jsontext.parse(self._web.content_of(reference).decode())
+            return jsontext.parse(self._fetcher.content_of(reference).decode())
         except UnicodeDecodeError as error:
             raise StrakeError("config is not valid: want JSON in UTF-8") from error
 
@@ -253,5 +253,5 @@ def keys_of(tree: Object) -> tuple[str, ...]:
         for user in tree.get("passwd", {}).get("users", ())
         if user.get("name") == "core"
         for key in user.get("sshAuthorizedKeys", ())
-        if words.is_public_key(key)
+        if ssh_keys.is_public_key(key)
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from services.config import words
+from services.config import spelling
 from services.config.ignition.report import Path, Report
 
 Version = tuple[int, int]
@@ -418,7 +418,7 @@ class Shape:
             return f": known since {self._name(since(self._schema[kind][key]))}"
         if key in _ELSEWHERE and self._version[0] > 2:
             return f": {_ELSEWHERE[key]}"
-        near = words.meant(key, known)
+        near = spelling.closest(key, known)
         return f", did you mean {near}?" if near else ""
 
 

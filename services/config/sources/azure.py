@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Generator
 
-from services.config.sources.found import Found, SourceError, host_name, known, sorted_keys
-from services.config.sources.replies import at, document, from_base64, items, text, word
-from services.config.sources.web import PASSING, Conversation, Request, Web
+from services.config.sources.metadata import Metadata, SourceError, host_name, known, valid_keys
+from services.config.sources.decoding import at, document, from_base64, items, text, word
+from services.config.sources.client import PASSING, Conversation, Request, Client
 
 WIRE_SERVER = ("http://168.63.129.16",)
 _INSTANCE = "metadata/instance?api-version=2021-02-01&format=json"
@@ -43,10 +43,10 @@ def conversation() -> Conversation:
     compute = at(found, "compute")
     # The portal breaks long keys into lines.
     lines = ["".join(word(key, "keyData").split("\n")) for key in items(compute, "publicKeys")]
-    keys, wrong = sorted_keys(line.replace("\r", "") for line in lines)
+    keys, wrong = valid_keys(line.replace("\r", "") for line in lines)
     port = at(found, "network", "interface", 0)
     user_data = word(compute, "userData")
-    return Found(
+    return Metadata(
         platform="azure",
         user_data=from_base64(user_data, notes) if user_data else None,
         hostname=host_name(word(compute, "osProfile", "computerName") or word(compute, "name")),
@@ -60,7 +60,7 @@ def conversation() -> Conversation:
     )
 
 
-def report_ready(web: Web) -> None:
+def report_ready(client: Client) -> None:
     """Tell the wire server that this machine has started.
 
     Raises:
@@ -70,7 +70,7 @@ def report_ready(web: Web) -> None:
     report = _report()
     try:
         while True:
-            answer = web.ask(report.send(answer))
+            answer = client.ask(report.send(answer))
     except StopIteration:
         return
 

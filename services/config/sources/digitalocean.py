@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import at, document, is_on, items, word, words
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import at, document, is_on, items, word, words
+from services.config.sources.client import Conversation, Request
 
 TYPE_CHECKING = False  # `typing` takes long to load
 if TYPE_CHECKING:
-    from services.config.sources.links import Link
+    from services.config.sources.networkd import Link
 
 
 def conversation() -> Conversation:
@@ -22,9 +22,9 @@ def conversation() -> Conversation:
     notes: list[str] = []
     found = document((yield Request("metadata/v1.json")), notes)
     user_data = yield Request("metadata/v1/user-data")
-    keys, wrong = sorted_keys(words(found, "public_keys"))
+    keys, wrong = valid_keys(words(found, "public_keys"))
     public, private = (at(found, "interfaces", kind, 0) for kind in ("public", "private"))
-    result = Found(
+    result = Metadata(
         platform="digitalocean",
         user_data=user_data or None,
         hostname=host_name(word(found, "hostname")),
@@ -45,7 +45,7 @@ def conversation() -> Conversation:
 
 def _links(found: object) -> Iterator[Link]:
     """Public ports have the way to everywhere, private ones their own network."""
-    from services.config.sources.links import Link, address, default_route
+    from services.config.sources.networkd import Link, address, default_route
 
     for kind in ("public", "private"):
         for number, port in enumerate(items(found, "interfaces", kind)):

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from services.config.sources import openstack
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.links import Link, counted, files, known_addresses
-from services.config.sources.replies import at, document, items, text, word, words, yaml
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.networkd import Link, counted, files, known_addresses
+from services.config.sources.decoding import at, document, items, text, word, words, yaml
 from services.config.sources.system import Files
 
 
-def config_drive(read: Files, macs: list[str]) -> Found:
+def config_drive(read: Files, macs: list[str]) -> Metadata:
     """What OpenStack's files say, and Debian's where the drive has them for the network."""
     metadata = read(f"{openstack.LATEST}/meta_data.json")
     found = openstack.read(metadata, read(f"{openstack.LATEST}/user_data"))
@@ -34,7 +34,7 @@ def config_drive(read: Files, macs: list[str]) -> Found:
         return interfaces.read(text(read(f"openstack/{place.strip('/')}")) if place else "")
 
     return found.then(
-        Found(
+        Metadata(
             vendor_data=word(vendor, "cloud-init").encode() or None,
             addresses=addresses,
             notes=tuple(notes),
@@ -42,11 +42,11 @@ def config_drive(read: Files, macs: list[str]) -> Found:
     ).then(with_links(links, macs, "network settings"))
 
 
-def no_cloud(read: Files, macs: list[str]) -> Found:
+def no_cloud(read: Files, macs: list[str]) -> Metadata:
     """Files at the top of the drive; only `user-data` or `meta-data` has to be there."""
     notes: list[str] = []
     metadata = yaml(read("meta-data"), notes, "meta-data")
-    keys, wrong = sorted_keys(_keys(metadata))
+    keys, wrong = valid_keys(_keys(metadata))
     network = yaml(read("network-config"), notes, "network-config")
     old = word(metadata, "network-interfaces")
 
@@ -55,7 +55,7 @@ def no_cloud(read: Files, macs: list[str]) -> Found:
 
         return network_config.read(network) if network else interfaces.read(old)
 
-    return Found(
+    return Metadata(
         platform="nocloud",
         user_data=read("user-data") or None,
         vendor_data=read("vendor-data") or None,
@@ -65,13 +65,13 @@ def no_cloud(read: Files, macs: list[str]) -> Found:
     ).then(with_links(links, macs, "network-config"))
 
 
-def with_links(links: Callable[[], Iterable[Link]], macs: list[str], name: str) -> Found:
+def with_links(links: Callable[[], Iterable[Link]], macs: list[str], name: str) -> Metadata:
     """Network settings as files and addresses; a note says why they cannot be."""
     try:
         found = tuple(counted(links(), macs))
-        return Found(files=files(found), addresses=known_addresses(found))
+        return Metadata(files=files(found), addresses=known_addresses(found))
     except ValueError as error:
-        return Found(notes=(f"{name}: {error}: the network is set up by DHCP",))
+        return Metadata(notes=(f"{name}: {error}: the network is set up by DHCP",))
 
 
 def _keys(metadata: object) -> Iterable[str]:

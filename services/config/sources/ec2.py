@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import text
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import text
+from services.config.sources.client import Conversation, Request
 
 _DATA = "latest/meta-data"
 
@@ -22,7 +22,7 @@ def conversation() -> Conversation:
         "latest/api/token", "PUT", {"X-aws-ec2-metadata-token-ttl-seconds": "21600"}
     )
     if token is None:
-        return Found("ec2", notes=("the metadata service gives no token: is it switched off?",))
+        return Metadata("ec2", notes=("the metadata service gives no token: is it switched off?",))
     headers = {"X-aws-ec2-metadata-token": text(token)}
 
     def ask(path: str) -> Generator[Request, bytes | None, bytes | None]:
@@ -33,10 +33,10 @@ def conversation() -> Conversation:
     for line in text((yield from ask(f"{_DATA}/public-keys/"))).splitlines():
         number = line.partition("=")[0]
         keys += text((yield from ask(f"{_DATA}/public-keys/{number}/openssh-key"))).splitlines()
-    good, notes = sorted_keys(keys)
+    good, notes = valid_keys(keys)
     user_data = yield from ask("latest/user-data")
     hostname = text((yield from ask(f"{_DATA}/hostname")))
-    return Found(
+    return Metadata(
         platform="ec2",
         user_data=user_data or None,
         hostname=host_name(hostname),

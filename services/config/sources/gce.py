@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import at, document, from_base64, is_on, word, words
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import at, document, from_base64, is_on, word, words
+from services.config.sources.client import Conversation, Request
 
 _ALL = "computeMetadata/v1/?recursive=true&alt=json"
 _HEADERS = {"Metadata-Flavor": "Google"}
@@ -24,8 +24,8 @@ def conversation() -> Conversation:
     notes: list[str] = []
     found = document((yield Request(_ALL, headers=_HEADERS)), notes)
     port = at(found, "instance", "networkInterfaces", 0)
-    keys, wrong = sorted_keys(_keys(found, notes))
-    return Found(
+    keys, wrong = valid_keys(_keys(found, notes))
+    return Metadata(
         platform="gce",
         user_data=_user_data(at(found, "instance", "attributes"), notes),
         hostname=host_name(word(found, "instance", "hostname")),

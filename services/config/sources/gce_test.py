@@ -7,21 +7,21 @@ import json
 import pytest
 
 from services.config.sources import gce
-from services.config.sources.found import Found
+from services.config.sources.metadata import Metadata
 from tools.trials.clouds import KEY
 
 OTHER = KEY.replace("GKJl owner@laptop", "GKJm")
 GOOGLE = 'owner:{} google-ssh {{"userName":"owner@example.com","expireOn":"{}"}}'
 
 
-def found(instance: dict[str, str] | None = None, project: dict[str, str] | None = None) -> Found:
+def found(instance: dict[str, str] | None = None, project: dict[str, str] | None = None) -> Metadata:
     conversation = gce.conversation()
     next(conversation)
     levels = {"instance": {"attributes": instance or {}}, "project": {"attributes": project or {}}}
     with pytest.raises(StopIteration) as end:
         conversation.send(json.dumps(levels).encode())
     result = end.value.value
-    assert isinstance(result, Found)
+    assert isinstance(result, Metadata)
     return result
 
 
@@ -95,6 +95,6 @@ def test_os_login_takes_the_place_of_keys(
 
 
 def test_user_data_in_base64() -> None:
-    assert found({"user-data": "I2Nsb3VkLWNvbmZpZwo=", "user-data-encoding": "base64"}) == Found(
+    assert found({"user-data": "I2Nsb3VkLWNvbmZpZwo=", "user-data-encoding": "base64"}) == Metadata(
         "gce", user_data=b"#cloud-config\n"
     )

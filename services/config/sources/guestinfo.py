@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from services.config import packing
 from services.config.sources.drives import with_links
-from services.config.sources.found import Found, host_name, sorted_keys
-from services.config.sources.links import Link, Route, address
-from services.config.sources.replies import at, from_base64, is_on, word, yaml
+from services.config.sources.metadata import Metadata, host_name, valid_keys
+from services.config.sources.networkd import Link, Route, address
+from services.config.sources.decoding import at, from_base64, is_on, word, yaml
 
 Variable = Callable[[str], str]
 """The value of a variable, without `guestinfo.` before its name; "" where there is none."""
@@ -23,12 +23,12 @@ _MOST = 64
 """Of ports, addresses, routes and servers: their numbers begin at 0."""
 
 
-def read(variable: Variable, macs: list[str]) -> Found:
+def read(variable: Variable, macs: list[str]) -> Metadata:
     """See above. `coreos.config.url` is left to who has a network."""
     notes: list[str] = []
     user_data = next(filter(None, (_decoded(variable, name, notes) for name in _USER_DATA)), None)
     metadata = yaml(_decoded(variable, "metadata", notes), notes, "guestinfo.metadata")
-    keys, wrong = sorted_keys(
+    keys, wrong = valid_keys(
         (word(metadata, "public-keys-data") or variable("public-keys")).splitlines()
     )
     name = word(metadata, "local-hostname") or word(metadata, "hostname") or variable("hostname")
@@ -42,7 +42,7 @@ def read(variable: Variable, macs: list[str]) -> Found:
             network = yaml(packed, notes, "network of guestinfo.metadata")
         return network_config.read(network) if network else _links(variable)
 
-    return Found(
+    return Metadata(
         platform="vmware",
         user_data=user_data,
         vendor_data=_decoded(variable, "vendordata", notes),

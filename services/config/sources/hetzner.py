@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from services.config.sources import network_config
 from services.config.sources.drives import with_links
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import at, word, words, yaml
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import at, word, words, yaml
+from services.config.sources.client import Conversation, Request
 
 _METADATA = "hetzner/v1/metadata"
 
@@ -20,12 +20,12 @@ def conversation() -> Conversation:
     found = yaml((yield Request(_METADATA)), notes, "the metadata")
     user_data = yield Request("hetzner/v1/userdata")
     private = yaml((yield Request(f"{_METADATA}/private-networks")), notes, "private-networks")
-    keys, wrong = sorted_keys(words(found, "public-keys"))
+    keys, wrong = valid_keys(words(found, "public-keys"))
     addresses = known(
         public_ipv4=word(found, "public-ipv4"),
         private_ipv4=word(private, 0, "ip"),
     )
-    return Found(
+    return Metadata(
         platform="hetzner",
         user_data=user_data or None,
         hostname=host_name(word(found, "hostname")),

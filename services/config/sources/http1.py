@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from io import BufferedReader
 
-from services.config.sources.found import LIMIT, SourceError
+from services.config.sources.metadata import LIMIT, SourceError
 
 _ADDRESS = re.compile(r"http://(?:\[([^\]]+)\]|([^:/]+))(?::(\d+))?")
 _STATUS = re.compile(rb"HTTP/1\.[01] (\d{3}) ?(.*)")

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from services.config.sources.links import Link, Route, address, default_route
+from services.config.sources.networkd import Link, Route, address, default_route
 
 _ROUTE = re.compile(r"route add -net (\S+) netmask (\S+) gw (\S+)")
 

@@ -5,28 +5,28 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from services.config.errors import ConfigError
-from services.config.sources import handed, labels
-from services.config.sources.found import Found
+from services.config.sources import locations, volume_labels
+from services.config.sources.metadata import Metadata
 from services.config.sources.platforms import Platform
 from services.config.sources.system import System
-from services.config.sources.web import Conversation, Web, hold
+from services.config.sources.client import Conversation, Client, converse
 
 
-def found(here: Platform, system: System, web: Web) -> Found:
+def found(here: Platform, system: System, client: Client) -> Metadata:
     """The service is asked first, as it has the keys; an address that somebody gave counts more.
 
     What nobody says of the machine's own addresses, its ports do.
     """
-    asked = served(here.name, web) if _is_served(here, system) else None
-    result = Found(here.name)
+    asked = served(here.name, client) if _is_served(here, system) else None
+    result = Metadata(here.name)
     for address, is_seed in _addresses(here, system):
         result = result.then(_seed(address, system) if is_seed else _file(address))
-    return result.then(asked).then(Found(addresses=system.addresses()))
+    return result.then(asked).then(Metadata(addresses=system.addresses()))
 
 
-def served(name: str, web: Web) -> Found:
+def served(name: str, client: Client) -> Metadata:
     """What the service of one platform says."""
-    return hold(_conversation(name), web)
+    return converse(_conversation(name), client)
 
 
 def has_addresses(here: Platform, system: System) -> bool:
@@ -36,7 +36,7 @@ def has_addresses(here: Platform, system: System) -> bool:
 
 def _is_served(here: Platform, system: System) -> bool:
     """An OpenStack with config drives may have no service, and a machine would wait for it."""
-    if here.name == "openstack" and system.drive(labels.CONFIG_DRIVE):
+    if here.name == "openstack" and system.drive(volume_labels.CONFIG_DRIVE):
         return False
     return bool(here.service)
 
@@ -76,7 +76,7 @@ def _conversation(name: str) -> Conversation:
 
 
 def _addresses(here: Platform, system: System) -> Iterator[tuple[str, bool]]:
-    yield from handed.addresses(system)
+    yield from locations.addresses(system)
     if here.name == "vmware" and (variable := system.guestinfo()):
         from services.config.sources import guestinfo
 
@@ -84,14 +84,14 @@ def _addresses(here: Platform, system: System) -> Iterator[tuple[str, bool]]:
             yield address, False
 
 
-def _file(address: str) -> Found:
+def _file(address: str) -> Metadata:
     try:
-        return Found(user_data=_fetched(address) or None)
+        return Metadata(user_data=_fetched(address) or None)
     except ConfigError as error:
-        return Found(complete=False, notes=(error.message,))
+        return Metadata(complete=False, notes=(error.message,))
 
 
-def _seed(address: str, system: System) -> Found:
+def _seed(address: str, system: System) -> Metadata:
     """The files of a NoCloud drive below an address; only the user's has to be there."""
     from services.config.sources.drives import no_cloud
 
@@ -106,7 +106,7 @@ def _seed(address: str, system: System) -> Found:
     try:
         return no_cloud(read, system.macs)
     except ConfigError as error:
-        return Found(complete=False, notes=(error.message,))
+        return Metadata(complete=False, notes=(error.message,))
 
 
 def _fetched(address: str) -> bytes:

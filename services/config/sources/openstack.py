@@ -6,9 +6,9 @@ speaks as EC2 does, which may be missing.
 
 from __future__ import annotations
 
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import document, text, word, words
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import document, text, word, words
+from services.config.sources.client import Conversation, Request
 
 LATEST = "openstack/latest"
 
@@ -20,17 +20,17 @@ def conversation() -> Conversation:
     private = yield Request("latest/meta-data/local-ipv4")
     public = yield Request("latest/meta-data/public-ipv4")
     addresses = known(private_ipv4=text(private), public_ipv4=text(public))
-    return found.then(Found(addresses=addresses))
+    return found.then(Metadata(addresses=addresses))
 
 
-def read(metadata: bytes | None, user_data: bytes | None) -> Found:
+def read(metadata: bytes | None, user_data: bytes | None) -> Metadata:
     """What the files say."""
     notes: list[str] = []
     found = document(metadata, notes)
-    keys, wrong = sorted_keys(
+    keys, wrong = valid_keys(
         line for value in words(found, "public_keys") for line in value.splitlines()
     )
-    return Found(
+    return Metadata(
         platform="openstack",
         user_data=user_data or None,
         hostname=host_name(word(found, "hostname") or word(found, "name")),

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from xml.etree import ElementTree
 
-from services.config.sources.found import Found, host_name, sorted_keys
-from services.config.sources.replies import from_base64
+from services.config.sources.metadata import Metadata, host_name, valid_keys
+from services.config.sources.decoding import from_base64
 
 FILE = "ovf-env.xml"
 
@@ -39,7 +39,7 @@ def variable(properties: Mapping[str, str]) -> Callable[[str], str]:
     return value
 
 
-def azure(environment: bytes | None) -> Found:
+def azure(environment: bytes | None) -> Metadata:
     """The machine's name, `--custom-data`, and keys where they stand as text."""
     notes: list[str] = []
     root = _root(environment, notes)
@@ -51,12 +51,12 @@ def azure(environment: bytes | None) -> Found:
             keys.append(value)
         values[_name(element.tag)] = value
     data = values.get("CustomData") or values.get("UserData")
-    return Found(
+    return Metadata(
         platform="azure",
         user_data=from_base64(data, notes) if data else None,
-        fleeting=bool(data),
+        first_boot_only=bool(data),
         hostname=host_name(values.get("HostName", "")),
-        keys=sorted_keys(keys)[0],
+        keys=valid_keys(keys)[0],
         notes=tuple(notes),
     )
 

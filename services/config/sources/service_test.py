@@ -7,8 +7,8 @@ import re
 import pytest
 
 from services.config.sources import azure, digitalocean, ec2, gce, hetzner, openstack, vultr
-from services.config.sources.found import Found, SourceError
-from services.config.sources.web import Conversation, Web, hold
+from services.config.sources.metadata import Metadata, SourceError
+from services.config.sources.client import Conversation, Client, converse
 from tools.trials.clouds import CLOUDS, KEY, Fault, Given, started
 
 GIVEN = Given()
@@ -37,13 +37,13 @@ class Clock:
         self.time += seconds
 
 
-def web(address: str, timeout: float = 5.0) -> tuple[Web, Clock]:
+def client(address: str, timeout: float = 5.0) -> tuple[Client, Clock]:
     clock = Clock()
-    return Web((address,), timeout=timeout, now=clock.now, sleep=clock.sleep), clock
+    return Client((address,), timeout=timeout, now=clock.now, sleep=clock.sleep), clock
 
 
-def ask(conversation: Conversation, address: str, timeout: float = 5.0) -> Found:
-    return hold(conversation, web(address, timeout)[0])
+def ask(conversation: Conversation, address: str, timeout: float = 5.0) -> Metadata:
+    return converse(conversation, client(address, timeout)[0])
 
 
 def test_every_cloud_with_a_service_is_tried() -> None:
@@ -97,7 +97,7 @@ def test_a_service_that_gives_nothing_is_named(name: str, fault: Fault, said: st
 
 def test_azure_is_told_that_the_machine_has_started() -> None:
     with started(CLOUDS["azure"], GIVEN, Fault.LATE) as service:
-        azure.report_ready(web(service.address)[0])
+        azure.report_ready(client(service.address)[0])
     report = service.asked[-1]
     assert (report.method, report.query) == ("POST", "comp=health")
     assert b"<GoalStateIncarnation>2</GoalStateIncarnation>" in report.body
@@ -109,4 +109,4 @@ def test_azure_does_not_take_the_report() -> None:
         started(CLOUDS["azure"], GIVEN, Fault.REFUSES) as service,
         pytest.raises(SourceError, match="403"),
     ):
-        azure.report_ready(web(service.address)[0])
+        azure.report_ready(client(service.address)[0])

@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import cached_property
 
-from services.config.sources import labels
-from services.config.sources.found import LIMIT, SourceError
+from services.config.sources import volume_labels
+from services.config.sources.metadata import LIMIT, SourceError
 
 _DMI = "/sys/class/dmi/id"
 _BLOCKS = "/sys/class/block"
@@ -114,10 +114,10 @@ class System:
 
     def guestinfo(self) -> Callable[[str], str] | None:
         """Reads VMware's variables for a machine; None where there are none."""
-        from services.config.sources import backdoor  # for machines of VMware alone
+        from services.config.sources import vmware_rpc  # for machines of VMware alone
 
-        port = backdoor.port()
-        return backdoor.variables(port) if port else None
+        port = vmware_rpc.port()
+        return vmware_rpc.variables(port) if port else None
 
     @cached_property
     def drives(self) -> tuple[Drive, ...]:
@@ -172,7 +172,7 @@ class System:
                 continue
             try:
                 with open(f"{self._root}/dev/{name}", "rb", buffering=0) as device:
-                    found = labels.read(device)
+                    found = volume_labels.read(device)
             except OSError:  # a drive without a disc
                 continue
             if found:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from services.config.sources.found import LIMIT, SourceError
+from services.config.sources.metadata import LIMIT, SourceError
 from services.config.sources.system import Drive, System
 from tools.trials.clouds import iso, udf
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from services.config.sources.found import Found, host_name, known, sorted_keys
-from services.config.sources.replies import document, items, word, words
-from services.config.sources.web import Conversation, Request
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
+from services.config.sources.decoding import document, items, word, words
+from services.config.sources.client import Conversation, Request
 
 
 def conversation() -> Conversation:
@@ -12,14 +12,14 @@ def conversation() -> Conversation:
     notes: list[str] = []
     found = document((yield Request("v1.json")), notes)
     user_data = yield Request("latest/user-data")
-    keys, wrong = sorted_keys(words(found, "public-keys"))
+    keys, wrong = valid_keys(words(found, "public-keys"))
     # Older documents have `networktype`, newer ones `network-type`.
     ports = {
         word(port, "network-type") or word(port, "networktype"): port
         for port in reversed(items(found, "interfaces"))
     }
     public, private = ports.get("public"), ports.get("private")
-    return Found(
+    return Metadata(
         platform="vultr",
         user_data=user_data or None,
         hostname=host_name(word(found, "hostname")),

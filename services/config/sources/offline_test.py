@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from services.config.sources import Found, local, platform
+from services.config.sources import Metadata, local, platform
 from services.config.sources.testkit import MAC, Machine
 from tools.trials.clouds import KEY, Given, drives
 
@@ -18,7 +18,7 @@ VMWARE = {"sys_vendor": "VMware, Inc.", "product_name": "VMware7,1"}
 AZURE = {"chassis_asset_tag": "7783-7084-3265-9085-8269-3286-77"}
 
 
-def found(machine: Machine) -> Found:
+def found(machine: Machine) -> Metadata:
     result = local(platform(machine), machine)
     assert result.complete
     return result
@@ -52,7 +52,7 @@ def test_the_firmware_says_whose_machine_it_is(
 
 
 def test_a_machine_that_nobody_gave_anything(tmp_path: Path) -> None:
-    assert found(Machine(tmp_path)) == Found("machine")
+    assert found(Machine(tmp_path)) == Metadata("machine")
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_proxmox_gives_a_fixed_address(tmp_path: Path) -> None:
 
 def test_azure_gives_custom_data_at_the_first_start_only(tmp_path: Path) -> None:
     first = found(Machine(tmp_path / "first", AZURE, disks={"sr0": drives.azure(GIVEN)}))
-    assert (first.user_data, first.fleeting, first.hostname) == (GIVEN.user_data, True, "one")
+    assert (first.user_data, first.first_boot_only, first.hostname) == (GIVEN.user_data, True, "one")
     assert found(Machine(tmp_path / "second", AZURE)).user_data is None
 
 
@@ -97,7 +97,7 @@ def test_the_disc_of_an_imported_ovf(tmp_path: Path) -> None:
 
 def test_other_discs_are_left_alone(tmp_path: Path) -> None:
     disk = drives.Disk("INSTALLER", {"user-data": b"#!/bin/sh\n", "ovf-env.xml": b"<a/>"})
-    assert found(Machine(tmp_path, disks={"sr0": disk})) == Found("machine")
+    assert found(Machine(tmp_path, disks={"sr0": disk})) == Metadata("machine")
 
 
 def test_of_several_drives_the_first_counts_and_a_copy_does_not(tmp_path: Path) -> None:

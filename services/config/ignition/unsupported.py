@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from services.config import places, words
+from services.config import writable_paths, ssh_keys
 from services.config.ignition import schema, values
 from services.config.ignition.report import Path, Report
 
@@ -36,14 +36,14 @@ _SYSTEM_DISK = (
 
 
 def _path(path: str) -> str:
-    found = places.obstacle(path) if path.startswith("/") else ""
+    found = writable_paths.obstacle(path) if path.startswith("/") else ""
     return f"{path} cannot be written: {found}" if found else ""
 
 
 def _mount_point(path: str) -> str:
-    found = places.obstacle(path) if path.startswith("/") else ""
-    if places.real(path).startswith("/var") and found:
-        found = f"it is on STATE, which grows with its disk; mount below {places.real(path)}"
+    found = writable_paths.obstacle(path) if path.startswith("/") else ""
+    if writable_paths.real(path).startswith("/var") and found:
+        found = f"it is on STATE, which grows with its disk; mount below {writable_paths.real(path)}"
     return f"nothing can be mounted at {path}: {found}" if found else ""
 
 
@@ -99,7 +99,7 @@ def check(tree: Object, kernel_line: str, report: Report) -> None:
             limit = _LIMITS.get((kind, key))
             if limit and (problem := limit(item)) and not _is_made(item, made):
                 report.error((*path, key), problem)
-        if kind == "File" and (reason := places.idle(value.get("path", ""))):
+        if kind == "File" and (reason := writable_paths.idle(value.get("path", ""))):
             report.warn((*path, "path"), f"{value['path']} has no effect: {reason}")
         if kind == "User":
             _check_user(value, path, report)
@@ -112,7 +112,7 @@ def check(tree: Object, kernel_line: str, report: Report) -> None:
 def _check_user(value: Object, path: Path, report: Report) -> None:
     """What lets nobody in, although it was meant to."""
     for at, key in enumerate(value.get("sshAuthorizedKeys", ())):
-        if key.strip() and not key.startswith("#") and not words.is_public_key(key):
+        if key.strip() and not key.startswith("#") and not ssh_keys.is_public_key(key):
             report.warn((*path, "sshAuthorizedKeys", at), f'"{key[:60]}" is no public key')
     password = value.get("passwordHash", "")
     if password and not _HASH.match(password):
@@ -140,7 +140,7 @@ def mount_problem(unit: Object) -> str:
     where = values.cleaned(where)
     if found := _mount_point(where):
         return found
-    real = places.real(where)
+    real = writable_paths.real(where)
     if real == where:
         return ""
     better = escaped(real) + "." + name.rpartition(".")[2]

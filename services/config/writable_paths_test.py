@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from services.config import places
+from services.config import writable_paths
 
 TREE = Path(__file__).parents[2] / "os/rootfs/tree.toml"
 
@@ -20,7 +20,7 @@ TREE = Path(__file__).parents[2] / "os/rootfs/tree.toml"
     ],
 )
 def test_the_owners_places_are_writable(path):
-    assert places.obstacle(path) == ""
+    assert writable_paths.obstacle(path) == ""
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_the_owners_places_are_writable(path):
     ],
 )
 def test_what_cannot_be_written_is_told_with_a_way_out(path, cure):
-    assert cure in places.obstacle(path)
+    assert cure in writable_paths.obstacle(path)
 
 
 def test_the_links_are_those_of_the_image():
@@ -47,15 +47,15 @@ def test_the_links_are_those_of_the_image():
         for entry in tomllib.loads(TREE.read_text())["alternative"]
         if "var/" in entry["target"]
     }
-    assert links == places.LINKS
+    assert links == writable_paths.LINKS
 
 
 def test_a_real_path_has_no_link_in_it():
-    assert places.real("/home/core/x") == "/var/home/core/x"
-    assert places.real("/homes") == "/homes"
-    assert places.real("/var/lib") == "/var/lib"
+    assert writable_paths.real("/home/core/x") == "/var/home/core/x"
+    assert writable_paths.real("/homes") == "/homes"
+    assert writable_paths.real("/var/lib") == "/var/lib"
 
 
 def test_files_of_other_systems_are_told():
-    assert "networkd" in places.idle("/etc/netplan/50.yaml")
-    assert places.idle("/etc/networks") == places.idle("/etc/coreos/update.conf") == ""
+    assert "networkd" in writable_paths.idle("/etc/netplan/50.yaml")
+    assert writable_paths.idle("/etc/networks") == writable_paths.idle("/etc/coreos/update.conf") == ""

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from services.config import quickstart
+from services.config import fast_imports
 
 TEXTS = [
     "#cloud-config\nhostname: x\nwrite_files: [{path: /etc/x, content: !!binary eA==}]\nbad: 1",
@@ -19,9 +19,9 @@ TEXTS = [
 
 PROGRAM = """
 import sys
-from services.config import quickstart
+from services.config import fast_imports
 if sys.argv[1] == "quick":
-    quickstart.install()
+    fast_imports.install()
 from services.config import __main__
 from services.config.desired import Context
 from services.config.read import read
@@ -46,8 +46,8 @@ def test_a_quick_program_says_the_same():
 
 def test_more_than_the_doubles_have():
     program = """
-from services.config import quickstart
-quickstart.install()
+from services.config import fast_imports
+fast_imports.install()
 from typing import Any, NamedTuple
 import typing, dataclasses
 class Point(NamedTuple):
@@ -77,7 +77,7 @@ def classes(module):
     return Base, Child
 
 
-@pytest.mark.parametrize("module", [dataclasses, quickstart])
+@pytest.mark.parametrize("module", [dataclasses, fast_imports])
 def test_classes(module):
     base, child = classes(module)
     one = child("a", secret="s", more={"b": [base("c", (1,))]})

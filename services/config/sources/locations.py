@@ -11,7 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from services.config.sources.found import Found
+from services.config.sources.metadata import Metadata
 from services.config.sources.system import Files, System
 
 _FW_CFG = "/sys/firmware/qemu_fw_cfg/by_name/opt"
@@ -37,11 +37,11 @@ _ARGUMENTS = ("cloud-config-url", "ignition.config.url", "coreos.config.url", "f
 _SEED = re.compile(r"ds=nocloud(?:-net)?;(?:\S*;)?(?:s|seedfrom)=([^;\s]+)")
 
 
-def first(system: System, paths: tuple[str, ...]) -> Found | None:
+def first(system: System, paths: tuple[str, ...]) -> Metadata | None:
     """The user data in the first of several files that has any."""
     for path in paths:
         if data := system.read(path):
-            return Found(user_data=data)
+            return Metadata(user_data=data)
     return None
 
 
@@ -50,9 +50,9 @@ def credentials(system: System) -> Files:
     return lambda name: system.read(f"{_CREDENTIAL}{name}")
 
 
-def oem(system: System) -> Found:
+def oem(system: System) -> Metadata:
     """The partition of whoever sells the machine, as CoreOS and Flatcar have it."""
-    return Found(
+    return Metadata(
         user_data=system.read(f"{OEM}/config.ign") or None,
         vendor_data=system.read(f"{OEM}/cloud-config.yml") or None,
     )

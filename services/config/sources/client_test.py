@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
-from services.config.sources.found import SourceError, host_name
-from services.config.sources.web import Request, Web
+from services.config.sources.metadata import SourceError, host_name
+from services.config.sources.client import Request, Client
 from tools import ports
 from tools.trials.clouds import Fault, Given, started
 from tools.trials.clouds.service import Answer, Question
@@ -36,20 +36,20 @@ class Clock:
 def test_the_second_address_of_a_service_is_tried_and_kept() -> None:
     clock = Clock()
     with started(echo) as service:
-        web = Web((CLOSED, service.address), now=clock.now, sleep=clock.sleep)
-        assert web.ask(Request("a?b=c")) == b"GET /a?b=c"
-        assert web.ask(Request("", "PUT")) == b"PUT /?"
+        client = Client((CLOSED, service.address), now=clock.now, sleep=clock.sleep)
+        assert client.ask(Request("a?b=c")) == b"GET /a?b=c"
+        assert client.ask(Request("", "PUT")) == b"PUT /?"
     assert clock.pauses == [0.25]
 
 
 def test_pauses_grow_until_patience_ends() -> None:
     clock = Clock()
-    web = Web((CLOSED,), patience=20, now=clock.now, sleep=clock.sleep)
+    client = Client((CLOSED,), patience=20, now=clock.now, sleep=clock.sleep)
     with pytest.raises(SourceError, match="no answer for 20 s: .*refused"):
-        web.ask(Request("a"))
+        client.ask(Request("a"))
     assert clock.pauses == [0.25, 0.5, 1, 2, 4, 5, 5]
     with pytest.raises(SourceError):
-        web.ask(Request("b"))
+        client.ask(Request("b"))
     assert clock.time < 20
 
 
@@ -64,16 +64,16 @@ def test_a_machine_asks_soon_after_its_network_is_there(monkeypatch: pytest.Monk
     connected = socket.create_connection
     monkeypatch.setattr(socket, "create_connection", connect)
     with started(echo) as service:
-        web = Web((service.address,), now=clock.now, sleep=clock.sleep)
-        assert web.ask(Request("a")) == b"GET /a?"
+        client = Client((service.address,), now=clock.now, sleep=clock.sleep)
+        assert client.ask(Request("a")) == b"GET /a?"
     assert clock.time == 9
 
 
 def test_a_service_may_say_when_to_come_back() -> None:
     clock = Clock()
     with started(echo, fault=Fault.THROTTLED) as service:
-        web = Web((service.address,), now=clock.now, sleep=clock.sleep)
-        assert web.ask(Request("a")) == b"GET /a?"
+        client = Client((service.address,), now=clock.now, sleep=clock.sleep)
+        assert client.ask(Request("a")) == b"GET /a?"
     assert clock.pauses == [1, 1, 1]
 
 
@@ -81,7 +81,7 @@ def test_no_proxy_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "HTTP_PROXY", "all_proxy"):
         monkeypatch.setenv(name, CLOSED)
     with started(echo) as service:
-        assert Web((service.address,), patience=0).ask(Request("a")) == b"GET /a?"
+        assert Client((service.address,), patience=0).ask(Request("a")) == b"GET /a?"
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
-from services.config.sources.found import LIMIT, SourceError
+from services.config.sources.metadata import LIMIT, SourceError
 
 Call = Callable[[list[int]], list[int]]
 """One instruction: takes the registers before it, and gives those after it."""

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from services.config.errors import ConfigError
-from services.config.words import is_public_key
+from services.config.ssh_keys import is_public_key
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class SourceError(ConfigError):
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class Metadata:
     """All that is known. Several of them join by `then`."""
 
     platform: str = ""
@@ -42,14 +42,14 @@ class Found:
     """`private_ipv4`, `public_ipv4`, `private_ipv6`, `public_ipv6`."""
     files: tuple[File, ...] = ()
     """The platform's network settings, where it has no DHCP. They hold for one boot."""
-    fleeting: bool = False
+    first_boot_only: bool = False
     """The user data is there at the first start only: whoever applies it has to keep it."""
     complete: bool = True
     """Whether the platform was asked for all of it, and answered."""
     notes: tuple[str, ...] = ()
     """Lines for the machine's owner: what could not be had or understood."""
 
-    def then(self, other: Found | None) -> Found:
+    def then(self, other: Metadata | None) -> Metadata:
         """This and another. What only one of them can say is said by the first that knows it."""
         if other is None:
             return self
@@ -58,7 +58,7 @@ class Found:
             self,
             platform=self.platform or other.platform,
             user_data=self.user_data if mine else other.user_data,
-            fleeting=self.fleeting if mine else other.fleeting,
+            first_boot_only=self.first_boot_only if mine else other.first_boot_only,
             vendor_data=other.vendor_data if self.vendor_data is None else self.vendor_data,
             hostname=self.hostname or other.hostname,
             keys=tuple(dict.fromkeys((*self.keys, *other.keys))),
@@ -69,7 +69,7 @@ class Found:
         )
 
 
-def sorted_keys(lines: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def valid_keys(lines: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """SSH keys as authorized_keys has them, and a note for each line that is none."""
     keys, notes = [], []
     for line in lines:

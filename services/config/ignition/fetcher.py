@@ -16,7 +16,7 @@ Fetch = Callable[[Remote], bytes]
 _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
 
 
-class Web:
+class Fetcher:
     """`transport` is what the configurations that were read so far say of fetching."""
 
     def __init__(self, fetch: Fetch) -> None:

@@ -1,6 +1,6 @@
 import pytest
 
-from services.config.ignition import limits
+from services.config.ignition import unsupported
 from services.config.ignition.testkit import KEY, errors, read, warnings
 
 
@@ -112,4 +112,4 @@ def test_what_has_no_effect(tree, text):
     ],
 )
 def test_names_of_units_for_paths(name, unit):
-    assert limits.escaped(name) == unit
+    assert unsupported.escaped(name) == unit

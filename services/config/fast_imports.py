@@ -3,7 +3,7 @@
 Most of what a machine does to read a configuration is Python preparing itself: `dataclasses` loads
 a parser of Python and compiles up to eight functions a class, `typing` is only for people, and
 `yaml` builds tables for a parser that its C library replaces. Each has a lighter double here, with
-what `services.config` uses of it. `python3 -m services.config.quickstart MODULE …` runs a module
+what `services.config` uses of it. `python3 -m services.config.fast_imports MODULE …` runs a module
 with them, as /usr/lib/strake/configure does; all else, tests too, has the originals.
 """
 

@@ -8,8 +8,8 @@ import pytest
 from services.config.apply.machine import Local
 from services.config.desired import Remote
 from services.config.errors import ConfigError
-from services.config.sources.found import Found
-from services.config.start import Outside, Started, start
+from services.config.sources.metadata import Metadata
+from services.config.provision import Outside, Started, start
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e"
 CLOUD_CONFIG = f"""#cloud-config
@@ -57,7 +57,7 @@ class Pretended:
             self.applied.append,
             self.root,
         )
-        found = Found("test", user_data, **{"keys": (f"{KEY} platform",), **more})
+        found = Metadata("test", user_data, **{"keys": (f"{KEY} platform",), **more})
         return start(found, outside, only_platform=only)
 
     def _fetch(self, remote: Remote) -> bytes:

@@ -5,30 +5,30 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from services.config.sources import handed, labels
-from services.config.sources.found import Found, SourceError
+from services.config.sources import locations, volume_labels
+from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.platforms import Platform
 from services.config.sources.system import Drive, Files, System
 
 
-def found(here: Platform, system: System) -> Found:
+def found(here: Platform, system: System) -> Metadata:
     """What one source cannot give, others may."""
-    sources: list[Callable[[], Found | None]] = [
-        partial(_files, system, handed.credentials(system)),
-        partial(handed.first, system, handed.FILES),
+    sources: list[Callable[[], Metadata | None]] = [
+        partial(_files, system, locations.credentials(system)),
+        partial(locations.first, system, locations.FILES),
         *(partial(_drive, here, system, drive) for drive in _different(system.drives)),
-        partial(handed.first, system, handed.KEPT),
-        partial(_files, system, handed.boot(system)),
-        partial(handed.oem, system),
+        partial(locations.first, system, locations.KEPT),
+        partial(_files, system, locations.boot(system)),
+        partial(locations.oem, system),
     ]
     if here.name == "vmware":
         sources.insert(1, partial(_guestinfo, system))
-    result = Found(here.name)
+    result = Metadata(here.name)
     for source in sources:
         try:
             result = result.then(source())
         except SourceError as error:
-            result = result.then(Found(complete=False, notes=(error.message,)))
+            result = result.then(Metadata(complete=False, notes=(error.message,)))
     return result
 
 
@@ -40,16 +40,16 @@ def _different(drives: Iterable[Drive]) -> Iterable[Drive]:
     return found.values()
 
 
-def _drive(here: Platform, system: System, drive: Drive) -> Found | None:
+def _drive(here: Platform, system: System, drive: Drive) -> Metadata | None:
     """The settings on a drive that was made for them; all others are left alone."""
     label = drive.label.lower()
-    if label in (labels.CONFIG_DRIVE, labels.NO_CLOUD):
+    if label in (volume_labels.CONFIG_DRIVE, volume_labels.NO_CLOUD):
         from services.config.sources import drives
 
-        reader = drives.no_cloud if label == labels.NO_CLOUD else drives.config_drive
+        reader = drives.no_cloud if label == volume_labels.NO_CLOUD else drives.config_drive
         with system.opened(drive) as read:
             return reader(read, system.macs)
-    if not drive.is_disc or (here.name != "azure" and label not in labels.OVF):
+    if not drive.is_disc or (here.name != "azure" and label not in volume_labels.OVF):
         return None
     from services.config.sources import ovf
 
@@ -58,7 +58,7 @@ def _drive(here: Platform, system: System, drive: Drive) -> Found | None:
     return ovf.azure(environment) if here.name == "azure" else _properties(system, environment)
 
 
-def _guestinfo(system: System) -> Found | None:
+def _guestinfo(system: System) -> Metadata | None:
     from services.config.sources import guestinfo
 
     variable = system.guestinfo()
@@ -68,16 +68,16 @@ def _guestinfo(system: System) -> Found | None:
     return mine.then(_properties(system, variable("ovfEnv").encode()))
 
 
-def _properties(system: System, environment: bytes | None) -> Found:
+def _properties(system: System, environment: bytes | None) -> Metadata:
     """What an OVF environment says in the names of `guestinfo`."""
     from services.config.sources import guestinfo, ovf
 
     notes: list[str] = []
     variable = ovf.variable(ovf.properties(environment, notes))
-    return guestinfo.read(variable, system.macs).then(Found(notes=tuple(notes)))
+    return guestinfo.read(variable, system.macs).then(Metadata(notes=tuple(notes)))
 
 
-def _files(system: System, read: Files) -> Found | None:
+def _files(system: System, read: Files) -> Metadata | None:
     """Those of a NoCloud drive, lying somewhere else."""
     if not (read("user-data") or read("meta-data")):
         return None

@@ -1,21 +1,8 @@
 import pytest
 
-from services.config import words
+from services.config import ssh_keys
 
 KEY = "AAAAC3NzaC1lZDI1NTE5AAAAIHlcOKy4JcJ5Fr0yHFuEDWF84T3jUHsmIcPR8c2wF0mi"
-
-
-@pytest.mark.parametrize(
-    ("word", "known"),
-    [
-        ("ssh-authorized-keys", "ssh_authorized_keys"),
-        ("sshauthorizedkeys", "ssh_authorized_keys"),
-        ("ssh_authorised_key", "ssh_authorized_keys"),
-        ("colour", ""),
-    ],
-)
-def test_the_word_that_was_meant(word, known):
-    assert words.meant(word, ["name", "ssh_authorized_keys"]) == known
 
 
 @pytest.mark.parametrize(
@@ -29,9 +16,9 @@ def test_the_word_that_was_meant(word, known):
     ],
 )
 def test_a_public_key(line):
-    assert words.is_public_key(line)
+    assert ssh_keys.is_public_key(line)
 
 
 @pytest.mark.parametrize("line", ["", "${SSH_PUBKEY}", "ssh-rsa {{SSH_PUB}}", "ssh-ed25519", KEY])
 def test_no_public_key(line):
-    assert not words.is_public_key(line)
+    assert not ssh_keys.is_public_key(line)

@@ -20,7 +20,7 @@ from services.config.apply.steps import Run
 from services.config.desired import Context, Desired, Finding, Level, Remote, User
 from services.config.errors import ConfigError
 from services.config.read import is_once, read, resolved, together
-from services.config.sources.found import Found
+from services.config.sources.metadata import Metadata
 
 OWNER = "core"
 
@@ -53,7 +53,7 @@ class Started:
     commands: tuple[Run, ...] = ()
 
 
-def start(found: Found, outside: Outside, *, only_platform: bool = False) -> Started:
+def start(found: Metadata, outside: Outside, *, only_platform: bool = False) -> Started:
     """Apply what a platform found says. Problems are told and reported, not raised.
 
     Args:
@@ -106,7 +106,7 @@ class _Result:
     commands: list[Run] = field(default_factory=list)
 
 
-def _of_platform(found: Found, keys: Iterable[str]) -> Desired:
+def _of_platform(found: Metadata, keys: Iterable[str]) -> Desired:
     """Name, keys and network."""
     users = (User(OWNER, keys=tuple(keys)),)
     return Desired(hostname=found.hostname or None, users=users, files=found.files)

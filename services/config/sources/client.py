@@ -12,7 +12,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from errno import ENETUNREACH
 
-from services.config.sources.found import Found, SourceError
+from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.http1 import exchange
 
 PASSING = frozenset({408, 429, 500, 502, 503, 504})
@@ -31,7 +31,7 @@ class Request:
     passing: frozenset[int] = PASSING
 
 
-Conversation = Generator[Request, bytes | None, Found]
+Conversation = Generator[Request, bytes | None, Metadata]
 """A source: it yields what it asks and is sent the answers, None for what is not there."""
 
 
@@ -47,7 +47,7 @@ class _PassingError(Exception):
         self.is_offline = is_offline
 
 
-class Web:
+class Client:
     """A service at one of several addresses, such as `http://169.254.169.254`.
 
     `patience` is for everything that is asked, `timeout` for one try.
@@ -118,7 +118,7 @@ class Web:
         return reply.body
 
 
-def hold(conversation: Conversation, web: Web) -> Found:
+def converse(conversation: Conversation, client: Client) -> Metadata:
     """Ask all that a source wants to know; what is refused counts as not there, with a note."""
     notes: list[str] = []
     answer = None
@@ -126,10 +126,10 @@ def hold(conversation: Conversation, web: Web) -> Found:
         try:
             request = conversation.send(answer)
         except StopIteration as end:
-            found: Found = end.value
+            found: Metadata = end.value
             break
         try:
-            answer = web.ask(request)
+            answer = client.ask(request)
         except SourceError as error:
             answer = None
             notes.append(error.message)
