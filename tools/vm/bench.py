@@ -7,21 +7,49 @@ depend on the computer, so the median of some boots is what counts.
 from __future__ import annotations
 
 import dataclasses
+import re
 import statistics
 from collections.abc import Callable
 from pathlib import Path
 
 from tools.bench import Row
 from tools.vm.check import BootReport, Limits, boot_check
+from tools.vm.errors import VmError
 from tools.vm.image import Image
-from tools.vm.launch import Options
+from tools.vm.launch import Options, launched
 from tools.vm.programs import Programs
-from tools.vm.spec import Accel
+from tools.vm.prompt import wait_login
+from tools.vm.spec import Accel, Credential
 
 _BASE = Options(name="bench", memory=512, accel=Accel.TCG)
 LOGIN_S, IDLE_MIB, SLOT_MB = 13.0, 80.0, 130.0
 SMALLEST = ((True, 96), (False, 128))
 """Direct boot or not, and the memory in MiB in which it still has to reach the login."""
+CONFIG_DELAY_S, SEARCH_MS = 1.0, 100.0
+TEN_KEYS = b"""\
+#cloud-config
+hostname: bench
+manage_etc_hosts: localhost
+ssh_authorized_keys:
+- ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e
+users: [{name: bench, groups: [docker]}]
+write_files: [{path: /etc/bench, content: hello}]
+coreos:
+  etcd2: {name: bench}
+  fleet: {metadata: role=bench}
+  locksmith: {window-start: "04:00", window-length: 1h}
+  update: {reboot-strategy: reboot}
+  units:
+  - name: bench.service
+    command: start
+    content: |
+      [Service]
+      Type=oneshot
+      ExecStart=/bin/true
+"""
+_SEARCH_LOG = (
+    "sudo dmesg | grep preinit; systemctl show -p ConditionResult strake-config strake-config-first"
+)
 
 
 def rows(
@@ -35,14 +63,24 @@ def rows(
     Raises:
         VmError: a machine could not be started.
     """
-    found = []
-    for direct in (False, True):
-        options = dataclasses.replace(_BASE, direct=direct)
-        reports = [
-            _boot(directory, options, programs, say, f"{_way(direct)} {number + 1} of {boots}")
-            for number in range(boots)
+    configured = (Credential("strake.user-data", TEN_KEYS),)
+    kinds = {
+        _way(False): _BASE,
+        _way(True): dataclasses.replace(_BASE, direct=True),
+        "with a cloud-config": dataclasses.replace(_BASE, direct=True, credentials=configured),
+    }
+    # In turn, so that a computer that gets slower does so for all kinds.
+    rounds = [
+        [
+            _boot(directory, options, programs, say, f"{kind} {number + 1} of {boots}")
+            for kind, options in kinds.items()
         ]
-        found += _times(reports, direct)
+        for number in range(boots)
+    ]
+    uefi, plain, with_config = map(list, zip(*rounds, strict=True))
+    found = [*_times(uefi, False), *_times(plain, True), *_config_cost(plain, with_config)]
+    say("boot without a datasource")
+    found.append(_search_cost(_search_log(directory, programs)))
     for direct, memory in SMALLEST:
         options = dataclasses.replace(_BASE, direct=direct, memory=memory)
         report = _boot(directory, options, programs, say, f"{_way(direct)} in {memory} MiB")
@@ -68,7 +106,7 @@ def _times(reports: list[BootReport], direct: bool) -> list[Row]:
     note = "; ".join(problems)
     rows = []
     if logins:
-        spread = f"median of {len(logins)}, {min(logins):.1f} to {max(logins):.1f}"
+        spread = _spread(logins)
         limit = None if direct else LOGIN_S
         rows.append(
             Row(f"login after power-on, {way}", statistics.median(logins), "s", limit, spread)
@@ -80,6 +118,46 @@ def _times(reports: list[BootReport], direct: bool) -> list[Row]:
         )
     rows.append(Row(f"problems, {way}", float(len(problems)), "", 0.0, note))
     return rows
+
+
+def _config_cost(plain: list[BootReport], configured: list[BootReport]) -> list[Row]:
+    """Medians of the differences between neighbouring boots."""
+    pairs = list(zip(plain, configured, strict=True))
+    delays = [b.login - a.login for a, b in pairs if a.login and b.login]
+    memory = [b.memory_used - a.memory_used for a, b in pairs if a.memory_used and b.memory_used]
+    problems = sorted({problem for report in configured for problem in report.problems})
+    measures = (
+        ("login later by a ten-key cloud-config", delays, "s", CONFIG_DELAY_S),
+        ("idle memory added by it", memory, "MiB", None),
+    )
+    rows = [
+        Row(name, statistics.median(values), unit, limit, _spread(values))
+        for name, values, unit, limit in measures
+        if values
+    ]
+    return [*rows, Row("problems with it", float(len(problems)), "", 0.0, "; ".join(problems))]
+
+
+def _search_log(directory: Path, programs: Programs) -> str:
+    options = dataclasses.replace(_BASE, direct=True)
+    with launched(Image.load(directory), options, programs) as machine:
+        wait_login(machine)
+        machine.wait_ssh()
+        return machine.ssh(_SEARCH_LOG).text
+
+
+def _search_cost(log: str) -> Row:
+    """Without a datasource no unit runs: the cost is preinit's look at partitions and drives."""
+    times = re.findall(r"^\[ *([\d.]+)\].*preinit: look(?:ing|ed) for settings", log, re.MULTILINE)
+    if len(times) != 2 or "ConditionResult=yes" in log:
+        raise VmError("the search for a datasource cannot be timed", f"the machine says: {log}")
+    began, ended = map(float, times)
+    name = "search for a datasource, where none is"
+    return Row(name, round((ended - began) * 1000, 1), "ms", SEARCH_MS, "one boot, kernel's log")
+
+
+def _spread(values: list[float]) -> str:
+    return f"median of {len(values)}, {min(values):.1f} to {max(values):.1f}"
 
 
 def _boot(
