@@ -81,7 +81,7 @@ def test_a_machine_is_well_formed_whatever_the_vendor_is_called(tmp_path: Path) 
     assert disk.attrib[f"{namespace}capacity"] == str(16 << 30)
     assert disk.attrib[f"{namespace}populatedSize"] == "65536"
     (hardware,) = root.iter(f"{namespace}VirtualHardwareSection")
-    assert f"{namespace}transport" not in hardware.attrib, "the guest reads no OVF environment"
+    assert hardware.attrib[f"{namespace}transport"] == "com.vmware.guestInfo"
     lines = machine.manifest.read_text().splitlines()
     assert [line.partition("(")[2].partition(")")[0] for line in lines] == [
         "strake-324.0.1.ovf",
