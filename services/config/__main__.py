@@ -1,9 +1,9 @@
 """What `strake-config.service` runs at a start of the machine.
 
-What is at hand is applied at once, and then the service is ready: `strake-config-first.service`
-holds the machine up until then, where that matters. Where the platform has a service or somebody
-handed over an address, the rest follows as soon as there is a network. So does a text that speaks
-of the machine's own address. Commands of units come last, in their order.
+What needs no network is applied at once, and then the service is ready: `strake-config-first`
+holds the boot up until then, where that matters. The rest follows as soon as there is a network:
+what a metadata service says, and user data that names remote files or the machine's own address.
+Commands of units come last, in their order.
 """
 
 from __future__ import annotations
@@ -12,17 +12,16 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from services.config import sources
 from services.config.addresses import NAMES
-from services.config.apply.machine import Local
-from services.config.apply.perform import perform
+from services.config.apply.machine import DEVICE_TIMEOUT_S, Local
+from services.config.desired import Remote
+from services.config.provision import Provisioner
 from services.config.read import is_once
-from services.config.sources.metadata import Metadata, SourceError
-from services.config.provision import Outside, Started, start
+from services.config.sources.metadata import Metadata, SourceError, known
 from services.config.userdata import decode
 
 KEPT = Path("/var/lib/strake/config/user-data")
@@ -32,6 +31,12 @@ _PATIENCE_S = 60
 """For an address; a machine without a network is configured without one."""
 
 _KERNEL_LOG = Path("/dev/kmsg")
+_LONGEST_RECORD = 900
+"""Bytes; the kernel refuses a line that does not fit its buffer."""
+
+
+class _OfflineError(Exception):
+    """Something has to be fetched, and the boot is held up before the network."""
 
 
 def main() -> int:
@@ -39,24 +44,49 @@ def main() -> int:
     system = sources.System()
     here = sources.platform(system)
     found = _kept(sources.local(here, system))
-    outside = Outside(Local(), tell=_tell, kernel_line=system.value("/proc/cmdline"))
     online = sources.is_online(here, system)
-    waits = _mentions_address(found)
-    started: list[Started] = []
-    if not waits and (found.user_data is not None or not online):
-        started.append(start(found, outside))
-        started[-1].report.save()
+    machine = Local(device_timeout=DEVICE_TIMEOUT_S)
+    provisioner = Provisioner(machine, _tell, system.value("/proc/cmdline"))
+    provisioner.apply_metadata(found)
+    done = (found.user_data is not None or not online) and _apply_offline(provisioner, found)
+    provisioner.report.save()
     _ready()
-    if waits and not online:
-        started.append(start(replace(found, addresses=_addresses(system)), outside))
     if online:
         from services.config.sources.client import Client
 
-        more = sources.network(here, system, Client(here.service))
-        started.append(start(_kept(found.then(more)), outside, only_platform=bool(started)))
-        if here.name == "azure":
-            _report_to_azure()
-    return _finish(started)
+        found = found.then(sources.network(here, system, Client(here.service)))
+    elif not found.addresses or not done:
+        found = found.then(Metadata(addresses=_addresses(system)))
+    if not here.service:  # no cloud translates addresses: others reach it at the one that it has
+        found = found.then(
+            Metadata(addresses=known(public_ipv4=found.addresses.get("private_ipv4")))
+        )
+    provisioner.apply_metadata(found, final=True)
+    if here.name == "azure":
+        _report_to_azure(provisioner)
+    if not done:
+        provisioner.apply_user_data(found)
+    provisioner.report.save()  # a command may take any time
+    for line in (*provisioner.report.findings, *provisioner.report.notes):
+        print(line, flush=True)
+    provisioner.run_commands()
+    provisioner.report.save()
+    return 1 if provisioner.report.problems else 0
+
+
+def _apply_offline(provisioner: Provisioner, found: Metadata) -> bool:
+    """Apply the user data unless it needs a network; returns whether it was."""
+
+    def fetch(remote: Remote) -> bytes:
+        raise _OfflineError
+
+    if _mentions_address(found):
+        return False
+    try:
+        provisioner.apply_user_data(found, fetch)
+    except _OfflineError:
+        return False
+    return True
 
 
 def _mentions_address(found: Metadata) -> bool:
@@ -69,28 +99,11 @@ def _mentions_address(found: Metadata) -> bool:
 
 def _addresses(system: sources.System) -> dict[str, str]:
     """The machine's own, once it has one."""
-    for _ in range(_PATIENCE_S * 5):
+    for _ in range(_PATIENCE_S * 5 if system.ports else 0):
         if addresses := system.addresses():
             return addresses
         time.sleep(0.2)
     return {}
-
-
-def _finish(started: Sequence[Started]) -> int:
-    """Run commands now that units can be, and keep the whole report."""
-    failures = [failure for one in started for failure in perform(one.commands, whole=False)]
-    for failure in failures:
-        _tell(failure)
-    first, last = started[0].report, started[-1].report
-    report = replace(
-        last,
-        outcome=first.outcome if first.outcome != "nothing" else last.outcome,
-        findings=tuple(dict.fromkeys((*first.findings, *last.findings))),
-        problems=tuple(dict.fromkeys((*first.problems, *last.problems, *failures))),
-        notes=tuple(dict.fromkeys((*first.notes, *last.notes))),
-    )
-    report.save()
-    return 1 if report.problems else 0
 
 
 def _kept(found: Metadata) -> Metadata:
@@ -104,19 +117,22 @@ def _kept(found: Metadata) -> Metadata:
     return found
 
 
-def _report_to_azure() -> None:
+def _report_to_azure(provisioner: Provisioner) -> None:
     from services.config.sources import azure
     from services.config.sources.client import Client
 
     try:
         azure.report_ready(Client(azure.WIRE_SERVER))
     except SourceError as error:
-        _tell(error.message)
+        provisioner.fail([error.message])
 
 
 def _tell(text: str) -> None:
     """On every console, and in the journal."""
-    _KERNEL_LOG.write_text(f"<0>strake-config: {text}\n")
+    if _KERNEL_LOG.is_char_device():
+        _KERNEL_LOG.write_bytes(f"<0>strake-config: {text}".encode()[:_LONGEST_RECORD] + b"\n")
+    else:  # a container
+        print(f"<3>{text}", flush=True)
 
 
 def _ready() -> None:

@@ -6,17 +6,18 @@ is wrong with it.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from services.config import fetching, sources
+from services.config import addresses, fetching, sources
+from services.config.apply.accounts import BY_HAND
 from services.config.apply.machine import Local
-from services.config.apply.perform import perform
 from services.config.desired import Remote
-from services.config.read import validate
-from services.config.sources.metadata import Metadata
-from services.config.provision import Outside, start
+from services.config.provision import Provisioner
+from services.config.read import is_once, validate
+from services.config.sources.metadata import Metadata, known
 from tools.errors import StrakeError
 
 VERSION = "1.13.0"
@@ -33,11 +34,24 @@ PLATFORMS = {
     "gce": {"from-gce-metadata": _LINK_LOCAL},
     "digitalocean": {"from-digitalocean-metadata": _LINK_LOCAL},
     "azure": {"from-waagent": "/var/lib/waagent"},
+    "rackspace-onmetal": {"from-configdrive": "/media/configdrive"},
     "vmware": {"from-vmware-guestinfo": "true"},
 }
 SWITCHES = ("validate", "version", "ignore-failure", "from-proc-cmdline", "from-vmware-guestinfo")
 OTHERS = ("workspace", "ssh-key-name", "convert-netconf", "oem")
 PLACES = ("from-file", "from-url", "from-configdrive", "from-waagent", "from-vmware-ovf-env")
+USAGE = """\
+Usage of coreos-cloudinit:
+  -from-file FILE, -from-url URL, -from-proc-cmdline
+  -from-configdrive DIRECTORY, -from-waagent DIRECTORY
+  -from-ec2-metadata URL, -from-gce-metadata URL, -from-digitalocean-metadata URL
+  -from-vmware-guestinfo, -from-vmware-ovf-env FILE
+                    where the user data is
+  -oem NAME         the sources of that platform
+  -validate         say what is wrong with the user data, and apply nothing
+  -ignore-failure   exit with 0 even if it cannot be applied
+  -version          print the version
+  -workspace, -ssh-key-name and -convert-netconf are accepted and not needed"""
 
 
 class UsageError(Exception):
@@ -46,18 +60,21 @@ class UsageError(Exception):
 
 def options(argv: Sequence[str]) -> dict[str, str]:
     """Flags as Go reads them: one dash or two, `-name value` or `-name=value`."""
-    known = {*SWITCHES, *OTHERS, *PLACES, *SERVICES}
+    defined = {*SWITCHES, *OTHERS, *PLACES, *SERVICES}
     found: dict[str, str] = {}
     words = iter(argv)
     for word in words:
         name, has_value, value = word.lstrip("-").partition("=")
-        if not word.startswith("-") or name not in known:
+        if name in ("h", "help"):
+            raise UsageError(USAGE)
+        if not word.startswith("-") or name not in defined:
             raise UsageError(f"flag provided but not defined: {word}")
         if name not in SWITCHES and not has_value:
             value = next(words, "")
             if not value:
                 raise UsageError(f"flag needs an argument: {word}")
-        found[name] = value or "true"
+        if name not in SWITCHES or value.lower() not in ("0", "f", "false"):
+            found[name] = value or "true"
     platform = found.get("oem")
     if platform and platform not in PLATFORMS:
         raise UsageError(f"Invalid option to -oem: {platform}. Supported: {', '.join(PLATFORMS)}")
@@ -104,10 +121,10 @@ def _of_vmware(name: str, value: str, system: sources.System) -> Metadata | None
     notes: list[str] = []
     if name == "from-vmware-ovf-env":
         variable = ovf.variable(ovf.properties(Path(value).read_bytes(), notes))
-    elif (known := system.guestinfo()) is None:
+    elif (guest := system.guestinfo()) is None:
         return None
     else:
-        variable = known
+        variable = guest
     return guestinfo.read(variable, system.macs)
 
 
@@ -149,7 +166,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             error.render() if isinstance(error, StrakeError) else f"error: {error}", file=sys.stderr
         )
         status = 1
-    return 0 if "ignore-failure" in wanted else status
+    return 0 if "ignore-failure" in wanted and "validate" not in wanted else status
 
 
 def _run(given: dict[str, str], *, check: bool) -> int:
@@ -163,11 +180,20 @@ def _run(given: dict[str, str], *, check: bool) -> int:
         for finding in findings:
             print(finding)
         return 1 if findings else 0
-    started = start(found, Outside(Local(), tell=print, kernel_line=system.value("/proc/cmdline")))
-    failures = perform(started.commands, whole=False)
-    for line in (*started.report.findings, *failures):
-        print(line)
-    return 1 if started.report.problems or failures else 0
+    if is_once(found.user_data or b""):
+        print("Detected an Ignition config. Exiting...")
+        return 0
+    exported = known(**{name: os.environ.get(f"COREOS_{name.upper()}") for name in addresses.NAMES})
+    found = found.then(Metadata(addresses=system.addresses() | addresses.noted() | exported))
+    provisioner = Provisioner(Local(), print, system.value("/proc/cmdline"))
+    provisioner.apply_metadata(found)
+    provisioner.apply_user_data(found, keys=BY_HAND)
+    provisioner.run_commands()
+    report = provisioner.report
+    for line in (*report.findings, *report.notes):
+        if line not in report.problems:
+            print(line)
+    return 1 if report.problems else 0
 
 
 if __name__ == "__main__":

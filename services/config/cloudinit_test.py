@@ -44,6 +44,7 @@ def test_validate(
     [
         ([], 2, "Provide at least one of --from-file"),
         (["-from-nowhere"], 2, "flag provided but not defined: -from-nowhere"),
+        (["--help"], 2, "Usage of coreos-cloudinit"),
         (["-oem=moon"], 2, "Invalid option to -oem: moon"),
         (["-from-file=/no/such"], 1, "error: [Errno 2]"),
         (["-from-file=/no/such", "-ignore-failure"], 0, "error: [Errno 2]"),

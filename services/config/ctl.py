@@ -68,7 +68,10 @@ def summary(desired: Desired) -> str:
 
 def changes(desired: Desired) -> tuple[str, ...]:
     """What it would do on this machine, or why not, a line each."""
-    todo = plan(resolved(desired, fetching.fetch), Local())
+    try:
+        todo = plan(resolved(desired, fetching.fetch), Local())
+    except PermissionError as error:
+        raise ConfigError(f"only root may read {error.filename}", "run it with sudo") from None
     refusals = [f"refused: {refusal}" for refusal in todo.refusals]
     if desired.once and refusals:
         return (*refusals, "nothing would be changed")
@@ -91,7 +94,8 @@ def _check(wanted: argparse.Namespace) -> int:
         for line in would:
             print(f"  {line}")
     bad = any(finding.level is Level.ERROR for finding in reading.findings)
-    return 1 if bad or reading.desired is None else 0
+    refused = any(line.startswith("refused: ") for line in would)
+    return 1 if bad or refused or reading.desired is None else 0
 
 
 def _status(wanted: argparse.Namespace) -> int:

@@ -138,6 +138,8 @@ class User:
     shell: str | None = None
     system: bool = False
     exists: bool = True
+    key_urls: tuple[str, ...] = ()
+    """Where further keys are listed, in the JSON of GitHub's API."""
 
 
 @dataclass(frozen=True, slots=True)

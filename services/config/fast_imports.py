@@ -4,7 +4,7 @@ Most of what a machine does to read a configuration is Python preparing itself: 
 a parser of Python and compiles up to eight functions a class, `typing` is only for people, and
 `yaml` builds tables for a parser that its C library replaces. Each has a lighter double here, with
 what `services.config` uses of it. `python3 -m services.config.fast_imports MODULE …` runs a module
-with them, as /usr/lib/strake/configure does; all else, tests too, has the originals.
+with them, as /usr/lib/strake/configure does; all else, tests too, has the real modules.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def field(
     *,
     default: Any = _NOTHING,
     default_factory: Any = _NOTHING,
-    repr: bool = True,  # noqa: A002 - as the original has it
+    repr: bool = True,  # noqa: A002 - as `dataclasses` has it
     compare: bool = True,
 ) -> Any:
     """An attribute with more than a default."""

@@ -58,7 +58,7 @@ print(Point(1), typing.get_type_hints(Point), dataclasses.is_dataclass(Point))
 
 
 def classes(module):
-    """The same classes, made by the original or by its double."""
+    """Sample classes, made by `dataclasses` or by its double."""
 
     @module.dataclass(frozen=True, slots=True)
     class Base:

@@ -40,6 +40,8 @@ def fetch(remote: Remote, sleep: Callable[[float], object] = time.sleep) -> byte
             return _verified(remote, _get(remote))
         except urllib.error.HTTPError as error:
             reason, again = f"{error.code} {error.reason}", error.code in _AGAIN
+        except (ValueError, http.client.InvalidURL) as error:
+            reason, again = str(error), False
         except (OSError, http.client.HTTPException) as error:
             cause = error.reason if isinstance(error, urllib.error.URLError) else error
             reason, again = str(cause) or type(cause).__name__, True

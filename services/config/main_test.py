@@ -1,53 +1,60 @@
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
 from services.config import __main__ as program
+from services.config import fetching
+from services.config.apply.machine import Local
 from services.config.apply.record import Report
+from services.config.provision import Provisioner
 from services.config.sources.metadata import Metadata
-from services.config.provision import Started
 
-TEXT = b"#cloud-config\nhostname: a"
-SPEAKS = b"#cloud-config\nwrite_files: [{path: /a, content: $private_ipv4}]"
-PUBLIC = b"#!/bin/sh\necho $public_ipv4"
-IGNITION = b'{"ignition": {"version": "3.3.0"}, "x": "$private_ipv4"}'
-HERE, THERE = {"private_ipv4": "10.0.0.9"}, {"private_ipv4": "10.1.2.3"}
+TEXT = b"#cloud-config\nwrite_files: [{path: /etc/a, content: %s}]"
+IGNITION = b"""{"ignition": {"version": "3.3.0"},
+"storage": {"files": [{"path": "/etc/a", "contents": {"source": "%s"}}]}}"""
+PORT, SERVICE = "10.0.0.9", "10.1.2.3"
+
+# User data on the machine; whether there is a service; /etc/a when the boot goes on, and at last.
+CASES = {
+    "a local text": (TEXT % b"a", False, "a", "a"),
+    "its address, from a port": (TEXT % b"$private_ipv4", False, None, PORT),
+    "outside of clouds that is the public one": (TEXT % b"$public_ipv4", False, None, PORT),
+    "in a cloud it is not": (TEXT % b"a$public_ipv4", True, None, "a"),
+    "its address, from the service": (TEXT % b"$private_ipv4", True, None, SERVICE),
+    "Ignition": (IGNITION % b"data:,$private_ipv4", False, "$private_ipv4", "$private_ipv4"),
+    "Ignition that needs the network": (IGNITION % b"http://127.0.0.1/a", False, None, "fetched"),
+    "a local text wins": (TEXT % b"a", True, "a", "a"),
+    "all from the service": (None, True, None, "served"),
+}
 
 
-@pytest.mark.parametrize(
-    ("text", "service", "done"),
-    [
-        pytest.param(TEXT, False, [(TEXT, {}), "ready"], id="a text at hand"),
-        pytest.param(SPEAKS, False, ["ready", (SPEAKS, HERE)], id="its address, from a port"),
-        pytest.param(PUBLIC, False, ["ready", (PUBLIC, HERE)], id="a script with an address"),
-        pytest.param(IGNITION, False, [(IGNITION, {}), "ready"], id="only Ignition's own text"),
-        pytest.param(
-            TEXT, True, [(TEXT, {}), "ready", ("platform", THERE)], id="a text, then the service"
-        ),
-        pytest.param(
-            SPEAKS, True, ["ready", (SPEAKS, THERE)], id="its address, which the service knows"
-        ),
-        pytest.param(None, True, ["ready", (None, THERE)], id="all from the service"),
-    ],
-)
-def test_what_is_applied_when(monkeypatch, tmp_path, text, service, done):
-    seen = []
-
-    def start(found, outside, *, only_platform=False):
-        seen.append(("platform" if only_platform else found.user_data, dict(found.addresses)))
-        return Started(Report("test", "applied", (), (), ()))
-
-    stand_in = SimpleNamespace(
-        System=lambda: SimpleNamespace(value=lambda _: "", addresses=lambda: HERE),
-        platform=lambda _: SimpleNamespace(name="test", service=("http://127.0.0.1",)),
+@pytest.mark.parametrize(("text", "service", "early", "late"), CASES.values(), ids=CASES)
+def test_what_is_applied_when(monkeypatch, tmp_path, text, service, early, late):
+    file, seen = tmp_path / "etc/a", []
+    system = SimpleNamespace(
+        value=lambda _: "", ports=["eth0"], addresses=lambda: {"private_ipv4": PORT}
+    )
+    sources = SimpleNamespace(
+        System=lambda: system,
+        platform=lambda _: SimpleNamespace(name="test", service=("http://127.0.0.1",) * service),
         local=lambda *_: Metadata("test", text),
         is_online=lambda *_: service,
-        network=lambda *_: Metadata("test", addresses=THERE),
+        network=lambda *_: Metadata("test", TEXT % b"served", addresses={"private_ipv4": SERVICE}),
     )
-    monkeypatch.setattr(program, "sources", stand_in)
-    monkeypatch.setattr(program, "start", start)
-    monkeypatch.setattr(program, "_ready", lambda: seen.append("ready"))
-    monkeypatch.setattr(program, "KEPT", tmp_path / "user-data")
+    for name, value in {
+        "sources": sources,
+        "Local": partial(Local, tmp_path),
+        "Provisioner": partial(Provisioner, root=tmp_path),
+        "KEPT": tmp_path / "user-data",
+        "_ready": lambda: seen.append(file.read_text() if file.exists() else None),
+        "_tell": pytest.fail,
+    }.items():
+        monkeypatch.setattr(program, name, value)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(Local, "user", lambda *_: 1000)
+    monkeypatch.setattr(fetching, "fetch", lambda _: b"fetched")
     monkeypatch.setattr(Report, "save", lambda _: None)
     assert program.main() == 0
-    assert seen == done
+    assert [*seen, file.read_text()] == [early, late]
+    assert (SERVICE if service else PORT) in (tmp_path / "run/metadata/coreos").read_text()

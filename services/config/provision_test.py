@@ -5,11 +5,12 @@ from typing import Any
 
 import pytest
 
+from services.config.apply.accounts import BY_HAND
 from services.config.apply.machine import Local
 from services.config.desired import Remote
 from services.config.errors import ConfigError
+from services.config.provision import Provisioner
 from services.config.sources.metadata import Metadata
-from services.config.provision import Outside, Started, start
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e"
 CLOUD_CONFIG = f"""#cloud-config
@@ -44,21 +45,14 @@ class Pretended:
     def __init__(self, root: Path) -> None:
         self.root = root
         self.told: list[str] = []
-        self.applied: list[bytes] = []
         self.served = {"http://example.org/x": b"fetched"}
 
-    def start(self, user_data: bytes | None, **more: Any) -> Started:
-        only = more.pop("only_platform", False)
-        outside = Outside(
-            Directory(self.root),
-            self._fetch,
-            self.told.append,
-            lambda: bool(self.applied),
-            self.applied.append,
-            self.root,
-        )
+    def start(self, user_data: bytes | None, **more: Any) -> Provisioner:
+        provisioner = Provisioner(Directory(self.root), self.told.append, root=self.root)
         found = Metadata("test", user_data, **{"keys": (f"{KEY} platform",), **more})
-        return start(found, outside, only_platform=only)
+        provisioner.apply_metadata(found, final=True)
+        provisioner.apply_user_data(found, self._fetch)
+        return provisioner
 
     def _fetch(self, remote: Remote) -> bytes:
         if remote.url not in self.served:
@@ -82,12 +76,13 @@ class Pretended:
 
 @pytest.fixture
 def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pretended:
-    """Whose systemctl says yes."""
+    """Whose programs only note that they were called."""
     programs = tmp_path / "programs"
     programs.mkdir()
-    (programs / "systemctl").write_text("#!/bin/sh\n")
-    (programs / "systemctl").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{programs}:/usr/bin:/bin")
+    for name in ("systemctl", "hostname"):
+        (programs / name).write_text(f'#!/bin/sh\necho "$*" >"{tmp_path}/machine/{name}"\n')
+        (programs / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(programs))
     (tmp_path / "machine").mkdir()
     return Pretended(tmp_path / "machine")
 
@@ -104,19 +99,22 @@ def test_a_cloud_config(machine: Pretended) -> None:
     assert machine.text("etc/hostname") == "web1\n"
     assert machine.text("opt/greeting") == "hello"
     assert machine.keys == {"each/core": "own", "platform/core": "platform"}
-    assert [str(command) for command in started.commands] == ["run systemctl start hello.service"]
+    started.run_commands()
+    assert machine.text("systemctl") == "start hello.service\n"
 
 
 def test_what_the_platform_says_later_leaves_the_owners_text_in_force(machine: Pretended) -> None:
-    machine.start(CLOUD_CONFIG.encode(), keys=())
-    machine.start(None, only_platform=True)
+    started = machine.start(CLOUD_CONFIG.encode(), keys=())
+    started.apply_metadata(Metadata(hostname="given", keys=(f"{KEY} platform",)), final=True)
+    assert machine.text("etc/hostname") == "web1\n"
     assert machine.keys == {"each/core": "own", "platform/core": "platform"}
 
 
 def test_a_silent_platform_takes_no_key_away(machine: Pretended) -> None:
-    machine.start(None)
-    machine.start(None, keys=(), complete=False)
-    assert machine.keys == {"platform/core": "platform"}
+    machine.start(CLOUD_CONFIG.encode())
+    machine.start(None, keys=(), complete=False, notes=("no answer",))
+    assert machine.keys == {"each/core": "own", "platform/core": "platform"}
+    assert machine.told == ["no answer"]
     machine.start(None, keys=())
     assert machine.keys == {}
 
@@ -150,7 +148,6 @@ def test_ignition_leaves_no_half(there: str, served: str, problem: str, machine:
     machine.start((IGNITION % "/opt/other").encode())
     assert machine.told == [problem]
     assert machine.text("opt/greeting") is None
-    assert machine.applied == []
     assert machine.keys == {"platform/core": "platform"}
     machine.served = {"http://example.org/x": b"mine"}
     assert machine.start((IGNITION % "/opt/other").encode()).report.outcome == "applied"
@@ -161,5 +158,53 @@ def test_keys_of_a_text_that_means_nothing_let_in(machine: Pretended) -> None:
     "passwd": {{"users": [{{"name": "core", "sshAuthorizedKeys": ["{KEY} own"]}}]}},
     "storage": {{"luks": [{{"name": "x", "device": "/dev/vdb"}}]}}}}"""
     assert machine.start(text.encode()).report.outcome == "refused"
-    assert machine.keys == {"platform/core": "platform own"}
+    assert machine.keys == {"each/core": "own", "platform/core": "platform"}
     assert "luks" in machine.told[0]
+
+
+NAMED = b"""{"ignition": {"version": "3.3.0"}, "storage": {"files": [
+{"path": "/etc/hostname", "contents": {"source": "data:,mine"}}]}}"""
+
+
+def test_the_platform_names_a_machine_until_its_owner_does(machine: Pretended) -> None:
+    for name in ("first", "second"):
+        machine.start(None, hostname=name)
+        assert machine.text("etc/hostname") == f"{name}\n"
+    for outcome in ("applied", "earlier"):
+        assert machine.start(NAMED, hostname="third").report.outcome == outcome
+        assert machine.text("etc/hostname") == "mine"
+
+
+def test_a_failed_reload_does_not_have_ignition_applied_again(machine: Pretended) -> None:
+    (machine.root.parent / "programs/hostname").unlink()
+    assert machine.start(NAMED).report.outcome == "partly applied"
+    assert machine.start(NAMED).report.outcome == "earlier"
+
+
+def test_a_text_applied_by_hand_takes_no_key_away(machine: Pretended) -> None:
+    started = machine.start(CLOUD_CONFIG.encode())
+    found = Metadata(user_data=b"#cloud-config\nhostname: other")
+    started.apply_metadata(found)
+    started.apply_user_data(found, keys=BY_HAND)
+    assert machine.keys == {"each/core": "own", "platform/core": "platform"}
+
+
+def test_imported_keys_outlast_their_server(machine: Pretended) -> None:
+    text = b"#cloud-config\nusers: [{name: core, coreos-ssh-import-url: 'http://example.org/k'}]"
+    listed = {"http://example.org/k": f'[{{"id": 1, "key": "{KEY} listed"}}]'.encode()}
+    for machine.served in (listed, {}):
+        machine.start(text, keys=())
+        assert machine.keys == {"each/core": "listed"}
+    assert machine.told == ["keys of core: cannot fetch http://example.org/k: 404 Not Found"]
+
+
+def test_a_missing_unit_is_named_at_login(machine: Pretended) -> None:
+    machine.start(b"#cloud-config\ncoreos: {units: [{name: rkt.service, command: start}]}")
+    assert "rkt.service" in (machine.text("run/motd.d/55-config") or "")
+
+
+def test_a_name_that_linux_does_not_take_is_one_line(machine: Pretended) -> None:
+    (machine.root / "etc").mkdir()
+    assert machine.start(NAMED.replace(b"hostname", b"x" * 300)).report.outcome == "failed"
+    (line,) = machine.told
+    assert "too long" in line

@@ -132,7 +132,7 @@ def together(states: Sequence[Desired]) -> Desired:
 
 
 def resolved(desired: Desired, fetch: Fetch) -> Desired:
-    """The same state with all content at hand. Raises what `fetch` does."""
+    """A state with its remote content fetched. Raises what `fetch` does."""
 
     def content(item: bytes | Remote) -> bytes:
         return fetch(item) if isinstance(item, Remote) else item

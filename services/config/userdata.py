@@ -149,7 +149,7 @@ def _kind(text: str) -> Kind:
     keys = _keys(text)
     if "variant" in keys:
         return Kind.BUTANE
-    if text.lstrip().startswith("{") and _IGNITION.search(text):
+    if text.lstrip().startswith(("{", "//", "/*", "```")) and _IGNITION.search(text):
         return Kind.IGNITION  # also where it is damaged: its reader says where
     if keys & _CLOUD_CONFIG:
         return Kind.CLOUD_CONFIG

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 LINKS = {
     "/home": "/var/home",
-    "/mnt": "/var/mnt",
     "/opt": "/var/opt",
     "/root": "/var/roothome",
     "/srv": "/var/srv",
@@ -12,7 +11,7 @@ LINKS = {
 }
 """Directories of the owner that are links of the image."""
 
-_WRITABLE = ("/etc", "/var", "/run", "/tmp", *LINKS)
+_WRITABLE = ("/etc", "/var", "/run", "/tmp", "/media", "/mnt", *LINKS)
 
 _CURES = {
     "/boot": "boot loader and kernels are signed, and releases bring them",
@@ -64,6 +63,11 @@ def obstacle(path: str) -> str:
     if path in _WRITABLE:
         return "it belongs to the image"
     return next((cure for place, cure in _CURES.items() if within(path, place)), _CURE)
+
+
+def is_standard_directory(path: str) -> bool:
+    """Whether it is one of those that every machine has for its owner."""
+    return path in _WRITABLE
 
 
 def real(path: str) -> str:

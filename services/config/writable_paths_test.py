@@ -58,4 +58,6 @@ def test_a_real_path_has_no_link_in_it():
 
 def test_files_of_other_systems_are_told():
     assert "networkd" in writable_paths.idle("/etc/netplan/50.yaml")
-    assert writable_paths.idle("/etc/networks") == writable_paths.idle("/etc/coreos/update.conf") == ""
+    assert (
+        writable_paths.idle("/etc/networks") == writable_paths.idle("/etc/coreos/update.conf") == ""
+    )

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest
 
+from tests.boot.conftest import Boot, log_in, root
 from tools.lab import Lab, System, Way
-from tools.vm import Credential
+from tools.trials.clouds.service import Answer, started
+from tools.vm import Credential, Machine
+from tools.vm.spec import Server
 
+ENDED = "systemctl show -P SubState strake-config | grep -qE 'exit|fail'"
 CLOUD_CONFIG = """\
 #cloud-config
 hostname: web1
 ssh_authorized_keys:
 - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e own
 users:
-- {name: ann, groups: [docker, dev]}
+- {name: ann, groups: [sudo, docker, dev]}
 write_files:
 - path: /opt/bin/greet
   permissions: "0755"
@@ -45,7 +50,10 @@ ethernets:
 IGNITION = {
     "ignition": {"version": "3.4.0"},
     "storage": {
-        "files": [{"path": "/opt/first", "contents": {"source": "data:,at%20the%20first%20start"}}],
+        "files": [
+            {"path": "/opt/first", "contents": {"source": "data:,at%20the%20first%20start"}},
+            {"path": "/etc/hostname", "contents": {"source": "data:,named"}},
+        ],
         "links": [{"path": "/etc/localtime", "target": "/usr/share/zoneinfo/Asia/Tokyo"}],
     },
     "systemd": {
@@ -53,7 +61,8 @@ IGNITION = {
             {
                 "name": "first.service",
                 "enabled": True,
-                "contents": "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=true\n"
+                "contents": "[Unit]\nConditionFirstBoot=yes\nRequires=coreos-metadata.service\n"
+                "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=true\n"
                 "[Install]\nWantedBy=multi-user.target\n",
             }
         ]
@@ -70,8 +79,7 @@ def _credentials(**given: str) -> list[Credential]:
 
 def _report(system: System) -> dict[str, object]:
     """Of the whole start, commands included."""
-    ended = "systemctl show -P SubState strake-config | grep -qE 'exit|fail'"
-    system.run(f"until {ended}; do sleep 0.2; done")
+    system.run(f"until {ENDED}; do sleep 0.2; done")
     found = json.loads(system.run("strakectl config status --json").text)
     assert isinstance(found, dict)
     return found
@@ -89,7 +97,8 @@ def test_a_cloud_config(lab: Lab) -> None:
         assert (report["outcome"], report["problems"]) == ("applied", [])
         assert system.run("hostname").text == "web1\n"
         assert system.run("cat /run/greeting").text == "hello from 10.77.9.9\n"
-        assert system.run("id -nG ann").text == "ann docker dev\n"
+        assert system.run("id -nG ann").text == "ann sudo docker dev\n"
+        assert system.run("su ann -c 'sudo -n id -u'").text == "0\n"
         assert (
             system.run("cat /etc/coreos/update.conf").text.splitlines()[-1] == "REBOOT_STRATEGY=off"
         )
@@ -103,6 +112,7 @@ def test_ignition_before_the_units_that_it_brings(lab: Lab) -> None:
         assert _report(system)["outcome"] == "applied"
         assert system.run("cat /opt/first").text == "at the first start"
         assert system.run("date +%Z").text == "JST\n"
+        assert system.run("hostname").text == "named\n"
         system.run("systemctl is-active --wait first.service")
 
 
@@ -115,3 +125,45 @@ def test_what_cannot_be_applied_leaves_no_half_and_says_so(lab: Lab) -> None:
         assert system.run("ls /opt /etc/systemd/system").text.count("first") == 0
         shown = system.run("strakectl config status").text
         assert "/dev/disk/by-id/nobody is no disk of this machine" in shown
+
+
+WITH_A_DISK = """\
+variant: flatcar
+version: 1.0.0
+storage:
+  disks:
+  - device: /dev/disk/by-id/virtio-data
+    wipe_table: true
+    partitions: [{label: data, number: 2, size_mib: 16}]
+  filesystems:
+  - {device: /dev/disk/by-partlabel/data, format: ext4, path: /mnt/data, with_mount_unit: true}
+  files:
+  - {path: /mnt/data/log, append: [{source: "%s"}]}
+  - {path: /etc/sysctl.d/own.conf, contents: {inline: vm.swappiness=7}}
+"""
+
+
+def _appended(machine: Machine) -> str:
+    machine.ssh(f"until {ENDED}; do sleep 0.2; done")
+    assert root(machine, "strakectl config status") == "machine: applied"
+    machine.ssh("until systemctl is-active mnt-data.mount; do sleep 0.2; done")
+    return root(machine, "cat /var/mnt/data/log")
+
+
+def test_a_remote_file_on_a_further_disk(boot: Boot, tmp_path: Path) -> None:
+    disk = tmp_path / "data.raw"
+    disk.write_bytes(bytes(32 << 20))
+    drive = f"if=none,id=data,format=raw,file={disk}"
+    extra = ("-drive", drive, "-device", "virtio-blk-pci,drive=data,serial=data")
+    with started(lambda *_: Answer(b"fetched ")) as service:
+        server = Server(service.server_port)
+        given = _credentials(user_data=WITH_A_DISK % server.url)
+        with boot("disk", direct=True, extra=extra, server=server, credentials=given) as machine:
+            log_in(machine)
+            assert _appended(machine) == "fetched"
+            # Applied again, the new partition table keeps the file system.
+            root(machine, "systemctl disable --now mnt-data.mount")
+            root(machine, "rm /var/lib/strake/config/applied.json")
+            root(machine, "systemctl restart strake-config")
+            assert _appended(machine) == "fetched fetched"
+            assert root(machine, "sysctl -n vm.swappiness") == "7"

@@ -142,6 +142,18 @@ EOF
 
 sudo sysctl --system
 sysctl net.ipv4.ip_forward"""
+_EPHEMERAL = """\
+[Mount]
+What=tmpfs
+Where=/media/ephemeral
+Type=tmpfs
+"""
+_OWN_SSHD = """\
+sudo cp /etc/ssh/sshd_config sshd_config
+echo 'AllowUsers core' | sudo tee /etc/ssh/sshd_config
+sudo systemctl restart sshd.socket
+ssh -i given -o BatchMode=yes -o StrictHostKeyChecking=no 127.0.0.1 echo still in
+sudo cp sshd_config /etc/ssh/sshd_config"""
 _GONE = "LABEL=gone /var/gone ext4 defaults,x-systemd.device-timeout=5s 0 2\n"
 
 
@@ -259,6 +271,21 @@ STEPS = (
         "cat new.pub | update-ssh-keys -a laptop\nupdate-ssh-keys -l",
         "^laptop 1$",
     ),
+    Step(
+        "a cloud-config by hand",
+        "ssh-keygen -q -t ed25519 -N '' -f given\n"
+        "printf '#cloud-config\\nssh_authorized_keys: [%s]\\n' \"$(cat given.pub)\" >user-data\n"
+        "sudo coreos-cloudinit --from-file user-data && echo applied",
+        "^applied$",
+    ),
+    Step("an sshd_config of one's own", _OWN_SSHD, "^still in$"),
+    Step(
+        "storage below /media",
+        "sudo systemctl start media-ephemeral.mount\nfindmnt -no FSTYPE /media/ephemeral",
+        "^tmpfs$",
+        ("/etc/systemd/system/media-ephemeral.mount", _EPHEMERAL),
+    ),
+    Step("linked containers", "docker run --link web:web busybox true", "docker network create"),
     Step(
         "a program in /opt/bin",
         "sudo mkdir -p /opt/bin\nsudo cp /usr/bin/echo /opt/bin/own\nown as core\nsudo own as root",

@@ -6,12 +6,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from services.config.apply.machine import Machine, Volume
-from services.config.apply.steps import MakeDirectory, Run, Step
+from services.config.apply.steps import EnsureFilesystem, MakeDirectory, Run, Step
 from services.config.desired import Desired, Disk, Filesystem, Partition
 
 _LINUX = "0FC63DAF-8483-4772-8E79-3D69D8477DE4"
-_MIB = 2048
-"""Sectors."""
+_MIB = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +25,6 @@ def plan(desired: Desired, machine: Machine, refusals: list[str]) -> Prepared:
     """Partitions and file systems; one with a path is mounted there while files are written."""
     before: list[Step] = []
     after: list[Step] = []
-    made: set[str] = set()
     for disk in desired.disks:
         found = machine.volume(disk.device)
         if found is None:
@@ -34,53 +32,60 @@ def plan(desired: Desired, machine: Machine, refusals: list[str]) -> Prepared:
         elif found.system:
             refusals.append(f"{disk.device} holds this system: its partitions are the image's")
         else:
-            steps = tuple(_partitions(disk, found, refusals))
-            before += steps
-            if steps:
-                made.add(disk.device)
+            before += _partitions(disk, found, refusals)
+    if refusals:
+        return Prepared()  # partitions of a missing disk would be waited for
+    repartitioned = bool(before)
     for wanted in desired.filesystems:
-        found = machine.volume(wanted.device)
-        # Partitions appear under the disk's name, or under a label of theirs.
-        new = any(wanted.device.startswith((disk, "/dev/disk/by-part")) for disk in made)
-        if found is None and not new:
-            refusals.append(f"{wanted.device} is no disk or partition of this machine")
-            continue
-        if found is not None and found.system:
-            refusals.append(f"{wanted.device} belongs to this system")
-            continue
-        before += _filesystem(wanted, found or Volume(), refusals)
+        if repartitioned and any(_is_on(wanted.device, disk) for disk in desired.disks):
+            before.append(EnsureFilesystem(wanted))
+        else:
+            before += format_steps(wanted, machine.volume(wanted.device), refusals)
+    for wanted in sorted(desired.filesystems, key=lambda one: one.path):
         if wanted.path and wanted.kind != "swap":
             options = ("--options", ",".join(wanted.mount_options)) if wanted.mount_options else ()
-            before.append(MakeDirectory(wanted.path))
-            before.append(Run(("mount", *options, wanted.device, wanted.path)))
-            after.insert(0, Run(("umount", wanted.path)))
+            mount, umount = ("mount", *options, wanted.device, wanted.path), ("umount", wanted.path)
+            before += (MakeDirectory(wanted.path), Run(mount, undo=umount))
+            after.insert(0, Run(umount, undo=mount))
     return Prepared(tuple(before), tuple(after))
 
 
+def _is_on(device: str, disk: Disk) -> bool:
+    """Partitions appear under the disk's name, or under their label or GUID."""
+    names = {name for part in disk.partitions for name in (part.label, part.guid.lower())}
+    return device.startswith(disk.device) or device.rpartition("/")[2] in names
+
+
 def _partitions(disk: Disk, found: Volume, refusals: list[str]) -> Iterator[Step]:
-    if disk.wipe or not found.table:
-        yield Run(("wipefs", "--all", "--quiet", disk.device))
+    """Only the table changes: a partition that comes back in its place still has its data."""
+    sfdisk = ("sfdisk", "--quiet", "--lock", "--wipe-partitions", "never")
     present = {} if disk.wipe else {_number(one): one for one in found.partitions}
+    steps: list[Step] = []
     create: list[str] = []
     for part in disk.partitions:
-        there = _same(part, present)
-        if there is not None and not part.exists:
-            yield Run(("sfdisk", "--quiet", "--delete", disk.device, str(there)))
-        elif there is not None and part.replace and not _fits(part, present[there]):
-            yield Run(("sfdisk", "--quiet", "--delete", disk.device, str(there)))
-            create.append(_line(part))
-        elif there is not None and not _fits(part, present[there]):
-            refusals.append(
-                f"{disk.device} has another partition {there}; `wipe_partition_entry` replaces it"
-            )
-        elif there is None and part.exists:
-            create.append(_line(part))
-    if create or disk.wipe:
-        new = disk.wipe or not found.table
-        script = "\n".join([*(["label: gpt"] if new else []), *create]) + "\n"
-        flags = ("--wipe", "always", "--wipe-partitions", "always", *(() if new else ("--append",)))
-        yield Run(("sfdisk", "--quiet", *flags, disk.device), text=script)
-        yield Run(("udevadm", "settle"), vital=False)
+        number = _same(part, present)
+        if number is None:
+            create += [_line(part)] if part.exists else []
+            continue
+        differences = _differences(part, present[number], found.sector_size)
+        if part.exists and part.resize and part.size is not None and differences <= {"size"}:
+            size = f"{part.size}MiB" if part.size else "+"
+            steps.append(Run((*sfdisk, "-N", str(number), disk.device), text=f",{size}\n"))
+        elif part.exists and not differences:
+            continue
+        elif part.replace:
+            steps.append(Run((*sfdisk, "--delete", disk.device, str(number))))
+            create += [_line(part)] if part.exists else []
+        else:
+            cure = "`wipe_partition_entry` replaces it"
+            refusals.append(f"{disk.device} has another partition {number}; {cure}")
+    if disk.wipe or (create and not found.table):
+        script = "label: gpt\n" + "".join(create)
+        steps.append(Run((*sfdisk, "--wipe", "always", disk.device), text=script))
+    elif create:
+        steps.append(Run((*sfdisk, "--append", disk.device), text="".join(create)))
+    if steps:
+        yield from (*steps, Run(("udevadm", "settle"), vital=False))
 
 
 def _number(partition: dict[str, object]) -> int:
@@ -102,13 +107,16 @@ def _same(part: Partition, present: dict[int, dict[str, object]]) -> int | None:
     )
 
 
-def _fits(part: Partition, there: dict[str, object]) -> bool:
-    return (
-        part.label in (None, there.get("name", ""))
-        and (not part.start or part.start * _MIB == there.get("start"))
-        and (not part.size or part.size * _MIB == there.get("size"))
-        and (not part.kind or part.kind.upper() == str(there.get("type", "")).upper())
-    )
+def _differences(part: Partition, there: dict[str, object], sector_size: int) -> set[str]:
+    """The fields of sfdisk in which a partition is not as wanted."""
+    wanted = {
+        "name": part.label,
+        "start": (part.start or 0) * _MIB // sector_size,
+        "size": (part.size or 0) * _MIB // sector_size,
+        "type": part.kind.upper(),
+        "uuid": part.guid.upper(),
+    }
+    return {name for name, value in wanted.items() if value and value != there.get(name)}
 
 
 def _line(part: Partition) -> str:
@@ -122,10 +130,15 @@ def _line(part: Partition) -> str:
         fields.append(f'name="{part.label}"')
     if part.guid:
         fields.append(f"uuid={part.guid}")
-    return (f"{part.number}: " if part.number else "") + ", ".join(fields)
+    return (f"{part.number}: " if part.number else "") + ", ".join(fields) + "\n"
 
 
-def _filesystem(wanted: Filesystem, found: Volume, refusals: list[str]) -> Iterator[Step]:
+def format_steps(wanted: Filesystem, found: Volume | None, refusals: list[str]) -> Iterator[Run]:
+    """The command that makes a file system, unless it is there or other data would be lost."""
+    if found is None or found.system:
+        why = "belongs to this system" if found else "is no disk or partition of this machine"
+        refusals.append(f"{wanted.device} {why}")
+        return
     same = (
         found.kind == wanted.kind
         and wanted.label in (None, found.label)

@@ -14,6 +14,8 @@ from typing import Protocol
 
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system")
 SYSTEM = "/usr"
+DEVICE_TIMEOUT_S = 90
+"""At boot, udev may not have named a disk yet, and clouds attach volumes late."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,7 @@ class Volume:
     partitions: tuple[dict[str, object], ...] = ()
     system: bool = False
     """The running system is on it."""
+    sector_size: int = 512
 
 
 class Machine(Protocol):
@@ -70,11 +73,12 @@ class Machine(Protocol):
 class Local:
     """This machine, or a directory that holds one."""
 
-    def __init__(self, root: Path = Path("/")) -> None:
+    def __init__(self, root: Path = Path("/"), device_timeout: int = 0) -> None:
         self._root = root
+        self._device_timeout = device_timeout
 
     def node(self, path: str) -> Node | None:
-        """See `Machine`."""
+        """What lstat(2) finds."""
         try:
             found = os.lstat(self._at(path))
         except (FileNotFoundError, NotADirectoryError):
@@ -84,42 +88,44 @@ class Local:
         return Node(kind, stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid)
 
     def content(self, path: str) -> bytes:
-        """See `Machine`."""
+        """Raises OSError where it cannot be read."""
         return self._at(path).read_bytes()
 
     def target(self, path: str) -> str:
-        """See `Machine`."""
+        """Raises OSError where there is no link."""
         return os.readlink(self._at(path))
 
     def names(self, directory: str) -> list[str]:
-        """See `Machine`."""
+        """Sorted."""
         try:
             return sorted(os.listdir(self._at(directory)))
         except FileNotFoundError:
             return []
 
     def fixed(self, path: str) -> bool:
-        """See `Machine`."""
+        """Judged by where the links on the way lead."""
         real = os.path.realpath(os.path.dirname(self._at(path)))
         inside = os.path.relpath(os.path.join(real, os.path.basename(path)), self._root.resolve())
         return f"/{inside}/".startswith((f"{SYSTEM}/", "/proc/", "/sys/", "/oem/"))
 
     def user(self, name: str) -> int | None:
-        """See `Machine`."""
+        """By the name service of the running system, whatever the root is."""
         try:
             return pwd.getpwnam(name).pw_uid
         except KeyError:
             return None
 
     def group(self, name: str) -> int | None:
-        """See `Machine`."""
+        """By the name service, like users."""
         try:
             return grp.getgrnam(name).gr_gid
         except KeyError:
             return None
 
     def volume(self, device: str) -> Volume | None:
-        """See `Machine`."""
+        """Asks blkid and sfdisk, after waiting up to `device_timeout` seconds for udev."""
+        if self._device_timeout and os.path.exists("/run/udev/control"):
+            _output("udevadm", "wait", f"--timeout={self._device_timeout}", device)
         if not os.path.exists(device):
             return None
         tags = _output("blkid", "-p", "-o", "export", device)
@@ -132,6 +138,7 @@ class Local:
             table=table.get("label", ""),
             partitions=tuple(table.get("partitions", ())),
             system=_holds_system(device),
+            sector_size=table.get("sectorsize", 512),
         )
 
     def _at(self, path: str) -> Path:
@@ -140,10 +147,15 @@ class Local:
 
 def _holds_system(device: str) -> bool:
     """Whether the disk of this device is the one that STATE and the root are on."""
-    disks = _output("lsblk", "-nso", "NAME,TYPE", device)
-    disk = {line.split()[0].lstrip("└─│ ") for line in disks.splitlines() if line.endswith(" disk")}
-    state = _output("lsblk", "-nso", "NAME", _output("findmnt", "-no", "SOURCE", "/state").strip())
-    return bool(disk & {line.strip().lstrip("└─│ ") for line in state.splitlines()})
+    roots = [f"/dev/{slot.name}" for slot in Path("/sys/block/dm-0/slaves").glob("*")]
+    state = _output("findmnt", "-no", "SOURCE", "/state").strip()
+    return bool(_disks(device) & _disks(state, *roots))
+
+
+def _disks(*devices: str) -> set[str]:
+    """The whole disks that devices are on."""
+    lines = _output("lsblk", "--raw", "-nso", "NAME,TYPE", *devices).splitlines()
+    return {line for line in lines if line.endswith(" disk")}
 
 
 def _output(*argv: str) -> str:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
-import shutil
 import socket
 import stat
 import subprocess
 import tempfile
 from collections.abc import Iterable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from services.config.apply import disks
+from services.config.apply.machine import DEVICE_TIMEOUT_S, Local
 from services.config.apply.steps import (
+    EnsureFilesystem,
     MakeDirectory,
     MakeLink,
     Owner,
@@ -30,8 +32,8 @@ HOSTNAME = Path("/etc/hostname")
 def perform(steps: Iterable[Step], *, whole: bool, root: Path = Path("/")) -> tuple[str, ...]:
     """Take steps in order; returns what went wrong.
 
-    With `whole`, the first failure ends it, and files, links and directories are again as they
-    were. Without, what can be done is done.
+    With `whole`, the first failure ends it, and files, mounts and new accounts are rolled
+    back. Without, what can be done is done.
 
     Raises:
         ConfigError: a step failed, and `whole` was asked for.
@@ -84,6 +86,19 @@ def _take(step: Step, root: Path, undo: ExitStack) -> None:
                 socket.sethostname(step.name)
         case Run():
             _run(step)
+            if step.undo:
+                undo.callback(subprocess.run, step.undo, capture_output=True, check=False)
+        case EnsureFilesystem():
+            _ensure_filesystem(step)
+
+
+def _ensure_filesystem(step: EnsureFilesystem) -> None:
+    refusals: list[str] = []
+    found = Local(device_timeout=DEVICE_TIMEOUT_S).volume(step.wanted.device)
+    for command in disks.format_steps(step.wanted, found, refusals):
+        _run(command)
+    if refusals:
+        raise ConfigError(refusals[0])
 
 
 def _run(step: Run) -> None:
@@ -91,19 +106,22 @@ def _run(step: Run) -> None:
         step.argv, input=step.text, capture_output=True, text=True, errors="replace", check=False
     )
     if done.returncode:
-        lines = [line for line in done.stderr.splitlines() if line.strip()]
-        raise ConfigError(lines[-1].strip() if lines else f"exit status {done.returncode}")
+        lines = [line.strip() for line in done.stderr.splitlines() if line.strip()]
+        raise ConfigError(" ".join(lines[-2:]) or f"exit status {done.returncode}")
 
 
 def _write(step: Write, path: Path, undo: ExitStack) -> None:
     """Beside the file, then in its place: who reads it sees one content or the other."""
     _parents(path.parent, undo)
     former = path.lstat() if path.exists() and not path.is_symlink() else None
+    if former and step.exclusive and path.read_bytes() != step.content:
+        raise ConfigError("it exists, and its configuration has no `overwrite`")
+    content = path.read_bytes() + step.content if former and step.append else step.content
     undo.callback(_restore, path, *_saved(path))
     fd, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name[:200]}.")
     try:
         with os.fdopen(fd, "wb") as file:
-            file.write(step.content)
+            file.write(content)
             file.flush()
             os.fsync(file.fileno())
         kept = stat.S_IMODE(former.st_mode) if former else 0o644
@@ -180,4 +198,6 @@ def _restore(path: Path, former: bytes | str | None, status: os.stat_result | No
 
 
 def _forget(path: Path) -> None:
-    shutil.rmtree(path, ignore_errors=True)
+    """Remove a new directory if it is empty: a disk with data may be mounted on it."""
+    with suppress(OSError):
+        path.rmdir()

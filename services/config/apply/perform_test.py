@@ -93,3 +93,17 @@ def test_one_failure_does_not_stop_what_is_applied_as_far_as_it_goes(
     assert failure == f"cannot {step}: {reason}"
     assert (machine / "etc/z").read_text() == "1"
     assert not list(machine.rglob(".*"))
+
+
+def test_a_rollback_leaves_the_data_of_a_mounted_disk(machine: Path) -> None:
+    mount = Run(("touch", f"{machine}/data/precious"), undo=("touch", f"{machine}/unmounted"))
+    with pytest.raises(ConfigError):
+        perform([MakeDirectory("/data"), mount, Run(("false",))], whole=True, root=machine)
+    assert {"data/precious", "unmounted"} <= _tree(machine).keys()
+
+
+def test_a_file_that_the_plan_could_not_see(machine: Path) -> None:
+    steps = [Write("/etc/x", b"new", exclusive=True), Write("/etc/x", b"er", append=True)]
+    (failure,) = perform(steps, whole=False, root=machine)
+    assert "overwrite" in failure
+    assert (machine / "etc/x").read_text() == "older"

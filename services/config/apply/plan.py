@@ -7,9 +7,10 @@ the end. What is so already makes no step, so that a configuration can be applie
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from services.config.apply import accounts, disks, units
+from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, KeyStore
 from services.config.apply.machine import Machine, Node
 from services.config.apply.steps import (
     MakeDirectory,
@@ -22,9 +23,27 @@ from services.config.apply.steps import (
     Write,
 )
 from services.config.desired import Desired, Directory, File, Link, Remote, Settings
+from services.config.writable_paths import LINKS, real, within
 
 HOSTNAME = "/etc/hostname"
 SCRIPT = "/run/strake/config/script"
+_RUN_SCRIPT = (
+    *("systemd-run", "--quiet", "--unit=user-script", "--property=ExitType=cgroup"),
+    *("--property=Wants=systemd-resolved.service", "--property=After=systemd-resolved.service"),
+    *("--uid=root", SCRIPT),
+)
+_DEFAULTS = (
+    HOSTNAME,
+    "/etc/containers/containers.conf",
+    "/etc/containers/storage.conf",
+    "/etc/environment",
+    "/etc/fstab",
+    "/etc/nsswitch.conf",
+    "/etc/sudoers.d/core",
+    *(f"/etc/systemd/{name}.conf" for name in ("journald", "logind", "resolved", "timesyncd")),
+)
+"""Files that are here before any configuration, while configurations for CoreOS's heirs expect to
+create them: they need no `overwrite`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,28 +58,32 @@ class Plan:
     """What its owner should know: a name of a service that is not here, for example."""
 
 
-def plan(desired: Desired, machine: Machine, keys: str = "") -> Plan:
-    """Compare a state, all of its content at hand, with a machine. `keys`: see `accounts`."""
+def plan(desired: Desired, machine: Machine, keys: KeyStore | None = None) -> Plan:
+    """Compare a state, all of its content at hand, with a machine."""
     refusals: list[str] = []
     steps: list[Step] = []
     if desired.hostname and not _is(machine, HOSTNAME, f"{desired.hostname}\n".encode()):
         steps.append(SetHostname(desired.hostname))
+    keys = keys or (FIRST_BOOT if desired.once else EVERY_BOOT)
     steps += accounts.steps(desired, machine, refusals, keys)
     prepared = disks.plan(desired, machine, refusals)
     steps += prepared.before
+    mounts = [real(one.path) for one in desired.filesystems if one.path]
     for directory in desired.directories:
         steps += _directory(directory, machine, refusals)
-    for file in desired.files:
-        steps += _file(file, machine, refusals)
+    for file in _files(desired, machine):
+        if any(within(real(file.path), mount) for mount in mounts):
+            steps.append(_unmounted_file(file))
+        else:
+            steps += _file(file, machine, refusals)
     for link in desired.links:
         steps += _link(link, machine, refusals)
-    steps += _settings(desired.settings, machine, refusals)
     steps += prepared.after
     placed = units.plan(desired, machine, steps, refusals)
     commands = list(placed.commands)
     if desired.script is not None:
         steps.append(Write(SCRIPT, desired.script.encode(), 0o700))
-        commands.append(Run(("systemd-run", "--quiet", "--collect", "--unit=user-script", SCRIPT)))
+        commands += (Run(("systemctl", "reset-failed", "user-script.*")), Run(_RUN_SCRIPT))
     return Plan(
         (*steps, *placed.steps), tuple(commands), tuple(dict.fromkeys(refusals)), placed.notes
     )
@@ -93,10 +116,17 @@ def _file(item: File, machine: Machine, refusals: list[str]) -> Iterator[Step]:
     content = (present if item.keep else _bytes(item.content)) + b"".join(map(_bytes, item.append))
     if found and found.kind == "file" and present == content and _fits(item, found, machine):
         return
-    if found and not item.overwrite and not item.keep and present != content:
+    if found and not (item.overwrite or item.keep or item.path in _DEFAULTS) and present != content:
         refusals.append(f"{item.path} exists, and its configuration has no `overwrite`")
         return
     yield Write(item.path, content, item.mode, Owner(item.user, item.group))
+
+
+def _unmounted_file(item: File) -> Write:
+    """What is in its place shows only when the step is taken."""
+    content = b"".join(map(_bytes, item.append if item.keep else (item.content, *item.append)))
+    exclusive = not (item.overwrite or item.keep)
+    return Write(item.path, content, item.mode, Owner(item.user, item.group), item.keep, exclusive)
 
 
 def _bytes(content: bytes | Remote) -> bytes:
@@ -119,6 +149,8 @@ def _number(name: str, ask: Callable[[str], int | None]) -> int | None:
 
 
 def _directory(item: Directory, machine: Machine, refusals: list[str]) -> Iterator[Step]:
+    if item.path in LINKS:
+        item = replace(item, path=LINKS[item.path])
     found = machine.node(item.path)
     if _refused(item, machine, found, refusals):
         return
@@ -151,28 +183,32 @@ def _link(item: Link, machine: Machine, refusals: list[str]) -> Iterator[Step]:
     yield MakeLink(item.path, item.target, item.hard, Owner(item.user, item.group))
 
 
-def _settings(wanted: Iterable[Settings], machine: Machine, refusals: list[str]) -> Iterator[Step]:
-    """One file may get lines from several places: they are written at once."""
-    texts: dict[str, list[str]] = {}
-    for item in wanted:
-        if machine.fixed(item.path):
-            refusals.append(f"{item.path} is on the read-only system")
-            continue
-        if item.path not in texts:
+def _files(desired: Desired, machine: Machine) -> Iterable[File]:
+    """Each path once, as it shall be in the end: settings go into files that are written, too."""
+    files: dict[str, File] = {}
+    for file in desired.files:
+        earlier = files.get(file.path) if file.keep else None
+        files[file.path] = (
+            replace(earlier, append=earlier.append + file.append) if earlier else file
+        )
+    for item in desired.settings:
+        if item.path not in files:
             source = next((path for path in (item.path, item.base) if _is_file(machine, path)), "")
-            text = machine.content(source).decode("utf-8", "surrogateescape") if source else ""
-            texts[item.path] = text.splitlines()
-        lines = texts[item.path]
-        for key, value in item.values:
-            places = [n for n, line in enumerate(lines) if line.partition("=")[0].strip() == key]
-            for extra in reversed(places[1:]):
-                del lines[extra]
-            at = places[0] if places else len(lines)
-            lines[at : at + 1] = [f"{key}={value}"]
-    for path, lines in texts.items():
-        content = "".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape")
-        if not _is(machine, path, content):
-            yield Write(path, content)
+            files[item.path] = File(item.path, machine.content(source) if source else b"")
+        file = files[item.path]
+        files[item.path] = replace(file, content=_with_settings(_bytes(file.content), item))
+    return files.values()
+
+
+def _with_settings(content: bytes, settings: Settings) -> bytes:
+    lines = content.decode("utf-8", "surrogateescape").splitlines()
+    for key, value in settings.values:
+        places = [n for n, line in enumerate(lines) if line.partition("=")[0].strip() == key]
+        for extra in reversed(places[1:]):
+            del lines[extra]
+        at = places[0] if places else len(lines)
+        lines[at : at + 1] = [f"{key}={value}"]
+    return "".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape")
 
 
 def _is_file(machine: Machine, path: str) -> bool:

@@ -79,7 +79,6 @@ HELLO = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n
                 "write /etc/systemd/system/hello.service (67 bytes)",
                 "run systemctl --no-reload --quiet enable hello.service",
                 "run systemctl daemon-reload",
-                "run systemctl --no-block start default.target",
                 "run systemctl start hello.service",
             ],
             id="a unit that is written, enabled and started",
@@ -144,12 +143,26 @@ HELLO = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n
             id="settings from two places",
         ),
         pytest.param(
-            Desired(script="#!/bin/sh\n"),
+            Desired(once=True, files=(File("/etc/containers/systemd/web.container"),)),
             [
-                "write /run/strake/config/script (10 bytes)",
-                "run systemd-run --quiet --collect --unit=user-script" " /run/strake/config/script",
+                "write /etc/containers/systemd/web.container (0 bytes)",
+                "run systemctl daemon-reload",
+                "run systemctl --no-block start default.target",
             ],
-            id="a script",
+            id="a Quadlet file starts at the first boot",
+        ),
+        pytest.param(
+            Desired(files=(File("/etc/sysctl.d/a.conf"),)),
+            [
+                "write /etc/sysctl.d/a.conf (0 bytes)",
+                "run systemctl restart systemd-sysctl.service",
+            ],
+            id="a file that was read earlier in the boot",
+        ),
+        pytest.param(
+            Desired(files=(File("/etc/a", b"A=1"),), settings=(Settings("/etc/a", (("B", "2"),)),)),
+            ["write /etc/a (8 bytes)"],
+            id="settings in a file that is written",
         ),
     ],
 )
@@ -163,7 +176,7 @@ def test_what_is_so_already_makes_no_step() -> None:
     there = {
         "/etc/hostname": "web1\n",
         "/etc/x": "1",
-        "/srv": None,
+        "/var/srv": None,
         "/etc/l": ("/etc/x",),
         "/etc/systemd/system/hello.service": HELLO,
         "/etc/systemd/system/multi-user.target.wants/hello.service": ("../hello.service",),
@@ -249,10 +262,9 @@ def test_a_new_disk() -> None:
     )
     steps = _told(plan(desired, Pretended({}, {DISK: Volume()})))
     assert steps == [
-        "run wipefs --all --quiet /dev/vdb",
-        "run sfdisk --quiet --wipe always --wipe-partitions always /dev/vdb",
+        "run sfdisk --quiet --lock --wipe-partitions never --wipe always /dev/vdb",
         "run udevadm settle",
-        "run mkfs.ext4 -q -F -L data /dev/disk/by-partlabel/data",
+        "have ext4 on /dev/disk/by-partlabel/data",
         "make the directory /var/data",
         "run mount /dev/disk/by-partlabel/data /var/data",
         "write /var/data/x (1 bytes)",
@@ -283,3 +295,32 @@ def test_hashes_of_passwords_are_shown_to_nobody() -> None:
     assert steps == (Run(("usermod", "--password", "$6$secret", "core"), secret=True),)
     assert "secret" not in str(steps[0])
     assert not isinstance(steps[0], MakeLink)
+
+
+def test_a_script_runs_as_a_unit_whose_failure_stays_visible() -> None:
+    found = plan(Desired(script="#!/bin/sh\n"), Pretended({}))
+    argv = found.commands[-1].argv
+    assert found.steps == (Write(argv[-1], b"#!/bin/sh\n", 0o700),)
+    assert argv[0] == "systemd-run"
+    assert "--collect" not in argv
+
+
+def test_an_alias_runs_although_its_unit_is_masked() -> None:
+    image = "/usr/lib/systemd/system"
+    there = {f"{image}/etcd.service": HELLO, f"{image}/etcd2.service": ("etcd.service",)}
+    units = (Unit("etcd.service", masked=True), Unit("etcd2.service", command="start"))
+    steps = plan(Desired(units=units), Pretended(there)).steps
+    assert Write("/etc/systemd/system/etcd2.service", HELLO.encode(), 0o644) in steps
+
+
+def test_a_partition_is_resized() -> None:
+    there = Volume(table="gpt", partitions=({"node": "/dev/vdb1", "size": 2048},))
+    disk = Disk(DISK, partitions=(Partition(1, size=8, resize=True),))
+    step = plan(Desired(disks=(disk,)), Pretended({}, {DISK: there})).steps[0]
+    assert isinstance(step, Run)
+    assert (step.argv[-3:], step.text) == (("-N", "1", DISK), ",8MiB\n")
+
+
+def test_masking_sshd_closes_the_port() -> None:
+    steps = plan(Desired(units=(Unit("sshd.socket", masked=True),)), Pretended({})).steps
+    assert MakeLink("/etc/systemd/system/ssh.socket", "/dev/null") in steps

@@ -12,9 +12,6 @@ APPLIED = Path("/var/lib/strake/config/applied.json")
 
 REPORT = Path("/run/strake/config/report.json")
 
-ISSUE = Path("/run/issue.d/60-config.issue")
-"""Shown above the login."""
-
 
 @dataclass(frozen=True, slots=True)
 class Report:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 from dataclasses import dataclass
 
+from services.config.desired import Filesystem
+
 
 @dataclass(frozen=True, slots=True)
 class Owner:
@@ -22,6 +24,10 @@ class Write:
     content: bytes
     mode: int | None = None
     owner: Owner = Owner()
+    append: bool = False
+    """What is there comes first. For disks that are not mounted while the plan is made."""
+    exclusive: bool = False
+    """Other content that is there is an error. For the same disks."""
 
     def __str__(self) -> str:
         return f"write {self.path} ({len(self.content)} bytes)"
@@ -82,9 +88,21 @@ class Run:
     """Its arguments hold a password hash, and are shown to nobody."""
     text: str = ""
     """What it reads."""
+    undo: tuple[str, ...] = ()
+    """The command that takes it back."""
 
     def __str__(self) -> str:
         return f"run {self.argv[0] if self.secret else shlex.join(self.argv)}"
 
 
-Step = Write | MakeDirectory | MakeLink | Remove | SetHostname | Run
+@dataclass(frozen=True, slots=True)
+class EnsureFilesystem:
+    """A partition that an earlier step made is formatted, unless it holds this file system."""
+
+    wanted: Filesystem
+
+    def __str__(self) -> str:
+        return f"have {self.wanted.kind} on {self.wanted.device}"
+
+
+Step = Write | MakeDirectory | MakeLink | Remove | SetHostname | Run | EnsureFilesystem

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from services.config.apply import reloads
 from services.config.apply.machine import UNIT_DIRECTORIES, Machine
 from services.config.apply.steps import MakeLink, Remove, Run, Step, Write
-from services.config.desired import Desired, Unit
+from services.config.desired import Desired, DropIn, Unit
 
 NETWORK = (".network", ".netdev", ".link")
 MASKED = "/dev/null"
+_FIRST_BOOT = "/run/systemd/first-boot"
+"""Makes `ConditionFirstBoot=` true; with an empty /etc/machine-id, systemd writes none itself."""
+_IMAGE = UNIT_DIRECTORIES[-1]
+_QUADLET = re.compile(r"/etc/containers/systemd/([^/]+)\.(?:container|kube)")
 _INSTALL = re.compile(r"^\s*(WantedBy|RequiredBy|UpheldBy)\s*=(.*)$", re.MULTILINE)
 _WORDS = {"WantedBy": "wants", "RequiredBy": "requires", "UpheldBy": "upholds"}
 
@@ -27,34 +32,81 @@ class Placed:
 
 def plan(desired: Desired, machine: Machine, before: Iterable[Step], refusals: list[str]) -> Placed:
     """What the wanted units need, after the steps `before` have written files."""
+    desired = replace(desired, units=tuple(_with_ssh_socket(desired.units)))
     steps: list[Step] = []
     for unit in desired.units:
         if "/" in unit.name or not unit.name:
             refusals.append(f"{unit.name!r} is no name of a unit")
         else:
-            steps += _files(unit, machine)
+            steps += _files(_unaliased(unit, desired, machine), machine)
+    if desired.once and any("ConditionFirstBoot" in (unit.content or "") for unit in desired.units):
+        steps.append(Write(_FIRST_BOOT, b""))
     paths = [step.path for step in (*before, *steps) if isinstance(step, Write | MakeLink | Remove)]
     services = [unit for unit in desired.units if not unit.name.endswith(NETWORK)]
     written = {path.rpartition("/")[2] for path in paths}
-    missing = [unit for unit in services if not _is_there(unit, machine, written)]
+    generated = {
+        f"{found[1]}.service" for file in desired.files if (found := _QUADLET.fullmatch(file.path))
+    }
+    missing = [unit for unit in services if not _is_there(unit, machine, written | generated)]
     usable = [unit for unit in services if unit not in missing]
-    steps += _enablement(usable, machine)
-    if any(path.startswith(UNIT_DIRECTORIES[:2]) for path in paths):
-        steps.append(Run(("systemctl", "daemon-reload")))
-    if any(path.startswith(("/etc/systemd/network/", "/run/systemd/network/")) for path in paths):
-        steps.append(
-            Run(("systemctl", "--no-block", "try-restart", "systemd-networkd.service"), vital=False)
-        )
+    enablement = list(_enablement([u for u in usable if u.name not in generated], machine))
+    steps += enablement
+    changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
+    steps += reloads.steps(changed)
     steps += _restarts(usable, machine, paths)
-    if stopped := [unit.name for unit in usable if unit.masked and not _was_masked(unit, machine)]:
+    if stopped := [unit.name for unit in usable if _is_switched_off(unit, machine)]:
         steps.append(Run(("systemctl", "--no-block", "stop", *stopped), vital=False))
-    if any(isinstance(step, Run) and "enable" in step.argv for step in steps):
+    # A cloud-config says itself what is started now, and in which order.
+    if desired.once and any(path.startswith(reloads.UNIT_SOURCES) for path in changed):
         steps.append(Run(("systemctl", "--no-block", "start", "default.target"), vital=False))
     commands = [
         Run(("systemctl", unit.command, unit.name), vital=False) for unit in usable if unit.command
     ]
-    notes = [f"{unit.name} is no unit of this system" for unit in missing if not unit.masked]
+    notes = [f"{unit.name} is no unit of this system" for unit in missing if _is_missed(unit)]
     return Placed(tuple(steps), tuple(commands), tuple(dict.fromkeys(notes)))
+
+
+def _with_ssh_socket(units: Iterable[Unit]) -> Iterator[Unit]:
+    """sshd.socket is only an alias here: who masks or replaces it wants port 22 closed."""
+    for unit in units:
+        if unit.name == "sshd.socket" and (unit.masked or unit.content):
+            yield Unit("ssh.socket", masked=True, runtime=unit.runtime)
+            yield unit
+            if not unit.masked:
+                wants = DropIn("sshd.conf", "[Unit]\nWants=sshd.socket\n")
+                yield Unit(
+                    "sockets.target", drop_ins=(wants,), runtime=unit.runtime, command="start"
+                )
+        else:
+            yield unit
+
+
+def _unaliased(unit: Unit, desired: Desired, machine: Machine) -> Unit:
+    """An alias gets a file of its own where the unit behind it is masked.
+
+    On CoreOS etcd.service and etcd2.service were two programs, and one was masked to run the other.
+    """
+    path = f"{_IMAGE}/{unit.name}"
+    found = machine.node(path)
+    if found is None or found.kind != "link" or not (unit.command or unit.enabled) or unit.content:
+        return unit
+    target = machine.target(path)
+    if not any(other.masked and other.name == target for other in desired.units):
+        return unit
+    return replace(unit, content=machine.content(f"{_IMAGE}/{target}").decode())
+
+
+def _is_switched_off(unit: Unit, machine: Machine) -> bool:
+    """Whether it may run already, and shall not."""
+    if "@." in unit.name:
+        return False
+    return not _was_masked(unit, machine) if unit.masked else unit.enabled is False
+
+
+def _is_missed(unit: Unit) -> bool:
+    """Whether its absence matters. What locksmithd did is a part of updates here."""
+    unwanted = unit.masked or unit.enabled is False or unit.command == "stop"
+    return not unwanted and unit.name != "locksmithd.service"
 
 
 def _path(unit: Unit) -> str:
@@ -91,7 +143,7 @@ def _written(path: str, text: str, machine: Machine) -> Iterator[Step]:
 
 def _is_there(unit: Unit, machine: Machine, written: set[str]) -> bool:
     """Whether systemd will know a unit; `name@x.service` is an instance of `name@.service`."""
-    template = re.sub(r"@[^.]*\.", "@.", unit.name)
+    template = re.sub(r"@.*\.", "@.", unit.name)
     return any(
         name in written or machine.node(f"{directory}/{name}") is not None
         for name in {unit.name, template}
@@ -101,14 +153,21 @@ def _is_there(unit: Unit, machine: Machine, written: set[str]) -> bool:
 
 def _enablement(units: Sequence[Unit], machine: Machine) -> Iterator[Step]:
     """One call for all that have to be enabled and are not yet, one for the disabled ones."""
-    enabled = [unit for unit in units if unit.enabled and not unit.masked]
+    enabled = [unit for unit in units if unit.enabled and not unit.masked and _has_instance(unit)]
     for runtime in (False, True):
         names = [u.name for u in enabled if u.runtime is runtime and not _is_enabled(u, machine)]
         if names:
             flags = ("--runtime",) if runtime else ()
-            yield Run(("systemctl", "--no-reload", "--quiet", *flags, "enable", *names))
+            yield Run(
+                ("systemctl", "--no-reload", "--quiet", *flags, "enable", *names), vital=False
+            )
     if names := [unit.name for unit in units if unit.enabled is False and not unit.masked]:
-        yield Run(("systemctl", "--no-reload", "--quiet", "disable", *names))
+        yield Run(("systemctl", "--no-reload", "--quiet", "disable", *names), vital=False)
+
+
+def _has_instance(unit: Unit) -> bool:
+    """systemctl refuses to enable a bare template; Ignition passes over it."""
+    return "@." not in unit.name or "DefaultInstance" in (unit.content or "")
 
 
 def _is_enabled(unit: Unit, machine: Machine) -> bool:
@@ -123,12 +182,15 @@ def _is_enabled(unit: Unit, machine: Machine) -> bool:
 
 def _restarts(units: Sequence[Unit], machine: Machine, paths: Sequence[str]) -> Iterator[Step]:
     """Units of the image that may run already, and have got new settings."""
+    paths = [path for path in paths if path.startswith(UNIT_DIRECTORIES)]
     changed = {re.sub(r"\.d/[^/]*$", "", path).rpartition("/")[2] for path in paths}
     commanded = {unit.name for unit in units if unit.command or unit.masked}
     names = [
         name
         for name in sorted(changed - commanded)
-        if machine.node(f"{UNIT_DIRECTORIES[-1]}/{name}") is not None
+        if "@." not in name
+        and not name.endswith(".target")
+        and machine.node(f"{_IMAGE}/{name}") is not None
     ]
     if names:
         yield Run(("systemctl", "--no-block", "try-restart", *names), vital=False)

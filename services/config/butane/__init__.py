@@ -19,9 +19,9 @@ from services.config.butane.document import Document
 from services.config.butane.sugar import Desugared
 from services.config.desired import Context, Finding, Level, Reading
 from services.config.ignition import rules, values
+from services.config.ignition.fetcher import Fetch
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Shape, Version, ordered
-from services.config.ignition.fetcher import Fetch
 from tools.errors import StrakeError
 
 Tree = Mapping[str, Any]
@@ -74,7 +74,7 @@ def read(
 
 
 def translate(text: str, files: File | None) -> tuple[str, tuple[Finding, ...]]:
-    """The same configuration in the JSON that Ignition takes, on one line, as Butane prints it; ""
+    """A Butane config as the JSON that Ignition takes, on one line, as Butane prints it; ""
     if there is an error in it. What this image cannot do is none: others can.
     """
     config, report = _translate(text, files, small=True)

@@ -17,9 +17,9 @@ from typing import Any
 from services.config import writable_paths
 from services.config.ignition import merge, schema
 from services.config.ignition.content import data_source
-from services.config.ignition.unsupported import escaped
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import SPEC_3, Version
+from services.config.ignition.unsupported import escaped
 from tools.errors import StrakeError
 
 NO_FILES = (

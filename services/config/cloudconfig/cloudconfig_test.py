@@ -303,7 +303,6 @@ def test_what_can_mean_one_thing_only_is_taken_with_a_warning(text, meant):
         ("coreos: {update: {group: __CHANNEL__}}", "__CHANNEL__ was not filled in"),
         ("ssh_authorized_keys: ['${KEY}']", "${KEY} is no public key"),
         ("users: [{name: a, passwd: secret}]", "passwd wants a hash"),
-        ("users: [{name: a, coreos_ssh_import_github: a}]", "keys are not fetched"),
         ("users: [{gecos: a}]", "a user without a name is skipped"),
         ("users: [{name: 'a:b'}]", "no name of a user"),
         ("write_files: [{content: x}]", "a file without a path is skipped"),
@@ -312,8 +311,8 @@ def test_what_can_mean_one_thing_only_is_taken_with_a_warning(text, meant):
             "updates follow /etc/coreos",
         ),
         (
-            'coreos: {units: [{name: mnt-a.mount, content: "[Mount]\\nWhere=/mnt/a"}]}',
-            "/mnt/a is behind a link",
+            'coreos: {units: [{name: srv-a.mount, content: "[Mount]\\nWhere=/srv/a"}]}',
+            "/srv/a is behind a link",
         ),
         ("hostname: '{{ name }}'", "line 1: error: {{ name }}: no name of a host"),
         ("manage_etc_hosts: template", "line 1: error: invalid value template"),

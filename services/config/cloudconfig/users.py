@@ -12,7 +12,7 @@ from services.config.yamltext import Scalar
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,30}\$?")
 _HASH = re.compile(r"!{0,2}(\$[^:\s]+\$[^:\s]+|[A-Za-z0-9./]{13})|[*!]{1,2}")
-_IMPORTS = ("coreos_ssh_import_github", "coreos_ssh_import_github_users", "coreos_ssh_import_url")
+_GITHUB = "https://api.github.com/users/{}/keys"
 
 
 def read(records: Sequence[Record], report: Report) -> Iterator[User]:
@@ -29,10 +29,6 @@ def read(records: Sequence[Record], report: Report) -> Iterator[User]:
 
 
 def _user(name: str, record: Record, report: Report) -> User:
-    for key in _IMPORTS:
-        if key in record.values:
-            cure = "keys are not fetched: write them into ssh_authorized_keys"
-            report.remark(record.line_of(key), cure)
     groups = ",".join(group.text for group in record.texts("groups")).split(",")
     return User(
         name,
@@ -46,7 +42,16 @@ def _user(name: str, record: Record, report: Report) -> User:
         own_group=not record.flag("no_user_group"),
         shell=record.text("shell") or None,
         system=record.flag("system"),
+        key_urls=tuple(_key_urls(record)),
     )
+
+
+def _key_urls(record: Record) -> Iterator[str]:
+    accounts = [account.text for account in record.texts("coreos_ssh_import_github_users")]
+    for account in filter(None, (record.text("coreos_ssh_import_github"), *accounts)):
+        yield _GITHUB.format(account.strip())
+    if url := record.text("coreos_ssh_import_url"):
+        yield url
 
 
 def _password(record: Record, report: Report) -> str | None:

@@ -15,11 +15,11 @@ from typing import Any
 
 from services.config import ssh_keys
 from services.config.desired import Context, Finding, Level, Reading, Remote
-from services.config.ignition import convert, jsontext, unsupported, merge, spec2, rules, schema
+from services.config.ignition import convert, jsontext, merge, rules, schema, spec2, unsupported
+from services.config.ignition.fetcher import Fetch, Fetcher
 from services.config.ignition.jsontext import JsonError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
-from services.config.ignition.fetcher import Fetch, Fetcher
 from tools.errors import StrakeError
 
 Object = Mapping[str, Any]
@@ -49,7 +49,7 @@ def read(text: str, context: Context, fetch: Fetch) -> Reading:
 def read_tree(
     tree: Object, version: Version, report: Report, context: Context, fetch: Fetch
 ) -> Reading:
-    """The same for a tree of version 3 that another format was translated to."""
+    """Read a tree of version 3 that another format was translated to."""
     return _Reader(context, fetch).finish(_Config(tree, version), report)
 
 

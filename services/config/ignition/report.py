@@ -43,7 +43,7 @@ class Report:
         return any(finding.level is Level.ERROR for finding in self._findings)
 
     def of(self, origins: Mapping[Path, Path]) -> Report:
-        """The same report, for a tree that was made of the text's."""
+        """A view of this report for a tree that was made of the text's."""
         other = Report(through(self.lines, origins))
         other._findings = self._findings
         return other

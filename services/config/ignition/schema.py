@@ -389,7 +389,8 @@ class Shape:
             and value.isdigit()
             and not set(value) & {*"89"}
         ):
-            cure = f": {value} is written {int(value, 8)}"
+            octal = f"{value} is written {int(value, 8)}"
+            cure = f": {octal}" if value[0] == "0" else f": without quotes; octal {octal}"
         wanted = _WANTED.get(wanted, wanted)
         self._report.error(path, f'incorrect type for "{name}" (want {wanted}){cure}')
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from services.config import writable_paths, ssh_keys
+from services.config import ssh_keys, writable_paths
 from services.config.ignition import schema, values
 from services.config.ignition.report import Path, Report
 
@@ -41,9 +41,13 @@ def _path(path: str) -> str:
 
 
 def _mount_point(path: str) -> str:
+    if path in ("/media", "/mnt"):
+        return f"nothing can be mounted at {path}: it is a mount point of STATE; mount below it"
     found = writable_paths.obstacle(path) if path.startswith("/") else ""
     if writable_paths.real(path).startswith("/var") and found:
-        found = f"it is on STATE, which grows with its disk; mount below {writable_paths.real(path)}"
+        found = (
+            f"it is on STATE, which grows with its disk; mount below {writable_paths.real(path)}"
+        )
     return f"nothing can be mounted at {path}: {found}" if found else ""
 
 
@@ -60,7 +64,9 @@ def _luks(devices: list[Object]) -> str:
 
 
 _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
-    ("Directory", "path"): _path,
+    ("Directory", "path"): lambda path: ""
+    if writable_paths.is_standard_directory(path)
+    else _path(path),
     ("Disk", "device"): _device,
     ("File", "path"): _path,
     ("Filesystem", "device"): _device,

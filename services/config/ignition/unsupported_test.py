@@ -52,7 +52,7 @@ def mount(name, where):
         ),
         (mount("data.mount", "/data"), ["nothing can be mounted at /data"]),
         (mount("home.mount", "/home"), ["nothing can be mounted at /home"]),
-        (mount("mnt-a.mount", "/mnt/a"), ["use Where=/var/mnt/a in var-mnt-a.mount"]),
+        (mount("srv-a.mount", "/srv/a"), ["use Where=/var/srv/a in var-srv-a.mount"]),
         ({"kernelArguments": {"shouldExist": ["a quiet b"]}}, ["a b cannot be added", "sysctl.d"]),
         ({"kernelArguments": {"shouldNotExist": ["quiet"]}}, ["quiet cannot be taken from"]),
     ],

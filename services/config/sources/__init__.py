@@ -51,7 +51,7 @@ def is_online(here: Platform, system: System) -> bool:
 def network(here: Platform, system: System, client: Client) -> Metadata:
     """What the platform's service says, and what lies at addresses that somebody handed over.
 
-    `client` is for the service: `Client(here.service)` on the machine itself, a stand-in's in tests.
+    `client` is for the service: `Client(here.service)` on the machine, a stand-in's in tests.
     """
     from services.config.sources import online
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Generator
 
-from services.config.sources.metadata import Metadata, SourceError, host_name, known, valid_keys
+from services.config.sources.client import PASSING, Client, Conversation, Request
 from services.config.sources.decoding import at, document, from_base64, items, text, word
-from services.config.sources.client import PASSING, Conversation, Request, Client
+from services.config.sources.metadata import Metadata, SourceError, host_name, known, valid_keys
 
 WIRE_SERVER = ("http://168.63.129.16",)
 _INSTANCE = "metadata/instance?api-version=2021-02-01&format=json"
@@ -76,7 +76,7 @@ def report_ready(client: Client) -> None:
 
 
 def _report() -> Generator[Request, bytes | None, None]:
-    state = text((yield Request("machine/?comp=goalstate", headers=_WIRE)))
+    state = text((yield Request("machine/?comp=goalstate", headers=_WIRE, passing=_NOT_YET)))
     names = ("Incarnation", "ContainerId", "InstanceId")
     values = {name: re.search(rf"<{name}>\s*([^<>]+?)\s*</{name}>", state) for name in names}
     missing = [name for name, value in values.items() if value is None]
@@ -84,4 +84,4 @@ def _report() -> Generator[Request, bytes | None, None]:
         raise SourceError(f"the wire server's goal state has no {' and no '.join(missing)}")
     ready = _READY.format(**{name: value[1] for name, value in values.items() if value})
     headers = {**_WIRE, "Content-Type": "text/xml;charset=utf-8"}
-    yield Request("machine/?comp=health", "POST", headers, ready.encode())
+    yield Request("machine/?comp=health", "POST", headers, ready.encode(), _NOT_YET)

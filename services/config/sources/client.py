@@ -12,8 +12,8 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from errno import ENETUNREACH
 
-from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.http1 import exchange
+from services.config.sources.metadata import Metadata, SourceError
 
 PASSING = frozenset({408, 429, 500, 502, 503, 504})
 _ABSENT = 404

@@ -7,8 +7,8 @@ import socket
 
 import pytest
 
+from services.config.sources.client import Client, Request
 from services.config.sources.metadata import SourceError, host_name
-from services.config.sources.client import Request, Client
 from tools import ports
 from tools.trials.clouds import Fault, Given, started
 from tools.trials.clouds.service import Answer, Question

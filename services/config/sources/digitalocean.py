@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import at, document, is_on, items, word, words
 from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import at, document, is_on, items, word, words
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 
 TYPE_CHECKING = False  # `typing` takes long to load
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def conversation() -> Conversation:
-    """See above."""
+    """Asks for the metadata document and the user data."""
     notes: list[str] = []
     found = document((yield Request("metadata/v1.json")), notes)
     user_data = yield Request("metadata/v1/user-data")

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from services.config.sources import openstack
+from services.config.sources.decoding import at, document, items, text, word, words, yaml
 from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 from services.config.sources.networkd import Link, counted, files, known_addresses
-from services.config.sources.decoding import at, document, items, text, word, words, yaml
 from services.config.sources.system import Files
 
 

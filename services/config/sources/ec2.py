@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import text
 from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import text
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 
 _DATA = "latest/meta-data"
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import at, document, from_base64, is_on, word, words
 from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import at, document, from_base64, is_on, word, words
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 
 _ALL = "computeMetadata/v1/?recursive=true&alt=json"
 _HEADERS = {"Metadata-Flavor": "Google"}
@@ -20,7 +20,7 @@ _TEMPORARY = re.compile(r"(.*\S)\s+google-ssh(?:\s+(.*))?")
 
 
 def conversation() -> Conversation:
-    """See above."""
+    """Asks once, recursively."""
     notes: list[str] = []
     found = document((yield Request(_ALL, headers=_HEADERS)), notes)
     port = at(found, "instance", "networkInterfaces", 0)

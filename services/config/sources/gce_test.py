@@ -14,7 +14,9 @@ OTHER = KEY.replace("GKJl owner@laptop", "GKJm")
 GOOGLE = 'owner:{} google-ssh {{"userName":"owner@example.com","expireOn":"{}"}}'
 
 
-def found(instance: dict[str, str] | None = None, project: dict[str, str] | None = None) -> Metadata:
+def found(
+    instance: dict[str, str] | None = None, project: dict[str, str] | None = None
+) -> Metadata:
     conversation = gce.conversation()
     next(conversation)
     levels = {"instance": {"attributes": instance or {}}, "project": {"attributes": project or {}}}

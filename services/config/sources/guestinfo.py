@@ -10,10 +10,10 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 
 from services.config import packing
+from services.config.sources.decoding import at, from_base64, is_on, word, yaml
 from services.config.sources.drives import with_links
 from services.config.sources.metadata import Metadata, host_name, valid_keys
 from services.config.sources.networkd import Link, Route, address
-from services.config.sources.decoding import at, from_base64, is_on, word, yaml
 
 Variable = Callable[[str], str]
 """The value of a variable, without `guestinfo.` before its name; "" where there is none."""
@@ -24,7 +24,7 @@ _MOST = 64
 
 
 def read(variable: Variable, macs: list[str]) -> Metadata:
-    """See above. `coreos.config.url` is left to who has a network."""
+    """All that the variables hold. `coreos.config.url` is left to who has a network."""
     notes: list[str] = []
     user_data = next(filter(None, (_decoded(variable, name, notes) for name in _USER_DATA)), None)
     metadata = yaml(_decoded(variable, "metadata", notes), notes, "guestinfo.metadata")
@@ -48,13 +48,14 @@ def read(variable: Variable, macs: list[str]) -> Metadata:
         vendor_data=_decoded(variable, "vendordata", notes),
         hostname=host_name(name),
         keys=keys,
+        addresses=dict(_addresses_by_role(variable)),
         notes=(*notes, *wrong),
     ).then(with_links(links, macs, "network settings of guestinfo"))
 
 
 def url(variable: Variable) -> str:
     """Where the user data is, when the machine has to get it itself."""
-    return variable("coreos.config.url")
+    return variable("ignition.config.url") or variable("coreos.config.url")
 
 
 def _decoded(variable: Variable, name: str, notes: list[str]) -> bytes | None:
@@ -84,16 +85,29 @@ def _counted(variable: Variable, name: str) -> Iterator[str]:
         yield value
 
 
+def _addresses_by_role(variable: Variable) -> Iterator[tuple[str, str]]:
+    """`interface.0.role` says whether a port's addresses are the private or the public ones."""
+    for port in _ports(variable):
+        if (role := variable(f"{port}.role")) in ("private", "public"):
+            for one in _counted(variable, f"{port}.ip.#.address"):
+                yield f"{role}_ipv{6 if ':' in one else 4}", one.partition("/")[0]
+
+
+def _ports(variable: Variable) -> Iterator[str]:
+    for number in range(_MOST):
+        port = f"interface.{number}"
+        if not any(variable(f"{port}.{key}") for key in ("name", "mac", "dhcp", "ip.0.address")):
+            return
+        yield port
+
+
 def _links(variable: Variable) -> Iterator[Link]:
     """CoreOS's own variables: `interface.0.ip.0.address` and so on."""
     servers = tuple(_counted(variable, "dns.server.#"))
     domains = tuple(_counted(variable, "dns.domain.#"))
-    for number in range(_MOST):
-        port = f"interface.{number}"
+    for number, port in enumerate(_ports(variable)):
         name, mac, dhcp = (variable(f"{port}.{key}") for key in ("name", "mac", "dhcp"))
         addresses = tuple(address(one) for one in _counted(variable, f"{port}.ip.#.address"))
-        if not (name or mac or dhcp or addresses):
-            return
         dynamic = is_on(dhcp)
         yield Link(
             name=name or f"eth{number}",

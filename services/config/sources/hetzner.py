@@ -6,10 +6,10 @@ DHCP gives addresses of IPv4 alone; that of IPv6 is in the metadata.
 from __future__ import annotations
 
 from services.config.sources import network_config
+from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import at, word, words, yaml
 from services.config.sources.drives import with_links
 from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import at, word, words, yaml
-from services.config.sources.client import Conversation, Request
 
 _METADATA = "hetzner/v1/metadata"
 

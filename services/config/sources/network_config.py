@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from services.config.sources.networkd import EVERYWHERE, Link, Route, address, default_route
 from services.config.sources.decoding import at, is_on, items, word, words
+from services.config.sources.networkd import EVERYWHERE, Link, Route, address, default_route
 
 _KINDS = {"bonds": "bond", "bridges": "bridge", "vlans": "vlan", "ethernets": ""}
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from services.config.sources.networkd import Link, Route, address, default_route
 from services.config.sources.decoding import at, items, word, words
+from services.config.sources.networkd import Link, Route, address, default_route
 
 
 def read(found: object) -> tuple[Link, ...]:

@@ -8,9 +8,9 @@ import pytest
 
 from services.config.sources import digitalocean as source
 from services.config.sources import interfaces, network_config, network_data
+from services.config.sources.decoding import yaml
 from services.config.sources.drives import with_links
 from services.config.sources.networkd import Link, Route, address, counted, files
-from services.config.sources.decoding import yaml
 from tools.trials.clouds import Given, digitalocean
 
 

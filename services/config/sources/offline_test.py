@@ -86,7 +86,11 @@ def test_proxmox_gives_a_fixed_address(tmp_path: Path) -> None:
 
 def test_azure_gives_custom_data_at_the_first_start_only(tmp_path: Path) -> None:
     first = found(Machine(tmp_path / "first", AZURE, disks={"sr0": drives.azure(GIVEN)}))
-    assert (first.user_data, first.first_boot_only, first.hostname) == (GIVEN.user_data, True, "one")
+    assert (first.user_data, first.first_boot_only, first.hostname) == (
+        GIVEN.user_data,
+        True,
+        "one",
+    )
     assert found(Machine(tmp_path / "second", AZURE)).user_data is None
 
 
@@ -197,3 +201,15 @@ def test_what_is_handed_over_counts_more_than_what_lies_around(tmp_path: Path) -
     }
     result = found(Machine(tmp_path, files=files, disks={"sr0": drives.no_cloud(GIVEN)}))
     assert (result.user_data, result.vendor_data, result.keys) == (b"first", b"vendor", GIVEN.keys)
+
+
+def test_vmware_gives_a_port_its_role(tmp_path: Path) -> None:
+    variables = {"interface.0.role": "public", "interface.0.ip.0.address": "10.1.2.3/24"}
+    result = found(Machine(tmp_path, VMWARE, variables=variables))
+    assert result.addresses["public_ipv4"] == "10.1.2.3"
+
+
+def test_properties_of_other_machines_of_a_vapp_do_not_count(tmp_path: Path) -> None:
+    section = '<PropertySection><Property key="hostname" value="{}"/></PropertySection>'.format
+    text = f"<Environment>{section('own')}<Entity>{section('other')}</Entity></Environment>"
+    assert found(Machine(tmp_path, VMWARE, variables={"ovfEnv": text})).hostname == "own"

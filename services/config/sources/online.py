@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from services.config.errors import ConfigError
 from services.config.sources import locations, volume_labels
+from services.config.sources.client import Client, Conversation, converse
 from services.config.sources.metadata import Metadata
 from services.config.sources.platforms import Platform
 from services.config.sources.system import System
-from services.config.sources.client import Conversation, Client, converse
 
 
 def found(here: Platform, system: System, client: Client) -> Metadata:
@@ -78,9 +78,10 @@ def _conversation(name: str) -> Conversation:
 def _addresses(here: Platform, system: System) -> Iterator[tuple[str, bool]]:
     yield from locations.addresses(system)
     if here.name == "vmware" and (variable := system.guestinfo()):
-        from services.config.sources import guestinfo
+        from services.config.sources import guestinfo, ovf
 
-        if address := guestinfo.url(variable):
+        properties = ovf.variable(ovf.properties(variable("ovfEnv").encode(), []))
+        if address := guestinfo.url(variable) or guestinfo.url(properties):
             yield address, False
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from services.config.sources import MACHINE, PLATFORMS, network, platform
-from services.config.sources.testkit import Machine
 from services.config.sources.client import Client
+from services.config.sources.testkit import Machine
 from tools.trials.clouds import CLOUDS, KEY, Fault, Given, drives, started
 from tools.trials.clouds.service import ABSENT, Answer, Question
 

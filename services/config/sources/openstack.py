@@ -6,9 +6,9 @@ speaks as EC2 does, which may be missing.
 
 from __future__ import annotations
 
-from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import document, text, word, words
 from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import document, text, word, words
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 
 LATEST = "openstack/latest"
 

@@ -9,20 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from xml.etree import ElementTree
 
-from services.config.sources.metadata import Metadata, host_name, valid_keys
 from services.config.sources.decoding import from_base64
+from services.config.sources.metadata import Metadata, host_name, valid_keys
 
 FILE = "ovf-env.xml"
 
 
 def properties(environment: bytes | None, notes: list[str]) -> dict[str, str]:
-    """Keys with their values."""
+    """Keys with their values. `Entity` sections are those of the other machines of a vApp."""
     root = _root(environment, notes)
     found = {}
-    for element in root.iter() if root is not None else ():
-        if _name(element.tag) == "Property":
-            values = {_name(name): value for name, value in element.items()}
-            found[values.get("key", "")] = values.get("value", "")
+    for element in root.iterfind("{*}PropertySection/{*}Property") if root is not None else ():
+        values = {_name(name): value for name, value in element.items()}
+        found[values.get("key", "")] = values.get("value", "")
     return found
 
 
@@ -31,7 +30,7 @@ def variable(properties: Mapping[str, str]) -> Callable[[str], str]:
     others = {"userdata": "user-data"}
 
     def value(name: str) -> str:
-        if name == "userdata.encoding" and "user-data" in properties:
+        if name == "userdata.encoding" and properties.get("user-data"):
             return "base64"
         ours = properties.get(f"guestinfo.{name}", "")
         return ours or properties.get(others.get(name, name), "")

@@ -7,8 +7,8 @@ import re
 import pytest
 
 from services.config.sources import azure, digitalocean, ec2, gce, hetzner, openstack, vultr
+from services.config.sources.client import Client, Conversation, converse
 from services.config.sources.metadata import Metadata, SourceError
-from services.config.sources.client import Conversation, Client, converse
 from tools.trials.clouds import CLOUDS, KEY, Fault, Given, started
 
 GIVEN = Given()

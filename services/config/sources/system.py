@@ -155,7 +155,7 @@ class System:
 
         found: dict[str, str] = {}
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as place:
-            for name in self.ports:
+            for name in self._with_upper_links(self.ports):
                 with suppress(OSError):  # it has none
                     answer = fcntl.ioctl(place, _GET_ADDRESS, name.encode().ljust(40, b"\0"))
                     address = socket.inet_ntoa(answer[20:24])
@@ -165,6 +165,14 @@ class System:
                     if found.get(kind, _BEHIND_NAT).startswith(_BEHIND_NAT):
                         found[kind] = address
         return found
+
+    def _with_upper_links(self, names: list[str]) -> Iterator[str]:
+        """Ports, and the bonds, bridges and VLANs on them."""
+        for name in names:
+            yield name
+            entries = self.names(f"{_NET}/{name}")
+            upper = [one.removeprefix("upper_") for one in entries if one.startswith("upper_")]
+            yield from self._with_upper_links(upper)
 
     def _blocks(self) -> Iterator[Drive]:
         for name in self.names(_BLOCKS):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from services.config.sources.metadata import Metadata, host_name, known, valid_keys
-from services.config.sources.decoding import document, items, word, words
 from services.config.sources.client import Conversation, Request
+from services.config.sources.decoding import document, items, word, words
+from services.config.sources.metadata import Metadata, host_name, known, valid_keys
 
 
 def conversation() -> Conversation:
-    """See above."""
+    """Asks for the metadata document and the user data."""
     notes: list[str] = []
     found = document((yield Request("v1.json")), notes)
     user_data = yield Request("latest/user-data")

@@ -1,0 +1,40 @@
+"""The files in /run/metadata, from which units take the machine's name and addresses.
+
+coreos-metadata, later called Afterburn, wrote them, with other variable names on each platform.
+"""
+
+from __future__ import annotations
+
+from services.config.desired import File
+from services.config.sources.metadata import Metadata
+
+_VARIABLES = {
+    "azure": ("IPV4_DYNAMIC", "IPV4_VIRTUAL"),
+    "digitalocean": ("IPV4_PRIVATE_0", "IPV4_PUBLIC_0"),
+    "ec2": ("IPV4_LOCAL", "IPV4_PUBLIC"),
+    "gce": ("IP_LOCAL_0", "IP_EXTERNAL_0"),
+    "openstack": ("IPV4_LOCAL", "IPV4_PUBLIC"),
+    "custom": ("PRIVATE_IPV4", "PUBLIC_IPV4"),
+}
+_RENAMED = {"ec2": "aws", "gce": "gcp"}
+
+
+def files(metadata: Metadata) -> tuple[File, ...]:
+    """Those of Fedora CoreOS, Flatcar and CoreOS; coreos-metadata.service waits for the last."""
+    platform = metadata.platform if metadata.platform in _VARIABLES else "custom"
+    private, public = _VARIABLES[platform]
+    values = {
+        "HOSTNAME": metadata.hostname,
+        private: metadata.addresses.get("private_ipv4"),
+        public: metadata.addresses.get("public_ipv4"),
+    }
+
+    def file(name: str, prefix: str) -> File:
+        lines = (f"{prefix.upper()}_{key}={value}\n" for key, value in values.items() if value)
+        return File(f"/run/metadata/{name}", "".join(lines).encode())
+
+    return (
+        file("afterburn", f"afterburn_{_RENAMED.get(platform, platform)}"),
+        file("flatcar", f"coreos_{platform}"),
+        file("coreos", f"coreos_{platform}"),
+    )
