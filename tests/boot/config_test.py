@@ -146,7 +146,7 @@ storage:
 def _appended(machine: Machine) -> str:
     machine.ssh(f"until {ENDED}; do sleep 0.2; done")
     assert root(machine, "strakectl config status") == "machine: applied"
-    machine.ssh("until systemctl is-active mnt-data.mount; do sleep 0.2; done")
+    machine.ssh("while systemctl list-jobs | grep -q mnt-data; do sleep 0.2; done")
     return root(machine, "cat /var/mnt/data/log")
 
 

@@ -7,6 +7,7 @@ import pytest
 from services.config.apply.machine import Node, Volume
 from services.config.apply.plan import Plan, plan
 from services.config.apply.steps import MakeLink, Remove, Run, Write
+from services.config.apply.units import BOOT_TARGETS
 from services.config.desired import (
     Desired,
     Directory,
@@ -147,7 +148,7 @@ HELLO = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n
             [
                 "write /etc/containers/systemd/web.container (0 bytes)",
                 "run systemctl daemon-reload",
-                "run systemctl --no-block start default.target",
+                f"run systemctl --no-block start {' '.join(BOOT_TARGETS)}",
             ],
             id="a Quadlet file starts at the first boot",
         ),

@@ -13,6 +13,10 @@ from services.config.desired import Desired, DropIn, Unit
 
 NETWORK = (".network", ".netdev", ".link")
 MASKED = "/dev/null"
+BOOT_TARGETS = tuple(
+    f"{name}.target" for name in "local-fs swap sysinit sockets timers paths basic default".split()
+)
+"""Started one by one: systemd does not look for new units behind a target that is reached."""
 _FIRST_BOOT = "/run/systemd/first-boot"
 """Makes `ConditionFirstBoot=` true; with an empty /etc/machine-id, systemd writes none itself."""
 _IMAGE = UNIT_DIRECTORIES[-1]
@@ -58,7 +62,7 @@ def plan(desired: Desired, machine: Machine, before: Iterable[Step], refusals: l
         steps.append(Run(("systemctl", "--no-block", "stop", *stopped), vital=False))
     # A cloud-config says itself what is started now, and in which order.
     if desired.once and any(path.startswith(reloads.UNIT_SOURCES) for path in changed):
-        steps.append(Run(("systemctl", "--no-block", "start", "default.target"), vital=False))
+        steps.append(Run(("systemctl", "--no-block", "start", *BOOT_TARGETS), vital=False))
     commands = [
         Run(("systemctl", unit.command, unit.name), vital=False) for unit in usable if unit.command
     ]
