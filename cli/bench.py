@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from pathlib import Path
 
 import click
 
 from cli.groups import Commands
+from cli.places import laid_out_for
 from tools.bench import Row, builds, table
 from tools.workspace import cache_dir, repo_root
 
@@ -34,16 +36,16 @@ def image(cold: bool, boots: int, skip_builds: bool, as_json: bool) -> None:
     ./strake bench image --cold
     """
     from cli.boot import image_dir, machine_programs
-    from cli.build import IMAGE, run_build
+    from cli.build import IMAGE, own_target, run_build
     from tools.vm import bench as vm_bench
 
     root, work = repo_root(), cache_dir() / "bench"
     rows: list[Row] = []
     directory = image_dir(run_build(IMAGE).artifacts)
     if not skip_builds:
-        rows += builds.warm(root, work, _say)
+        rows += builds.warm(root, own_target(IMAGE), work, _say)
     if cold:
-        rows += builds.cold(root, work, _say)
+        rows += builds.cold(root, own_target(IMAGE), work, _say)
     rows += vm_bench.rows(directory, machine_programs(), boots, _say)
     if as_json:
         click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
@@ -131,16 +133,19 @@ def update(old: Path | None, as_json: bool) -> None:
     virtual machines: one idle, one whose etcd is written to during an update.
     """
     from cli.boot import image_dir, machine_programs
-    from cli.build import IMAGE, run_build
+    from cli.build import IMAGE, own_target, run_build
     from cli.releases import open_keys, pinned_root
     from release.artifacts import DEFAULT_BRAND
     from tools.bench.updates import suite
 
     new = image_dir(run_build(IMAGE).artifacts)
-    keys, root = open_keys(None, DEFAULT_BRAND), pinned_root(None, None, DEFAULT_BRAND)
+    brand = os.environ["STRAKE_BRAND"] if laid_out_for() else DEFAULT_BRAND
+    keys, root = open_keys(None, brand), pinned_root(None, None, brand)
     rows: list[Row] = []
     try:
-        rows += suite.rows(old, new, keys, root, machine_programs(), cache_dir() / "bench", _say)
+        rows += suite.rows(
+            old, new, own_target(IMAGE), keys, root, machine_programs(), cache_dir() / "bench", _say
+        )
     finally:  # a part that fails does not cost the minutes before it
         if as_json:
             click.echo(json.dumps([row.as_dict() for row in rows], indent=2))

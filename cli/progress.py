@@ -128,8 +128,10 @@ class Progress:
         row.hear(line.text, now)
         if row.ended is not None and not row.said.startswith("error: "):
             self._durations.learn(row.name, row.seconds(now))
-        if self._live is None:
-            print(f"{now - self._started:7.1f} {shown(line.step)}: {line.text}", file=sys.stderr)
+        if self._live is None and not line.text.startswith("hint: "):
+            # The command ends with the error and its hint.
+            text = "failed" if line.text.startswith("error: ") else line.text
+            print(f"{now - self._started:7.1f} {shown(line.step)}: {text}", file=sys.stderr)
             if self._run and row.ended is not None:
                 print(f"{now - self._started:7.1f} {self._whole(now)}", file=sys.stderr)
 

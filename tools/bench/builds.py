@@ -2,7 +2,7 @@
 
 All builds run in a copy of the work tree, so that a file can be changed. Warm builds share
 the user's caches; cold ones get an empty cache directory, and packages come from where
-they always come from.
+they always come from. `image` is the address of the target.
 """
 
 from __future__ import annotations
@@ -20,7 +20,6 @@ from tools.bench._row import Row
 from tools.errors import StrakeError
 from tools.reproduce import copy_tree
 
-IMAGE = "os/image:strake"
 KERNEL = "os/kernel:kernel"
 UNITS = "os/rootfs/overlay/usr/lib/systemd/system"
 PYTHON = "services"
@@ -30,10 +29,12 @@ class BenchError(StrakeError):
     """There is nothing to measure."""
 
 
-def warm(root: Path, work: Path, say: Callable[[str], None], rounds: int = 3) -> list[Row]:
+def warm(
+    root: Path, image: str, work: Path, say: Callable[[str], None], rounds: int = 3
+) -> list[Row]:
     """Nothing changed, one unit changed, one Python file changed: medians of some rounds."""
     with _copy(root, work) as tree:
-        _timed(tree, IMAGE, dict(os.environ), say)
+        _timed(tree, image, dict(os.environ), say)
         unit = _first(tree / UNITS, "*.service")
         module = _first(tree / PYTHON, "*.py")
         cases = (
@@ -41,10 +42,12 @@ def warm(root: Path, work: Path, say: Callable[[str], None], rounds: int = 3) ->
             ("build, one unit file changed", unit, 45.0),
             ("build, one Python file changed", module, 45.0),
         )
-        return [_measure(tree, name, file, limit, rounds, say) for name, file, limit in cases]
+        return [
+            _measure(tree, image, name, file, limit, rounds, say) for name, file, limit in cases
+        ]
 
 
-def cold(root: Path, work: Path, say: Callable[[str], None]) -> list[Row]:
+def cold(root: Path, image: str, work: Path, say: Callable[[str], None]) -> list[Row]:
     """From empty caches; then with only the kernel cached, everything else fetched anew."""
     cache = work / "cache"
     shutil.rmtree(cache, ignore_errors=True)
@@ -53,7 +56,7 @@ def cold(root: Path, work: Path, say: Callable[[str], None]) -> list[Row]:
         kernel = _timed(tree, KERNEL, env, say)
         for name in ("store", "tools"):
             _remove(cache / "strake/named/strake" / name)
-        rest = _timed(tree, IMAGE, env, say)
+        rest = _timed(tree, image, env, say)
     _remove(cache)
     return [
         Row("cold build, empty caches", (kernel + rest) / 60, "min", 25.0, "with set-up and fetch"),
@@ -61,20 +64,21 @@ def cold(root: Path, work: Path, say: Callable[[str], None]) -> list[Row]:
     ]
 
 
-def one_unit_changed(root: Path, work: Path, say: Callable[[str], None]) -> Path:
+def one_unit_changed(root: Path, image: str, work: Path, say: Callable[[str], None]) -> Path:
     """The outputs of an image of the same tree in which one unit file is another."""
     with _copy(root, work) as tree:
         with _first(tree / UNITS, "*.service").open("a") as stream:
             stream.write("# changed\n")
-        _timed(tree, IMAGE, dict(os.environ), say)
+        _timed(tree, image, dict(os.environ), say)
         target = work / "one-unit-changed"
         shutil.rmtree(target, ignore_errors=True)
-        shutil.copytree(tree / "dist/os.image/strake", target)
+        shutil.copytree(tree / "dist" / image.replace("/", ".").replace(":", "/"), target)
         return target
 
 
 def _measure(
     tree: Path,
+    image: str,
     name: str,
     file: Path | None,
     limit: float,
@@ -86,7 +90,7 @@ def _measure(
         if file is not None:
             with file.open("a") as stream:
                 stream.write(f"# changed at {time.time_ns()}\n")
-        times.append(_timed(tree, IMAGE, dict(os.environ), say))
+        times.append(_timed(tree, image, dict(os.environ), say))
     note = f"median of {rounds}, {min(times):.1f} to {max(times):.1f}"
     return Row(name, statistics.median(times), "s", limit, note)
 

@@ -18,13 +18,14 @@ from tools.workspace import repo_root
 def rows(
     old: Path | None,
     new: Path,
+    image: str,
     keys: KeyDirectory,
     root: bytes,
     programs: Programs,
     base: Path,
     say: Callable[[str], None],
 ) -> Iterator[Row]:
-    """The rows for a built image; `old` is that of an earlier release.
+    """The rows for `new`, which the target `image` has built; `old` is an earlier release.
 
     Raises:
         BenchError: an image is not whole, or the old one cannot apply differences.
@@ -41,7 +42,7 @@ def rows(
         with part(f"the step from {old}") as work:
             yield from differences.rows(differences.RELEASE, Built(old), Built(new), work, say)
     with part("one changed unit") as work:
-        changed = Built(builds.one_unit_changed(repo_root(), work, say))
+        changed = Built(builds.one_unit_changed(repo_root(), image, work, say))
         yield from differences.rows(differences.ONE_UNIT, changed, Built(new), work, say)
     with part("a changed podman") as work:
         yield differences.podman(Built(new), work)
