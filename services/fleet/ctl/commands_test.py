@@ -459,9 +459,11 @@ def test_a_container(talk):
         [Service]
         Type=notify
         NotifyAccess=all
+        Delegate=yes
+        KillMode=mixed
         Restart=always
         TimeoutStartSec=15min
-        ExecStart=/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=no-conmon --detach "--env=A=b c" quay.io/x/app:1 serve --all "100%%"
+        ExecStart=/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split --detach "--env=A=b c" quay.io/x/app:1 serve --all "100%%"
         ExecStop=/usr/bin/podman stop --ignore --time=10 %N
         ExecStopPost=/usr/bin/podman rm --force --ignore %N
     """)  # noqa: E501

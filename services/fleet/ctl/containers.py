@@ -72,9 +72,12 @@ def _options(flags: Namespace) -> Iterator[Option]:
     yield Option("Unit", "After", "network-online.target")
     yield Option("Service", "Type", "notify")
     yield Option("Service", "NotifyAccess", "all")
+    # The container stays in the unit's control group, where it is measured and can be killed.
+    yield Option("Service", "Delegate", "yes")
+    yield Option("Service", "KillMode", "mixed")
     yield Option("Service", "Restart", "always")
     yield Option("Service", "TimeoutStartSec", "15min")
-    words = ["--rm", "--replace", "--sdnotify=conmon", "--cgroups=no-conmon", "--detach"]
+    words = ["--rm", "--replace", "--sdnotify=conmon", "--cgroups=split", "--detach"]
     words += [f"--publish={port}" for port in flags.publish]
     words += [f"--env={pair}" for pair in flags.env]
     words += [f"--volume={volume}" for volume in flags.volume]
