@@ -102,7 +102,7 @@ coreos:
     listen-peer-urls: http://$private_ipv4:2380
     advertise-client-urls: http://$private_ipv4:2379
     listen-client-urls: http://0.0.0.0:2379
-  fleet: {{agent-ttl: {ttl}s, etcd-servers: "{servers}"}}
+  fleet: {{agent-ttl: {ttl}s, public-ip: $private_ipv4, etcd-servers: "{servers}"}}
   units:
   - name: etcd2.service
     command: start
