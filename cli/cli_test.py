@@ -174,6 +174,16 @@ def test_an_unknown_command_is_wrong_usage() -> None:
             id="no target",
         ),
         pytest.param(
+            "ProcessExecutionFailure: Process 'Fetch' failed with exit code 1.\n"
+            "WARNING: Retrying after connection broken by 'SSLError(1, '[SSL] certificate verify "
+            "failed: self-signed certificate (_ssl.c:992)')': /simple/pip/\n"
+            "ERROR: No matching distribution found for pip==23.1.2\n",
+            "the Python package pip==23.1.2 could not be fetched: "
+            "certificate verify failed: self-signed certificate",
+            "name your index and its certificate in pip.conf, or PIP_INDEX_URL and PIP_CERT",
+            id="an index that is not trusted",
+        ),
+        pytest.param(
             "",
             "t could not be built: no reason given",
             "run ./pants package t to see all that was printed",

@@ -25,6 +25,8 @@ _ERROR = re.compile(r"(?:(?:StepFailed|LayoutError): (?:error: )?|error: )(.+)")
 _STARTING = re.compile(r"\[INFO\] Starting: Step (\S+)$")
 _MISSING = re.compile(r"ResolveError: .*?(?:the address '(\S+)'|address (\S+)) from CLI")
 _WHAT_THERE_IS = "./pants --filter-target-type=strake_step list :: names what can be built"
+_NO_PACKAGE = re.compile(r"No matching distribution found for (\S+)")
+_CONNECTION = re.compile(r"certificate verify failed[^(']*|\[Errno -?\d+\] [^']+")
 _RAISED = re.compile(r"\w*(Error|Exception|Failed|Failure)\w*: \S")
 """How the engine prints what a rule raised."""
 
@@ -175,6 +177,13 @@ def explain(what: str, said: str, targets: str = "") -> BuildError:
         return BuildError(message, hint)
     if missing := _MISSING.search(said):
         return _no_target(missing[1] or missing[2], said)
+    if wanted := _NO_PACKAGE.search(said):
+        broken = _CONNECTION.search(said)
+        why = broken[0].strip() if broken else "the index does not offer it"
+        return BuildError(
+            f"the Python package {wanted[1]} could not be fetched: {why}",
+            "name your index and its certificate in pip.conf, or PIP_INDEX_URL and PIP_CERT",
+        )
     words = [line.strip() for line in said.splitlines() if line.strip()]
     words = [line for line in words if "--print-stacktrace" not in line]
     reason = next((line for line in reversed(words) if _RAISED.match(line)), "")
