@@ -7,7 +7,7 @@ returns the fields of the answer behind the header.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from typing import Final, Protocol
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import EtcdError, Refusal
@@ -21,7 +21,7 @@ from services.etcd.mvcc.record import varint
 from services.etcd.mvcc.store import Store
 from services.etcd.mvcc.txn import WriteTxn
 
-MORE = b"\x18\x01"
+MORE: Final = b"\x18\x01"
 
 
 class Reader(Protocol):
@@ -49,6 +49,9 @@ def range_body(result: RangeResult, pause: Callable[[], None]) -> bytes:
     """The answer to a range. `pause` is that of the keyspace."""
     if not result.count:
         return b""
+    if result.count == len(result.records) == 1:
+        record = result.records[0]
+        return b"".join((b"\x12", varint(len(record)), record, b"\x20\x01"))
     parts = [record_fields(b"\x12", part) for part in in_parts(result.records, pause)]
     body = parts[0] if len(parts) == 1 else b"".join(parts)
     if result.more:

@@ -17,10 +17,10 @@ from services.etcd.auth.model import NOBODY, AuthInfo
 from services.etcd.mvcc.query import RangeQuery
 from services.etcd.mvcc.record import LENGTHS, read_varint, varint
 
-_HEADER_TAG = b"\xa2\x06"
+_HEADER_TAG: Final = b"\xa2\x06"
 """Field 100 of InternalRaftRequest."""
 
-_SIGN = 1 << 63
+_SIGN: Final = 1 << 63
 
 
 def signed(number: int) -> int:
@@ -77,7 +77,7 @@ class Varints:
         return rest == self._last[1] != b""
 
 
-_LOW = [bytes((n & 127 | 128, n >> 7 | 128)) for n in range(1 << 14)]
+_LOW: Final = [bytes((n & 127 | 128, n >> 7 | 128)) for n in range(1 << 14)]
 """The first two bytes of longer varints."""
 
 # ---- entries
@@ -198,7 +198,7 @@ class Put:
         self.ignore_lease: Final = ignore_lease
 
 
-_MAX_VARINT = 10
+_MAX_VARINT: Final = 10
 """Bytes."""
 
 _parse_put = parser(rpc_pb2.PutRequest)
@@ -242,7 +242,7 @@ def read_put(raw: bytes) -> Put:
         return _read_put_slowly(raw)
     if at != end:
         return _read_put_slowly(raw)
-    if lease or any(flags):
+    if lease or flags[0] or flags[1] or flags[2]:
         prev_kv, ignore_value, ignore_lease = flags
         return Put(
             raw,
@@ -276,6 +276,7 @@ def put_of(request: rpc_pb2.PutRequest, raw: bytes = b"") -> Put:
 # ---- ranges
 
 _parse_range = parser(rpc_pb2.RangeRequest)
+_SERIALIZABLE: Final = b"\x38\x01"
 
 
 class Range(NamedTuple):
@@ -287,9 +288,11 @@ class Range(NamedTuple):
 
 def read_range(raw: bytes) -> Range:
     """A RangeRequest. Raises DecodeError: it is none."""
-    # Most ask for one key, and say nothing else.
-    if len(raw) > 1 and raw[0] == 0x0A and raw[1] == len(raw) - 2 < 128:
-        return Range(RangeQuery(raw[2:]))
+    # Most ask for one key, and say nothing else but perhaps that an older value will do.
+    if len(raw) > 1 and raw[0] == 0x0A and raw[1] < 128:
+        stop = 2 + raw[1]
+        if stop == len(raw) or raw[stop:] == _SERIALIZABLE:
+            return Range(RangeQuery(raw[2:stop]), stop < len(raw))
     return range_of(_parse_range(raw))
 
 

@@ -78,6 +78,8 @@ def test_put_of_any_bytes(raw: bytes) -> None:
 @example(rpc_pb2.RangeRequest(key=b"k"))
 @example(rpc_pb2.RangeRequest(key=b"k" * 127))
 @example(rpc_pb2.RangeRequest(key=b"k" * 128))
+@example(rpc_pb2.RangeRequest(key=b"k", serializable=True))
+@example(rpc_pb2.RangeRequest(key=b"k\x38\x01"))
 def test_range(request: rpc_pb2.RangeRequest) -> None:
     assert wire.read_range(request.SerializeToString()) == wire.range_of(request)
 

@@ -200,7 +200,7 @@ def million_keys(
             restart[0],
             "s",
             _RESTART_LIMIT,
-            f"upstream etcd: {restart[1]:.1f} s",
+            f"{programs[1].name}: {restart[1]:.1f} s",
         ),
     ]
 
@@ -225,7 +225,7 @@ def leader_loss(
                 leader.wait()
                 cluster.start(leader)
             found.append(median(times))
-    note = f"upstream etcd: {found[1]:.2f} s"
+    note = f"{programs[1].name}: {found[1]:.2f} s"
     return [Row("loss of the leader", found[0], "s", 2 * _ELECTION_SECONDS, note)]
 
 

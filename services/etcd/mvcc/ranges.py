@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from services.etcd.mvcc.errors import CompactedError, FutureRevisionError
 from services.etcd.mvcc.keyspace import Keyspace
 from services.etcd.mvcc.query import RangeQuery, RangeResult, evaluate
 
-_PLAIN = RangeQuery(b"")[4:]
+_PLAIN: Final = RangeQuery(b"")[4:]
 
 
 def read_range(keys: Keyspace, query: RangeQuery, current: int) -> RangeResult:

@@ -11,11 +11,13 @@ made here, or came out of a dump whose checksum was right.
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from services.etcd.mvcc.tombstone import Tombstone
 
-LENGTHS = tuple(bytes((n,)) if n < 128 else bytes((n & 127 | 128, n >> 7)) for n in range(1 << 11))
+LENGTHS: Final = tuple(
+    bytes((n,)) if n < 128 else bytes((n & 127 | 128, n >> 7)) for n in range(1 << 11)
+)
 """Varints of small numbers, ready made."""
 
 _UINT64 = (1 << 64) - 1

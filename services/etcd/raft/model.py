@@ -14,16 +14,16 @@ from enum import IntEnum
 from itertools import count, repeat
 from typing import Final, NamedTuple, final
 
-NONE = 0
+NONE: Final = 0
 """No node: the leader before one is known, the vote before it is given."""
 
-NO_LIMIT = (1 << 64) - 1
+NO_LIMIT: Final = (1 << 64) - 1
 """A size limit that never bites."""
 
-APPEND_THREAD = (1 << 64) - 1
+APPEND_THREAD: Final = (1 << 64) - 1
 """Address of the local storage in `STORAGE_APPEND` messages."""
 
-APPLY_THREAD = (1 << 64) - 2
+APPLY_THREAD: Final = (1 << 64) - 2
 """Address of the local state machine in `STORAGE_APPLY` messages."""
 
 
@@ -69,7 +69,7 @@ class MessageType(IntEnum):
         return "Msg" + "".join(word.capitalize() for word in self.name.split("_"))
 
 
-LOCAL_TYPES = frozenset(
+LOCAL_TYPES: Final = frozenset(
     {
         MessageType.HUP,
         MessageType.BEAT,
@@ -84,7 +84,7 @@ LOCAL_TYPES = frozenset(
 )
 """Types that never travel between nodes."""
 
-RESPONSE_TYPES = frozenset(
+RESPONSE_TYPES: Final = frozenset(
     {
         MessageType.APP_RESP,
         MessageType.VOTE_RESP,
@@ -193,7 +193,7 @@ class Snapshot:
         return self.index != 0
 
 
-_MESSAGE_FIELDS = (
+_MESSAGE_FIELDS: Final = (
     "type",
     "to",
     "sender",

@@ -15,13 +15,14 @@ from collections.abc import Sequence
 from itertools import accumulate, pairwise
 from operator import itemgetter
 from struct import Struct, error, pack, unpack_from
+from typing import Final
 
 from services.etcd.raft.model import Entry, EntryType, normal_entries
 
-_HEAD = Struct("<QQIB")
-_KIND = Struct("<QB")
-_DATA = itemgetter(3)
-_TYPE = itemgetter(2)
+_HEAD: Final = Struct("<QQIB")
+_KIND: Final = Struct("<QB")
+_DATA: Final = itemgetter(3)
+_TYPE: Final = itemgetter(2)
 
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:

@@ -20,21 +20,21 @@ from dataclasses import dataclass
 from enum import IntEnum
 from itertools import pairwise
 from struct import Struct
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from crc32c import crc32c
 
 from services.etcd.storage.errors import CorruptError
 
-ALIGN = 8
-_SECTOR = 512
-_MAGIC = b"STRKWAL\x01"
-_SEGMENT = Struct("<8sQQQQQI")
-HEAD_SIZE = 64
-_RECORD = Struct("<IIIIBBH")
-_CHECKED = Struct("<IIIBI")
-_CRC = Struct("<I")
-_END = 0xA5
+ALIGN: Final = 8
+_SECTOR: Final = 512
+_MAGIC: Final = b"STRKWAL\x01"
+_SEGMENT: Final = Struct("<8sQQQQQI")
+HEAD_SIZE: Final = 64
+_RECORD: Final = Struct("<IIIIBBH")
+_CHECKED: Final = Struct("<IIIBI")
+_CRC: Final = Struct("<I")
+_END: Final = 0xA5
 
 
 class Kind(IntEnum):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.alarms import NOSPACE
@@ -18,11 +18,11 @@ from services.etcd.auth.model import NOBODY, AuthInfo
 from services.etcd.transport.grpc import Metadata
 from services.etcd.transport.peer import Peer
 
-MAX_LAG = 5000
+MAX_LAG: Final = 5000
 """Entries that may wait to be applied before proposals are refused."""
 
-KV_OVERHEAD = 256
-LEASE_OVERHEAD = 64
+KV_OVERHEAD: Final = 256
+LEASE_OVERHEAD: Final = 64
 """Bytes that a key or a lease is taken to cost beside its content when space is short."""
 
 
@@ -55,6 +55,7 @@ class ServiceBase:
         self.machine: StateMachine = backend.machine
         """The node's state."""
         self._store = backend.machine.store
+        self._member_id = backend.member_id
         self._settings = backend.settings
         self._headers = Headers(backend.cluster_id, backend.member_id)
 
@@ -73,7 +74,7 @@ class ServiceBase:
     @property
     def is_learner(self) -> bool:
         """Whether this node is a member without a vote, which answers little."""
-        return self.backend.member_id in self.machine.cluster.learners
+        return self._member_id in self.machine.cluster.learners
 
     def admit(self, caller: Caller, learner_may: bool = False) -> None:
         """Raises EtcdError: this node cannot serve the call now."""
