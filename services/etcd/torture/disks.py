@@ -30,7 +30,9 @@ class SmallDisk:
 
     def resize(self, mebibytes: int) -> None:
         """Give it another size. Raises ClusterError."""
-        self.run("mount", "-o", f"remount,size={mebibytes}m", str(self.path))
+        # The options that it has now name an owner who does not exist in a user namespace.
+        options = ("--options-mode=ignore", "-o", f"remount,size={mebibytes}m")
+        self.run("mount", *options, str(self.path))
 
 
 @contextmanager
@@ -39,9 +41,9 @@ def small_disk(path: Path, mebibytes: int) -> Iterator[SmallDisk]:
     path.mkdir(parents=True, exist_ok=True)
     as_root = os.geteuid() == 0
     enter = ["unshare", "--mount"] if as_root else ["unshare", "--user", "-r", "--mount"]
-    mount = f"mount -t tmpfs -o size={mebibytes}m none '{path}' && echo ready && exec cat"
+    mount = f'mount -t tmpfs -o size={mebibytes}m none "$0" && echo ready && exec cat'
     holder = subprocess.Popen(
-        [*enter, "sh", "-c", mount],
+        [*enter, "sh", "-c", mount, str(path)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
