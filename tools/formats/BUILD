@@ -8,4 +8,6 @@ python_tests(
         "os/image/formats:data",
         "release:version",
     ],
+    # zstd comes from the store.
+    overrides={"register_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]}},
 )

@@ -14,6 +14,7 @@ import pytest
 from tools.formats.diskless import ascii_only
 from tools.formats.table import Names
 from tools.proc import FIXED_ENV, run
+from tools.testkit_programs import programs
 
 TEMPLATE = Path(__file__).resolve().parents[2] / "os/image/formats/templates/register-ec2.sh"
 BUSY = "An error occurred (RequestLimitExceeded) when calling it: Request limit exceeded."
@@ -58,7 +59,8 @@ class Cloud:
             (folder / name).write_text(MOCK)
             (folder / name).chmod(0o755)
         (folder / "disk.raw").write_bytes(b"disk")
-        run(["zstd", "-q", folder / "disk.raw"])
+        (folder / "zstd").symlink_to(programs("vm") / "zstd")
+        run([folder / "zstd", "-q", folder / "disk.raw"])
         self.disk = folder / "disk.raw.zst"
         words = {
             "id": "acme",

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import hashlib
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -46,7 +47,8 @@ def test_holes_and_zeros_are_the_same(tmp_path: Path, data: bytes) -> None:
     assert rebuilt == data
 
 
-def test_zstd_unpacks_it(tmp_path: Path) -> None:
+def test_zstd_unpacks_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sparse, "run", partial(run, env={"PATH": str(programs("vm"))}))
     source = sparse_file(tmp_path / "disk", MIXED)
     sparse.compress(source, tmp_path / "disk.zst")
     assert run([programs("vm") / "zstd", "-dcq", tmp_path / "disk.zst"]).stdout == MIXED
