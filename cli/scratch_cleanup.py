@@ -5,13 +5,10 @@ The build tool ends a cancelled step with SIGKILL, and a kernel's object files a
 
 from __future__ import annotations
 
-import os
-import shutil
-import stat
 import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+
+from tools.files import remove_tree
 
 LONGEST_STEP_S = 6 * 3600
 """No step runs as long as this, so what is older belongs to nobody."""
@@ -26,17 +23,9 @@ def sweep(work: Path, now: float | None = None) -> tuple[Path, ...]:
     limit = (time.time() if now is None else now) - LONGEST_STEP_S
     stale = tuple(sorted(path for path in _directories(work) if path.stat().st_mtime < limit))
     for path in stale:
-        shutil.rmtree(path, onerror=_make_writable)
+        remove_tree(path)
     return stale
 
 
 def _directories(work: Path) -> list[Path]:
     return [path for path in work.iterdir() if path.is_dir()] if work.is_dir() else []
-
-
-def _make_writable(function: Callable[..., Any], path: str, _: object) -> None:
-    """Try again with permissions that a program inside may have taken away."""
-    os.chmod(os.path.dirname(path), stat.S_IRWXU)
-    if not os.path.islink(path):
-        os.chmod(path, stat.S_IRWXU)
-    function(path)

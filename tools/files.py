@@ -1,9 +1,10 @@
-"""Files on a disk: their digests, and writing them so that they are there after a power cut."""
+"""Files on a disk: digests, writing that survives a power cut, and removal of trees."""
 
 from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 from pathlib import Path
 
 
@@ -45,3 +46,13 @@ def sync_directory(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def remove_tree(top: Path) -> None:
+    """Remove a directory, also parts that a program has made unreadable. Raises OSError."""
+    top.chmod(0o700)
+    for parent, directories, _ in os.walk(top):
+        for name in directories:
+            if not (directory := Path(parent, name)).is_symlink():
+                directory.chmod(0o700)
+    shutil.rmtree(top)

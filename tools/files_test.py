@@ -22,3 +22,16 @@ def test_what_cannot_be_replaced_leaves_nothing(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="taken"):
         files.write(tmp_path / "taken", b"x")
     assert [path.name for path in tmp_path.iterdir()] == ["taken"]
+
+
+@pytest.mark.parametrize("mode", [0o000, 0o300, 0o500], ids=oct)
+def test_a_tree_is_removed_whatever_its_modes(mode: int, tmp_path: Path) -> None:
+    top, outside = tmp_path / "top", tmp_path / "outside"
+    (top / "a/b").mkdir(parents=True)
+    outside.mkdir(0o500)
+    (top / "a/b/link").symlink_to(outside)
+    for directory in (top / "a/b", top / "a", top):
+        directory.chmod(mode)
+    files.remove_tree(top)
+    assert list(tmp_path.iterdir()) == [outside]
+    assert outside.stat().st_mode & 0o777 == 0o500

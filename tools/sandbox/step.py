@@ -19,7 +19,6 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import shutil
 import sys
 import tempfile
 import time
@@ -30,6 +29,7 @@ from typing import Any
 
 from tools.debian import fetch, lock, toolstree
 from tools.errors import StrakeError
+from tools.files import remove_tree
 from tools.links import link_or_copy
 from tools.proc import ProgramFailed
 from tools.sandbox._sandbox import Bind, Sandbox
@@ -210,19 +210,9 @@ def _remove(work: Path) -> None:
         nothing = os.open(os.devnull, os.O_RDWR)
         for standard in range(3):
             os.dup2(nothing, standard)
-        _erase(work)
+        remove_tree(work)
     finally:
         os._exit(0)
-
-
-def _erase(work: Path) -> None:
-    def make_writable(function: Callable[..., Any], path: str, _: object) -> None:
-        os.chmod(os.path.dirname(path), 0o700)
-        if not os.path.islink(path):
-            os.chmod(path, 0o700)
-        function(path)
-
-    shutil.rmtree(work, onerror=make_writable)
 
 
 def _reporter(name: str, store: Path) -> Callable[[str], None]:
