@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tools.lab import Lab, System, Way
-from tools.trials.cluster import start, with_fleet
+from tools.trials.cluster import start, wait_for_fleet, with_fleet
 
 UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
 JOB = b"[Service]\nType=oneshot\nExecStart=/usr/bin/sleep 1\nExecStart=/usr/bin/touch /run/done\n"
@@ -22,6 +22,7 @@ def where(systems: list[System]) -> System:
 def test_units_run_on_whatever_goes_away(way: Way) -> None:
     with Lab(way) as lab:
         systems = list(start(lab, 3, with_fleet(3, 5), print).systems)
+        wait_for_fleet(systems)
         systems[0].run("cat >/run/web.service; fleetctl start /run/web.service", stdin=UNIT)
         first = where(systems)
         first.run("systemctl is-active web")

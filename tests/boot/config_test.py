@@ -45,7 +45,8 @@ coreos:
 NETWORK = """\
 version: 2
 ethernets:
-  any: {match: {name: "*"}, addresses: [10.77.9.9/24]}
+  lab: {match: {macaddress: "52:54:00:6c:62:01"}, addresses: [10.77.9.9/24]}
+  tap: {match: {name: lab0}, addresses: [10.77.9.9/24]}
 """
 IGNITION = {
     "ignition": {"version": "3.4.0"},

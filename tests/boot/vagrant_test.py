@@ -57,7 +57,7 @@ def inline(name: str) -> str:
 
 def test_the_walk_through(boot: Boot, programs: Programs, tmp_path: Path) -> None:
     with tarfile.open(built("os/image/formats:vagrant", "vagrant.box") / "vagrant.box") as box:
-        box.extractall(tmp_path, filter="data")
+        box.extractall(tmp_path)
     disk = tmp_path / "disk.raw"
     programs.run("qemu-img", "convert", "-O", "raw", next(tmp_path.glob("*.vmdk")), disk)
     busybox = tree("tests") / "bin/busybox"

@@ -127,7 +127,7 @@ def test_machine_archives(
 ) -> None:
     with tarfile.open(formats(name, file)) as archive:
         found = archive.getnames()
-        archive.extractall(tmp_path, filter="data")
+        archive.extractall(tmp_path)
     assert len(found) == len(members)
     assert all(re.fullmatch(want, got) for want, got in zip(members, found, strict=True))
     by_end = {Path(each).suffix: tmp_path / each for each in found}
@@ -219,7 +219,7 @@ def test_the_qcow2_disk_boots(formats: Formats, boot: Boot) -> None:
 
 def test_the_vagrant_box_lets_vagrant_in(formats: Formats, boot: Boot, tmp_path: Path) -> None:
     with tarfile.open(formats("vagrant", "vagrant.box")) as archive:
-        archive.extract("box-disk.vmdk", tmp_path, filter="data")
+        archive.extract("box-disk.vmdk", tmp_path)
     disk = Disk(tmp_path / "box-disk.vmdk", format="vmdk", snapshot=True)
     with boot(disks=(disk,)) as machine:
         assert settled(machine) == "running"
