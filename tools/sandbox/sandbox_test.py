@@ -161,6 +161,10 @@ def test_without_namespaces_nothing_runs(tmp_path: Path) -> None:
     config = json.loads(inner[-1])
     config["binds"] = []
     inner[-1] = json.dumps(config)
+    # This interpreter and these sources may lie below /tmp, of which a sandbox has its own.
+    shutil.copy(enter.__file__, tmp_path / "build")
+    inner[0] = "/usr/bin/python3"
+    inner[inner.index(str(Path(enter.__file__).resolve()))] = "/build/enter.py"
     with pytest.raises(SandboxError, match="uid_map|namespace"):
         sandbox(tmp_path).run(inner)
     assert not (tmp_path / "build/ran").exists()
