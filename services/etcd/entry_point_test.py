@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -30,9 +31,10 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def env(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
-    """A home of their own, where they unpack themselves."""
+    """A home of their own, where they unpack themselves, and the CPython 3.11 that they need."""
     home = str(tmp_path_factory.mktemp("home"))
-    return {"PATH": os.environ["PATH"], "HOME": home, "LANG": "C.UTF-8"}
+    path = f"{Path(sys.executable).resolve().parent}:{os.environ['PATH']}"
+    return {"PATH": path, "HOME": home, "LANG": "C.UTF-8"}
 
 
 @pytest.fixture(scope="module")
