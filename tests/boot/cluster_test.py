@@ -5,11 +5,15 @@ from __future__ import annotations
 from tools.lab import Lab, System, Way
 from tools.trials.cluster import start, wait_for_fleet, with_fleet
 
+# Without root the systems are emulated machines, which may be slow.
+FLEETCTL = "fleetctl --request-timeout=120"
+TTL_S = 15
+
 UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
 JOB = b"[Service]\nType=oneshot\nExecStart=/usr/bin/sleep 1\nExecStart=/usr/bin/touch /run/done\n"
 TIMER = b"[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n[X-Fleet]\nMachineOf=job.service\n"
 BESIDE = b"[X-Fleet]\nMachineOf=web.service\n"
-PLACE = "fleetctl list-units --no-legend --full --fields=machine,active"
+PLACE = f"{FLEETCTL} list-units --no-legend --full --fields=machine,active"
 RUN = "systemctl show -P MainPID -P InvocationID web"
 
 
@@ -21,17 +25,17 @@ def where(systems: list[System]) -> System:
 
 def test_units_run_on_whatever_goes_away(way: Way) -> None:
     with Lab(way) as lab:
-        systems = list(start(lab, 3, with_fleet(3, 5), print).systems)
+        systems = list(start(lab, 3, with_fleet(3, TTL_S), print).systems)
         wait_for_fleet(systems)
-        systems[0].run("cat >/run/web.service; fleetctl start /run/web.service", stdin=UNIT)
+        systems[0].run(f"cat >/run/web.service; {FLEETCTL} start /run/web.service", stdin=UNIT)
         first = where(systems)
         first.run("systemctl is-active web")
-        first.run("fleetctl status web; fleetctl journal web")
+        first.run(f"{FLEETCTL} status web; {FLEETCTL} journal web")
 
         # A unit that is only loaded does its whole work when a timer starts it.
-        first.run("cat >/run/job.service; fleetctl load /run/job.service", stdin=JOB + BESIDE)
-        first.run("cat >/run/job.timer; fleetctl start /run/job.timer", stdin=TIMER)
-        first.run("until [ -e /run/done ]; do sleep 0.2; done; fleetctl unload job.timer job")
+        first.run(f"cat >/run/job.service; {FLEETCTL} load /run/job.service", stdin=JOB + BESIDE)
+        first.run(f"cat >/run/job.timer; {FLEETCTL} start /run/job.timer", stdin=TIMER)
+        first.run(f"until [ -e /run/done ]; do sleep 0.2; done; {FLEETCTL} unload job.timer job")
 
         systems.remove(first)
         first.run("systemctl --force --force poweroff", check=False)
@@ -49,6 +53,6 @@ def test_units_run_on_whatever_goes_away(way: Way) -> None:
         second.run("systemctl kill -s KILL fleet")
         for one in systems:
             one.run("systemctl start --no-block etcd2")
-        systems[0].run("until fleetctl list-machines; do sleep 0.2; done")
+        systems[0].run(f"until {FLEETCTL} list-machines; do sleep 0.2; done")
         assert where(systems) is second
         assert second.run(RUN).text == before
