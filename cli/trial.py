@@ -147,8 +147,8 @@ def cluster(
     ./strake try cluster 5 --attacks
 
     With COMMAND it runs on each, and all end. Without --vm they run in namespaces of this computer,
-    in seconds, if you are root; else in virtual machines all the same. Without --config they run etcd
-    and fleet.
+    in seconds, if you are root; else in virtual machines all the same. Without --config they run
+    etcd and fleet.
 
     With --attacks machines are cut off and die, etcd stops, daemons are
     killed, which takes seven minutes; exit status 1 when units noticed what they should not.
