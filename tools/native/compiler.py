@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from tools.debian import fetch, lock, toolstree
-from tools.debian.launchers import PLACES, launchers
 from tools.native.compile import Compiler
+
+if TYPE_CHECKING:
+    from tools.debian import fetch
 
 LOCK = "3rdparty/debian/bookworm.lock"
 SET = "cc"
@@ -23,6 +25,10 @@ def locked_compiler(
     Raises:
         DebianError: it cannot be had.
     """
+    # Imported here: a server that finds its modules compiled would keep these in memory.
+    from tools.debian import lock, toolstree
+    from tools.debian.launchers import PLACES, launchers
+
     store = store.resolve()
     tree = toolstree.materialise(lock.load(root / LOCK).subset(SET), store, progress)
     programs = launchers(tree, store, (*PLACES, _PASSES))
