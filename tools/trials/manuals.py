@@ -79,6 +79,13 @@ _PROXY = """\
 [Service]
 Environment="HTTP_PROXY=http://proxy.example.com:8080"
 """
+_BARE = """\
+[Service]
+EnvironmentFile=/etc/bare.env
+ExecStart=/usr/bin/true
+[Install]
+WantedBy=multi-user.target
+"""
 _LOST = """\
 [Unit]
 Requires=flanneld.service
@@ -223,6 +230,14 @@ STEPS = (
         "sudo systemctl start date.timer\nsystemctl list-timers --no-pager",
         r"date\.timer +date\.service",
         ("/etc/systemd/system/date.timer", _TIMER),
+    ),
+    Step(
+        "a file that a unit lacks",
+        "sudo systemctl enable --now bare.service || sudo systemctl restart strake-units\n"
+        "sudo systemctl reset-failed bare.service\nsudo systemctl disable bare.service\n"
+        "cat /run/motd.d/*",
+        r"bare\.service needs /etc/bare\.env, which does not exist",
+        ("/etc/systemd/system/bare.service", _BARE),
     ),
     Step(
         "what a unit lacks",
