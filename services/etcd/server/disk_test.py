@@ -17,7 +17,7 @@ import pytest
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api import rpc_pb2_grpc as rpc
 from services.etcd.torture.disks import small_disk
-from services.etcd.torture.processes import LocalCluster, Member, ours, wait_healthy
+from services.etcd.torture.processes import LocalCluster, Member, ours, traceable, wait_healthy
 from tools.testkit_programs import programs
 
 QUICK = ("--heartbeat-interval=50", "--election-timeout=500")
@@ -111,7 +111,7 @@ def failing(member: Member, calls: str, error: str) -> Iterator[None]:
 def test_a_member_whose_disk_fails_leaves_the_work_to_others(
     tmp_path: Path, calls: str, error: str
 ) -> None:
-    with LocalCluster(ours(), tmp_path, 3, QUICK) as cluster:
+    with LocalCluster(traceable(ours()), tmp_path, 3, QUICK) as cluster:
         cluster.wait_healthy()
         victim, other, _ = cluster.members
         before = {b"b%d" % number for number in range(20)}

@@ -16,7 +16,7 @@ import pytest
 
 from services.etcd.api import rpc_pb2, rpc_pb2_grpc
 from services.etcd.bench.certificate import write_certificate
-from services.etcd.torture.processes import LocalCluster, Member, ours, wait_healthy
+from services.etcd.torture.processes import LocalCluster, Member, ours, traceable, wait_healthy
 from tools import ports
 from tools.testkit_programs import programs
 
@@ -26,7 +26,7 @@ PATIENCE = 60.0
 
 @pytest.fixture
 def one(tmp_path: Path) -> Iterator[LocalCluster]:
-    with LocalCluster(ours(), tmp_path, 1, QUICK) as cluster:
+    with LocalCluster(traceable(ours()), tmp_path, 1, QUICK) as cluster:
         cluster.wait_healthy()
         yield cluster
 

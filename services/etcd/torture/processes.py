@@ -14,13 +14,19 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tools import ports
 from tools.errors import StrakeError
 
 _POLL = 0.02
+_SET_PTRACER = """\
+import ctypes, os, sys
+PR_SET_PTRACER = 0x59616D61
+ctypes.CDLL(None).prctl(PR_SET_PTRACER, ctypes.c_ulong(os.getppid()), 0, 0, 0)
+os.execv(sys.argv[1], sys.argv[1:])
+"""
 
 
 class ClusterError(StrakeError):
@@ -40,6 +46,14 @@ def ours() -> Program:
     """This repository's server, under the running interpreter."""
     env = {"PYTHONPATH": os.pathsep.join(filter(None, sys.path)), "PYTHONDONTWRITEBYTECODE": "1"}
     return Program("strake", (sys.executable, "-m", "services.etcd.server"), env)
+
+
+def traceable(program: Program) -> Program:
+    """The same, open to a strace that this process starts beside it.
+
+    Under Yama, which Ubuntu and Arch switch on, only ancestors may attach otherwise.
+    """
+    return replace(program, argv=(sys.executable, "-c", _SET_PTRACER, *program.argv))
 
 
 def from_work_tree() -> Program:
