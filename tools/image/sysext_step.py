@@ -81,7 +81,8 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
     if name in step.inputs:
         ours = step.inputs[name]
         apply.overlay(tree, from_directory(ours / "overlay", "overlay"))
-        apply.settle(tree, config.parse(textfile.read(ours / "tree.toml"), f"{name}/tree.toml"))
+        if (links := ours / "tree.toml").exists():
+            apply.settle(tree, config.parse(textfile.read(links), f"{name}/tree.toml"))
     brand = load_brand(step.inputs["brand"])
     apply.overlay(tree, [release_file(name, brand.id, load_version(step.inputs["version"]).build)])
     base = step.inputs["base"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import os
 from pathlib import Path
+from subprocess import PIPE, Popen
 
 import pytest
 
@@ -115,3 +116,25 @@ def test_sudo_says_where_a_command_is(tmp_path: Path, typed: str, said: str) -> 
     script = script.replace("/usr/lib/command-not-found", str(hints))
     argv = ["bash", "--norc", "-ic", f"PATH={tmp_path}:/usr/bin:/bin\n{script}\n{typed}"]
     assert run(argv, check=False).text == said
+
+
+@pytest.mark.parametrize(
+    ("words", "status", "shown"),
+    [
+        ("{name}", 0, "{high} {low}"),
+        ("-x /usr/bin/{name}", 0, "{high} {low}"),
+        ("-s {name}", 0, "{high}"),
+        ("-o %PPID,{high} {name}", 0, "{low}"),
+        ("-q {name}", 0, ""),
+        ("{name}x", 1, ""),
+        ("", 1, ""),
+    ],
+)
+def test_pidof_finds_processes_by_name(tmp_path: Path, words: str, status: int, shown: str) -> None:
+    program = tmp_path / f"p{os.getpid()}"
+    program.symlink_to("/bin/sh")
+    with Popen([program], stdin=PIPE) as one, Popen([program], stdin=PIPE) as other:
+        low, high = sorted((one.pid, other.pid))
+        values = {"name": program.name, "low": low, "high": high}
+        done = run(["sh", OVERLAY / "usr/bin/pidof", *words.format(**values).split()], check=False)
+    assert (done.returncode, done.text.strip()) == (status, shown.format(**values))

@@ -161,6 +161,12 @@ echo 'AllowUsers core' | sudo tee /etc/ssh/sshd_config
 sudo systemctl restart sshd.socket
 ssh -i given -o BatchMode=yes -o StrictHostKeyChecking=no 127.0.0.1 echo still in
 sudo cp sshd_config /etc/ssh/sshd_config"""
+_FIREWALL = """\
+*filter
+-A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+-A INPUT -p tcp -m tcp --dport 4001 -j DROP
+COMMIT
+"""
 _GONE = "LABEL=gone /var/gone ext4 defaults,x-systemd.device-timeout=5s 0 2\n"
 
 
@@ -311,6 +317,7 @@ STEPS = (
     Step("a time zone", "sudo timedatectl set-timezone America/New_York\ndate +%Z", "^E[SD]T$"),
     Step("a language", "sudo localectl set-locale LANG=C.UTF-8\nlocalectl", r"LANG=C\.UTF-8"),
     Step("a line in the journal", "logger -t me hello\njournalctl --no-pager -t me", "hello"),
+    Step("the number of a process", "pidof systemd", r"\b1$"),
     Step("root, as on Fedora", "run0 id -u", r"^0\b"),
     Step("what Kubernetes asks for", _KUBERNETES, r"^loaded$(?s:.*)^net\.ipv4\.ip_forward = 1$"),
     Step("a tool that is not there", "bash -ic 'jq .'", "toolbox jq"),
@@ -323,6 +330,12 @@ _SETTLED = "systemctl is-system-running --wait"
 NEXT_DAYS = (
     # Swap is the computer's own, also of systems in namespaces.
     Step("no swap, as Kubernetes wants it", "sudo swapoff -a && swapon", r"\A\Z"),
+    Step(
+        "a firewall",
+        "sudo systemctl enable --now iptables-restore.service\nsudo iptables -S INPUT",
+        "--dport 4001 -j DROP",
+        ("/var/lib/iptables/rules-save", _FIREWALL),
+    ),
     Step(
         "work for the night",
         "sudo systemctl enable hello.service lost.service\n"
@@ -341,6 +354,7 @@ NEXT_DAYS = (
         "cat /run/motd.d/*",
         r"lost\.service needs flanneld\.service",
     ),
+    Step("the firewall is back", "sudo iptables-save", "--dport 4001 -j DROP"),
     Step("no unit waited for itself", "sudo journalctl -q -t systemd -g 'ordering cycle'", r"\A\Z"),
     Step(
         "a disk that is gone",
