@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, cast
+from typing import BinaryIO
 from uuid import UUID
 
 from services.update.agent import slots
@@ -78,8 +78,8 @@ class Machine:
 
     def look(self) -> slots.Disk:
         """What the disk says now."""
-        with self._table() as table:
-            parts = [part for part in table.partitions if part.label.startswith(_SLOT)]
+        table = PartitionTable(self._place.disk)
+        parts = [part for part in table.partitions if part.label.startswith(_SLOT)]
         found = tuple(slots.Slot(part.label, part.uuid, part.size) for part in parts)
         if len(found) != 2 or all(slot.partition != self.running.partition for slot in found):
             raise UnsupportedError(
@@ -107,18 +107,16 @@ class Machine:
             case slots.Blank(slot):
                 self._name(slot, slots.UNFINISHED)
             case slots.Fill(slot):
-                with self.slot(slot.label, "r+b") as device:
+                with self._partition(slot.label).open("r+b", buffering=_CHUNK) as device:
                     write(device)
                 with kernel.open("rb") as image:
                     verity = Verity.of_command_line(kernel_image.command_line(image))
                 self._name(slot, verity.partition)
         sync_directory(self._images)
 
-    @contextmanager
-    def slot(self, label: str, mode: str = "rb") -> Iterator[BinaryIO]:
-        """A slot as a file of its partition."""
-        with self._partition(label).open(mode, buffering=_CHUNK) as device:
-            yield cast(BinaryIO, device)
+    def slot(self, label: str) -> BinaryIO:
+        """A slot as a file of its partition, to be read."""
+        return self._partition(label).open("rb", buffering=_CHUNK)
 
     @property
     def running_slot(self) -> str:
@@ -141,9 +139,11 @@ class Machine:
         return self._images / entry.file if entry else None
 
     def _partition(self, label: str) -> Path:
-        with self._table() as table:
-            number = next(part.number for part in table.partitions if part.label == label)
-        return self._place.partition(number)
+        return self._place.partition(self._number(label))
+
+    def _number(self, label: str) -> int:
+        table = PartitionTable(self._place.disk)
+        return next(part.number for part in table.partitions if part.label == label)
 
     @property
     def _images(self) -> Path:
@@ -172,17 +172,7 @@ class Machine:
             part.unlink(missing_ok=True)
 
     def _name(self, slot: slots.Slot, partition: UUID) -> None:
-        with self._table() as table:
-            number = next(part.number for part in table.partitions if part.label == slot.label)
-            table.rename(number, partition)
-
-    @contextmanager
-    def _table(self) -> Iterator[PartitionTable]:
-        handle = os.open(self._place.disk, os.O_RDWR | os.O_CLOEXEC)
-        try:
-            yield PartitionTable(handle)
-        finally:
-            os.close(handle)
+        PartitionTable(self._place.disk).rename(self._number(slot.label), partition)
 
 
 def _rename(old: Path, new: Path) -> None:

@@ -11,6 +11,7 @@ import binascii
 import os
 import struct
 from dataclasses import dataclass, replace
+from pathlib import Path
 from uuid import UUID
 
 from services.update.errors import UnsupportedError
@@ -57,22 +58,27 @@ class _Copy:
 
 
 class PartitionTable:
-    """The table of an open disk.
+    """The table of a disk.
+
+    The disk is opened for writing only to write: whenever such a handle is closed, udev probes all
+    partitions again, and it does not wait for others as an update does.
 
     Raises:
         UnsupportedError: the disk has none that is whole.
     """
 
-    def __init__(self, disk: int) -> None:
+    def __init__(self, disk: Path) -> None:
         self._disk = disk
-        self._last = os.lseek(disk, 0, os.SEEK_END) // SECTOR - 1
-        first, second = self._read(1), self._read(self._last)
+        with disk.open("rb", buffering=0) as file:
+            self._last = file.seek(0, os.SEEK_END) // SECTOR - 1
+            first, second = self._read(file.fileno(), 1), self._read(file.fileno(), self._last)
         found = first or second
         if found is None:
             raise UnsupportedError("the disk has no whole GUID partition table")
         self._table = found
         if first is None or second is None:
-            self._write(at_end=first is not None)
+            with disk.open("r+b", buffering=0) as file:
+                self._write(file.fileno(), at_end=first is not None)
 
     @property
     def partitions(self) -> tuple[Partition, ...]:
@@ -97,22 +103,23 @@ class PartitionTable:
         self._table = replace(
             self._table, entries=entries[:at] + uuid.bytes_le + entries[at + 16 :]
         )
-        self._write(at_end=True)
-        self._write(at_end=False)
+        with self._disk.open("r+b", buffering=0) as file:
+            self._write(file.fileno(), at_end=True)
+            self._write(file.fileno(), at_end=False)
 
-    def _read(self, sector: int) -> _Copy | None:
-        head = os.pread(self._disk, _HEADER.size, sector * SECTOR)
+    def _read(self, disk: int, sector: int) -> _Copy | None:
+        head = os.pread(disk, _HEADER.size, sector * SECTOR)
         if len(head) < _HEADER.size or not head.startswith(_SIGNATURE):
             return None
         fields = _HEADER.unpack(head)
         at, count, size = fields[10], fields[11], fields[12]
         if count * size > _LARGEST or size < _LABEL.stop or fields[5] != sector:
             return None
-        entries = os.pread(self._disk, count * size, at * SECTOR)
+        entries = os.pread(disk, count * size, at * SECTOR)
         copy = _Copy(fields, entries)
         return copy if len(entries) == count * size and copy.header() == head else None
 
-    def _write(self, *, at_end: bool) -> None:
+    def _write(self, disk: int, *, at_end: bool) -> None:
         sectors = -(-len(self._table.entries) // SECTOR)
         if at_end:
             copy = self._table.moved(self._last, 1, self._last - sectors)
@@ -121,7 +128,5 @@ class PartitionTable:
             copy = self._table.moved(1, self._last, 2)
             parts = [(1, copy.header().ljust(SECTOR, b"\0") + copy.entries)]
         for sector, data in parts:
-            os.pwrite(
-                self._disk, data.ljust(-(-len(data) // SECTOR) * SECTOR, b"\0"), sector * SECTOR
-            )
-        os.fsync(self._disk)
+            os.pwrite(disk, data.ljust(-(-len(data) // SECTOR) * SECTOR, b"\0"), sector * SECTOR)
+        os.fsync(disk)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from uuid import UUID
@@ -20,7 +20,7 @@ NEW = UUID(int=77)
 
 
 @pytest.fixture
-def disk(tmp_path: Path) -> Iterator[int]:
+def disk(tmp_path: Path) -> Path:
     parts = tuple(
         gpt.Partition(UUID(int=1), UUID(int=10 + at), 100 * at, 100 * at + 99, f"PART-{at}")
         for at in (1, 2, 3, 4, 5)
@@ -28,18 +28,16 @@ def disk(tmp_path: Path) -> Iterator[int]:
     start, end = gpt.encode(gpt.Table(UUID(int=9), SECTORS, parts))
     path = tmp_path / "disk"
     path.write_bytes(start.ljust(SECTORS * gpt.SECTOR - len(end), b"\0") + end)
-    handle = os.open(path, os.O_RDWR)
-    yield handle
-    os.close(handle)
+    return path
 
 
-def seen(disk: int) -> dict[str, UUID]:
+def seen(disk: Path) -> dict[str, UUID]:
     """What the kernel sees."""
-    start = os.pread(disk, gpt.FIRST_USABLE * gpt.SECTOR, 0)
+    start = disk.read_bytes()[: gpt.FIRST_USABLE * gpt.SECTOR]
     return {part.label: part.uuid for part in gpt.decode(start, SECTORS).partitions}
 
 
-def test_a_partition_gets_another_uuid(disk: int) -> None:
+def test_a_partition_gets_another_uuid(disk: Path) -> None:
     before = seen(disk)
     table = PartitionTable(disk)
     assert [(p.number, p.label, p.start, p.size) for p in table.partitions][2] == (
@@ -48,17 +46,18 @@ def test_a_partition_gets_another_uuid(disk: int) -> None:
     )
     table.rename(3, NEW)
     assert seen(disk) == before | {"PART-3": NEW}
-    os.pwrite(disk, bytes(512), 512)  # the first copy is lost
+    with disk.open("r+b") as file:
+        os.pwrite(file.fileno(), bytes(512), 512)  # the first copy is lost
     assert PartitionTable(disk).partitions[2].uuid == NEW
     assert seen(disk) == before | {"PART-3": NEW}  # and mended
 
 
-def test_a_cut_leaves_a_whole_copy(disk: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_cut_leaves_a_whole_copy(disk: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After each number of written sectors, the old or the new name is there, and it goes on."""
-    before = os.pread(disk, SECTORS * 512, 0)
+    before = disk.read_bytes()
     write = os.pwrite
     for left in range(68):
-        os.pwrite(disk, before, 0)
+        disk.write_bytes(before)
         budget = [left]
 
         def cut(handle: int, data: bytes, at: int, budget: list[int] = budget) -> int:
@@ -81,5 +80,15 @@ def test_a_cut_leaves_a_whole_copy(disk: int, monkeypatch: pytest.MonkeyPatch) -
 def test_a_disk_without_a_table(tmp_path: Path) -> None:
     path = tmp_path / "blank"
     path.write_bytes(bytes(1 << 20))
-    with path.open("r+b") as file, pytest.raises(UnsupportedError):
-        PartitionTable(file.fileno())
+    with pytest.raises(UnsupportedError):
+        PartitionTable(path)
+
+
+def test_udev_is_woken_by_a_change_and_not_by_a_look(disk: Path) -> None:
+    libc, in_close_write = ctypes.CDLL(None), 8
+    with open(libc.inotify_init1(os.O_NONBLOCK), "rb", buffering=0) as events:
+        libc.inotify_add_watch(events.fileno(), bytes(disk), in_close_write)
+        table = PartitionTable(disk)
+        assert not events.read(1024)
+        table.rename(2, NEW)
+        assert events.read(1024)
