@@ -229,12 +229,16 @@ def _check(site: Site, entry: Entry) -> Iterator[str]:
         yield f'<pre>echo "{file.sha256}  {escape(file.name)}" | sha256sum --check</pre>'
         page = release_address(entry.channel, entry.version)
         yield f'<p class="small"><a href="{page}#files">SHA-256 of every file</a></p>'
-    place = site.address or site.face.servers.get(entry.channel, "")
-    yield "<p>That all of it is as it was signed, from a clone of the sources:</p>"
-    command = f"./strake verify {escape(place) or 'ADDRESS'}"
-    if site.face.brand != DEFAULT_BRAND:
-        command += f" --brand {escape(site.face.brand)}"
-    yield f"<pre>{command}</pre></section>"
+    if site.face.brand == DEFAULT_BRAND:
+        place = site.address or site.face.servers.get(entry.channel, "")
+        yield "<p>That all of it is as it was signed, from a clone of the sources:</p>"
+        yield f"<pre>./strake verify {escape(place) or 'ADDRESS'}</pre>"
+    else:  # A vendor's customers have no clone, and its page names no base.
+        yield (
+            "<p>Every file is signed, and machines take no other update. Any client of The Update "
+            "Framework checks that, beginning with <code>metadata/1.root.json</code>.</p>"
+        )
+    yield "</section>"
 
 
 def _all(site: Site) -> Iterator[str]:

@@ -88,6 +88,16 @@ def test_a_visitor_is_told_what_to_do(repository: Repository) -> None:
     assert places == sorted(places)
 
 
+def test_a_vendors_page_names_no_command_of_the_base(repository: Repository) -> None:
+    def write(state: State) -> None:
+        publish.write(repository.store, state, replace(FACE, brand="acme"), {})
+
+    refresh(Repository(repository.store.directory, repository.keys, write), NOW)
+    text = pages(repository)["index.html"].text
+    assert "./strake" not in text and "metadata/1.root.json" in text
+    assert (repository.store.directory / "metadata/1.root.json").is_file()
+
+
 def test_pages_need_nothing_else_and_run_nothing(repository: Repository) -> None:
     for page in pages(repository).values():
         assert not {each.tag for each in page.elements} & {"script", "iframe", "object", "form"}
