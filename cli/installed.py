@@ -10,6 +10,7 @@ from __future__ import annotations
 import importlib
 import os
 import sys
+import sysconfig
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -33,9 +34,15 @@ class NoProductError(StrakeError):
 
 
 def _start(program: Program, arguments: list[str]) -> None:
-    if program.compiled and os.environ.get("STRAKE_COMPILED") == "yes":
+    wanted = os.environ.get("STRAKE_COMPILED")
+    if program.compiled and wanted == "yes":
         _run_from_tree(sys.argv[1:])
-    sys.exit(importlib.import_module(program.module).main(arguments))
+    module = importlib.import_module(program.module)
+    serves = program.compiled and not {"-h", "--help", "--version"} & set(arguments)
+    interpreted = serves and not module.NATIVE.is_dir()
+    if interpreted and not wanted and sysconfig.get_platform() == "linux-x86_64":
+        click.echo("note: this package runs at half speed; STRAKE_COMPILED=yes compiles", err=True)
+    sys.exit(module.main(arguments))
 
 
 def _print_version(ctx: click.Context, option: click.Parameter, wanted: bool) -> None:

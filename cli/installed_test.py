@@ -51,6 +51,7 @@ CALLS = {
     "help there has all commands": ("acme", "--help", "tree --help\n"),
     "programs are the package's": ("acme", "run --help", "A node of an etcd cluster"),
     "so is the version": ("acme", "--version", "strake 1.2.3\n"),
+    "a pure one says what is quicker": (".", "run etcd --nope", "STRAKE_COMPILED=yes"),
 }
 
 
