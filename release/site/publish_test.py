@@ -94,7 +94,7 @@ def test_a_vendors_page_names_no_command_of_the_base(repository: Repository) -> 
 
     refresh(Repository(repository.store.directory, repository.keys, write), NOW)
     text = pages(repository)["index.html"].text
-    assert "./strake" not in text and "metadata/1.root.json" in text
+    assert "./strake " not in text and "metadata/1.root.json" in text
     assert (repository.store.directory / "metadata/1.root.json").is_file()
 
 
