@@ -7,7 +7,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from threading import Thread
 from typing import Any
@@ -145,3 +145,19 @@ def test_a_learner_alone_says_what_it_is() -> None:
 
     with learner() as target:
         asyncio.run(put(target))
+
+
+def test_a_lease_outlives_a_member_that_goes_between_two_renewals(good: str) -> None:
+    async def play(member: ExitStack) -> None:
+        first = member.enter_context(serve()).target
+        for target in (first, good):
+            async with Client(ClientConfig((target,), timeout=SECONDS)) as etcd:
+                await etcd.leases.grant(12, lease_id=7)
+        async with Client(ClientConfig((first, good), timeout=SECONDS)) as etcd:
+            renewals = etcd.leases.keep_alive(7)
+            await anext(renewals)
+            await asyncio.to_thread(member.close)
+            assert (await anext(renewals)).ttl == 12
+
+    with ExitStack() as member:
+        asyncio.run(play(member))

@@ -122,7 +122,8 @@ class Leases:
         limit = ANSWER_TIMEOUT_S if expires is None else (expires - now) / 2
         try:
             async with asyncio.timeout(limit):
-                await stream.call.write(pb.LeaseKeepAliveRequest(ID=lease_id))
+                if not stream.call.done():  # else reading says why it has ended
+                    await stream.call.write(pb.LeaseKeepAliveRequest(ID=lease_id))
                 answer = await stream.call.read()
         except TimeoutError:
             answer = grpc.aio.EOF

@@ -57,6 +57,8 @@ _NEVER_SENT = (
 """How gRPC's core words an UNAVAILABLE of a request that did not leave."""
 _REFUSED_AT_ONCE = frozenset({NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNERS})
 """What a member says before it does anything."""
+_WRITE_FAILED = "Internal error from Core"
+"""What gRPC puts in place of the real status when a stream ends while a message is being sent."""
 
 
 def judge(effect: Effect, status: grpc.StatusCode, text: str, alone: bool = False) -> Verdict:
@@ -70,7 +72,7 @@ def judge(effect: Effect, status: grpc.StatusCode, text: str, alone: bool = Fals
         return Verdict.FAIL
     if text in _TOKEN_TEXTS:
         return Verdict.RENEW_TOKEN
-    if status is grpc.StatusCode.UNAVAILABLE:
+    if status is grpc.StatusCode.UNAVAILABLE or text == _WRITE_FAILED:
         at_once = text in _REFUSED_AT_ONCE or text.startswith(_NEVER_SENT)
         if effect is Effect.REPEATABLE or at_once:
             return Verdict.ELSEWHERE
