@@ -9,7 +9,7 @@ the same.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from services.etcd.api import internal_pb2, rpc_pb2
 from services.etcd.api.requests import parser, reader
@@ -279,11 +279,12 @@ _parse_range = parser(rpc_pb2.RangeRequest)
 _SERIALIZABLE: Final = b"\x38\x01"
 
 
-class Range(NamedTuple):
-    """A RangeRequest."""
+class Range:
+    """A RangeRequest. A class by hand because one is made per read: it compiles."""
 
-    query: RangeQuery
-    serializable: bool = False
+    def __init__(self, query: RangeQuery, serializable: bool = False) -> None:
+        self.query: Final = query
+        self.serializable: Final = serializable
 
 
 def read_range(raw: bytes) -> Range:

@@ -12,6 +12,8 @@ from services.etcd.api.requests import parser
 from services.etcd.auth.model import NOBODY, AuthInfo
 from services.etcd.mvcc.record import varint
 
+FIELDS = attrgetter("query", "serializable")
+
 INT64 = st.integers(-(2**63), 2**63 - 1)
 UINT64 = st.integers(0, 2**64 - 1)
 KEY = st.binary(max_size=300)
@@ -81,7 +83,7 @@ def test_put_of_any_bytes(raw: bytes) -> None:
 @example(rpc_pb2.RangeRequest(key=b"k", serializable=True))
 @example(rpc_pb2.RangeRequest(key=b"k\x38\x01"))
 def test_range(request: rpc_pb2.RangeRequest) -> None:
-    assert wire.read_range(request.SerializeToString()) == wire.range_of(request)
+    assert FIELDS(wire.read_range(request.SerializeToString())) == FIELDS(wire.range_of(request))
 
 
 @given(st.binary(max_size=30))
@@ -92,7 +94,7 @@ def test_range_of_any_bytes(raw: bytes) -> None:
         with pytest.raises(DecodeError):
             wire.read_range(raw)
     else:
-        assert wire.read_range(raw) == expected
+        assert FIELDS(wire.read_range(raw)) == FIELDS(expected)
 
 
 @given(st.lists(st.one_of(UINT64, st.integers(0, 2**15), st.integers(2**40, 2**40 + 5))))

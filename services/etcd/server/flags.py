@@ -7,8 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from services.etcd.server.errors import OptionError
 from services.etcd.server.options import BY_NAME, OPTIONS, Option, Support, defaults
 
@@ -108,6 +106,8 @@ def _read_flags(argv: Sequence[str]) -> dict[str, str]:
 
 
 def _read_file(path: Path) -> Parsed:
+    import yaml  # here: most nodes have no such file, and would keep a megabyte for it
+
     try:
         content = yaml.safe_load(path.read_text()) or {}
     except OSError as error:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple
 
 from services.etcd.raft.errors import SnapshotUnavailableError
 from services.etcd.raft.model import Entry, HardState, Message, Snapshot
@@ -71,11 +70,11 @@ class LogStorage(MemoryStorage):
         del self._entries[max(0, index - self._before) :]
 
 
-class _Batch(NamedTuple):
+class _Batch:
     """What one write makes durable."""
 
-    messages: tuple[Message, ...]
-    done: Callable[[], None] | None
+    def __init__(self, messages: tuple[Message, ...], done: Callable[[], None] | None) -> None:
+        self.messages, self.done = messages, done
 
 
 class WalWriter:

@@ -216,12 +216,11 @@ class _Segment:
             raise StorageFailed(self.files.path(self.head.name), error) from error
 
 
-@dataclass(frozen=True, slots=True)
 class Write:
     """A batch that was laid out: where each piece goes, if any. `size` counts its bytes."""
 
-    pieces: tuple[tuple[_Segment, int, bytes], ...]
-    size: int
+    def __init__(self, pieces: tuple[tuple[_Segment, int, bytes], ...], size: int) -> None:
+        self.pieces, self.size = pieces, size
 
     def carry_out(self) -> None:
         """Write and sync. Raises StorageFailed; then nothing may be written any more."""
