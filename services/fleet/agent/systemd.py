@@ -5,20 +5,26 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
-from jeepney import DBusAddress, HeaderFields, MatchRule, Message, MessageType, new_method_call
-from jeepney.bus_messages import message_bus
-from jeepney.io.asyncio import DBusRouter, open_dbus_router
-from jeepney.io.common import RouterClosed
+from dbus_fast import AuthError, BusType, DBusError, Message, MessageType
+from dbus_fast.aio import MessageBus
 
 from tools.errors import StrakeError
 
 _NAME = "org.freedesktop.systemd1"
 _PATH = "/org/freedesktop/systemd1"
-_MANAGER = DBusAddress(_PATH, _NAME, f"{_NAME}.Manager")
+_MANAGER = (_NAME, _PATH, f"{_NAME}.Manager")
+_BUS = ("org.freedesktop.DBus", "/org/freedesktop/DBus", "org.freedesktop.DBus")
+_PROPERTIES = "org.freedesktop.DBus.Properties"
+_CHANGES = (
+    f"type='signal',interface='{_PROPERTIES}',member='PropertiesChanged',"
+    f"path_namespace='{_PATH}/unit',arg0='{_NAME}.Unit'"
+)
+_IN_FLIGHT = 32
+"""dbus-fast takes a full socket for a broken one, and the bus lets only 128 calls wait."""
 _SIGKILL = 9
 
 
@@ -33,6 +39,9 @@ class SystemdError(StrakeError):
 class BusError(StrakeError):
     """The message bus cannot be reached, or has ended."""
 
+    def __init__(self, message: str = "the message bus has ended") -> None:
+        super().__init__(message, "systemctl status dbus")
+
 
 @dataclass(frozen=True, slots=True)
 class UnitStatus:
@@ -46,8 +55,9 @@ class UnitStatus:
 class Systemd:
     """Its methods raise SystemdError and BusError."""
 
-    def __init__(self, router: DBusRouter) -> None:
-        self._router = router
+    def __init__(self, bus: MessageBus) -> None:
+        self._bus = bus
+        self._in_flight = asyncio.Semaphore(_IN_FLIGHT)
         self._reloading = asyncio.Lock()
         self._asked = self._done = 0
 
@@ -95,11 +105,9 @@ class Systemd:
             (path,) = await self._call("GetUnit", "s", name)
         except SystemdError:
             return False
-        unit = DBusAddress(path, _NAME, "org.freedesktop.DBus.Properties")
-        ((_, stale),) = await self._send(
-            new_method_call(unit, "Get", "ss", (f"{_NAME}.Unit", "NeedDaemonReload"))
-        )
-        return bool(stale)
+        unit = (_NAME, path, _PROPERTIES)
+        (stale,) = await self._call("Get", "ss", f"{_NAME}.Unit", "NeedDaemonReload", to=unit)
+        return bool(stale.value)
 
     async def reload(self) -> None:
         """Have all files read again. Who asks while that is done shares the next time."""
@@ -110,36 +118,38 @@ class Systemd:
                 await self._call("Reload")
                 self._done = now
 
-    async def _call(self, member: str, signature: str = "", *values: object) -> tuple[Any, ...]:
-        return await self._send(new_method_call(_MANAGER, member, signature or None, values))
-
-    async def _send(self, message: Message) -> tuple[Any, ...]:
-        try:
-            answer = await self._router.send_and_get_reply(message)
-        except (RouterClosed, OSError) as error:
-            raise BusError("the message bus has ended", "systemctl status dbus") from error
-        if answer.header.message_type is MessageType.error:
-            name = answer.header.fields.get(HeaderFields.error_name, "")
+    async def _call(
+        self, member: str, signature: str = "", *values: object, to: tuple[str, str, str] = _MANAGER
+    ) -> tuple[Any, ...]:
+        answer, call = None, Message(*to, member, signature=signature, body=list(values))
+        async with self._in_flight:
+            if self._bus.connected:
+                with suppress(OSError, EOFError):
+                    answer = await self._bus.call(call)
+        if answer is None:
+            raise BusError
+        if answer.message_type is MessageType.ERROR:
+            name = answer.error_name or ""
             raise SystemdError(name, str(answer.body[0]) if answer.body else name)
         return tuple(answer.body)
 
     async def watch(self, changed: Callable[[str], None]) -> None:
         """Tell the name of each unit that changes, for as long as this runs; "" when it begins."""
-        rule = MatchRule(
-            type="signal",
-            interface="org.freedesktop.DBus.Properties",
-            member="PropertiesChanged",
-            path_namespace=f"{_PATH}/unit",
-        )
-        rule.add_arg_condition(0, f"{_NAME}.Unit")
-        queue: asyncio.Queue[Message] = asyncio.Queue()
-        with self._router.filter(rule, queue=queue):
-            await self._send(message_bus.AddMatch(rule))
+
+        def heard(message: Message) -> None:
+            if message.member == "PropertiesChanged" and message.path:
+                changed(unescaped(message.path))
+
+        self._bus.add_message_handler(heard)
+        try:
+            await self._call("AddMatch", "s", _CHANGES, to=_BUS)
             await self._call("Subscribe")
             changed("")
-            while True:
-                message = await queue.get()
-                changed(unescaped(message.header.fields[HeaderFields.path]))
+            with suppress(OSError, EOFError):
+                await self._bus.wait_for_disconnect()
+            raise BusError
+        finally:
+            self._bus.remove_message_handler(heard)
 
 
 def unescaped(path: str) -> str:
@@ -153,11 +163,11 @@ def unescaped(path: str) -> str:
 async def connected() -> AsyncIterator[Systemd]:
     """The manager of this machine. Raises BusError."""
     try:
-        opened = open_dbus_router("SYSTEM")
-        router = await opened.__aenter__()
-    except (OSError, EOFError, KeyError) as error:
-        raise BusError(f"cannot reach the message bus: {error}", "systemctl status dbus") from error
+        bus = await MessageBus(bus_type=BusType.SYSTEM).connect()
+    except (OSError, EOFError, AuthError, DBusError) as error:
+        raise BusError(f"cannot reach the message bus: {error}") from error
     try:
-        yield Systemd(router)
+        yield Systemd(bus)
     finally:
-        await opened.__aexit__(None, None, None)
+        if bus.connected:
+            bus.disconnect()
