@@ -14,7 +14,7 @@ from pathlib import Path
 from services.etcd.compiled_modules import MODULES, SOURCES
 from tools.build_cache import installed, key, once
 from tools.errors import StrakeError
-from tools.native import build, compiler, install
+from tools.native import build, compiler, install, interpreters
 from tools.workspace import NAMED_CACHE
 
 LOCK = "3rdparty/python/mypyc.lock"
@@ -47,15 +47,25 @@ def prepare(root: Path, cache: Path, env: Mapping[str, str] = os.environ) -> Pat
     return target
 
 
-def make(root: Path, cache: Path, sources: Path, modules: Sequence[str], target: Path) -> None:
+def make(
+    root: Path,
+    cache: Path,
+    sources: Path,
+    modules: Sequence[str],
+    target: Path,
+    python: interpreters.Interpreter = interpreters.OWN,
+) -> None:
     """Compile modules of any sources with the locked compilers of the tree at `root`.
 
     Raises:
         StrakeError: the compilers cannot be had, or refused.
     """
-    locked = compiler.locked_compiler(root, cache / "named" / NAMED_CACHE)
-    mypyc = installed(root / LOCK, cache / "mypyc", "the compiler of Python modules")
-    print("compiling the server's busiest modules (once, half a minute)", file=sys.stderr)
+    locked = compiler.locked_compiler(root, cache / "named" / NAMED_CACHE, python)
+    mypyc = installed(
+        root / LOCK, cache / "mypyc", "the compiler of Python modules", python.version
+    )
+    what = f"the server's busiest modules for Python {python.version}"
+    print(f"compiling {what} (once, half a minute)", file=sys.stderr)
     build(sources, modules, mypyc, locked, target)
 
 

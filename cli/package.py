@@ -15,10 +15,11 @@ from services.etcd.compiled_modules import MODULES
 from tools.build_cache import key, once
 from tools.files import sha256, write
 from tools.native import compiler
+from tools.native.interpreters import Interpreter, installed_interpreter
 from tools.wheel import contents
 from tools.wheel.names import installed_name
 from tools.wheel.tree import packed
-from tools.workspace import cache_dir, repo_root
+from tools.workspace import cache_dir, repo_root, store_dir
 
 
 @click.command()
@@ -28,21 +29,30 @@ from tools.workspace import cache_dir, repo_root
     type=Place(file_okay=False),
     help="Where to put them.  [default: dist/python]",
 )
-def package(pure: bool, directory: Path | None) -> None:
+@click.option(
+    "--python",
+    type=Place(exists=True, dir_okay=False),
+    help="Compile for this interpreter instead, with its own headers.",
+)
+def package(pure: bool, directory: Path | None, python: Path | None) -> None:
     """Make Python packages of the services, and list them: wheels, and the sources.
 
     \b
     strake             etcd, its client as strake.etcd, fleetctl, and the command strake
     strake_programs    etcd, etcdctl, etcdutl and fleetctl as commands of these names
 
-    Of strake there are two: one for every machine, and one for CPython 3.11 on x86-64 whose nodes
-    are twice as fast. The same commit gives the same bytes, and each cut publishes them, signed.
+    Of strake there are two: one for every machine, and one for CPython 3.11 and 3.13 on x86-64
+    whose nodes are twice as fast. The same commit gives the same bytes, and each cut publishes
+    them, signed.
     """
-    for path in make_packages(directory, pure=pure):
+    interpreter = installed_interpreter(str(python)) if python else None
+    for path in make_packages(directory, pure=pure, python=interpreter):
         click.echo(f"{sha256(path)}  {path.stat().st_size:>12}  {path}")
 
 
-def make_packages(directory: Path | None = None, *, pure: bool = False) -> list[Path]:
+def make_packages(
+    directory: Path | None = None, *, pure: bool = False, python: Interpreter | None = None
+) -> list[Path]:
     """Write the packages of this tree, and return their paths.
 
     Raises:
@@ -52,7 +62,9 @@ def make_packages(directory: Path | None = None, *, pure: bool = False) -> list[
     strake = contents.strake(root, prepare(root, cache), packed(root))
     wheels = [strake.pure(), contents.programs(root).pure(), contents.sources(root, strake)]
     if not pure:
-        wheels.append(strake.native(_compiled(strake, root, cache)))
+        pythons = (python,) if python else compiler.locked_interpreters(root, store_dir())
+        made = {one.version: _compiled(strake, one, root, cache) for one in pythons}
+        wheels.append(strake.native(made))
     if directory is None:
         directory = root / "dist" / PACKAGES
         for older in directory.glob("strake[-_]*"):
@@ -63,7 +75,7 @@ def make_packages(directory: Path | None = None, *, pure: bool = False) -> list[
     return [directory / wheel.name for wheel in wheels]
 
 
-def _compiled(strake: contents.Package, root: Path, cache: Path) -> Path:
+def _compiled(strake: contents.Package, python: Interpreter, root: Path, cache: Path) -> Path:
     """The directory with the compiled modules of a package, made once per content."""
     sources = {
         name: data
@@ -73,6 +85,7 @@ def _compiled(strake: contents.Package, root: Path, cache: Path) -> Path:
     }
     parts = [name.encode() + b"\0" + data for name, data in sources.items()]
     parts += [(root / lock).read_bytes() for lock in (compiled.LOCK, compiler.LOCK)]
+    parts += [python.version.encode(), bytes(python.headers)]
     target = cache / "compiled" / key(parts)
 
     def make(draft: Path) -> None:
@@ -82,7 +95,7 @@ def _compiled(strake: contents.Package, root: Path, cache: Path) -> Path:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(data)
             modules = [installed_name(module) for module in MODULES]
-            compiled.make(root, cache, Path(work), modules, draft)
+            compiled.make(root, cache, Path(work), modules, draft, python)
 
     once(target, make)
     return target

@@ -56,14 +56,16 @@ def _make(target: Path, make: Callable[[Path], None]) -> None:
         shutil.rmtree(draft, ignore_errors=True)
 
 
-def installed(lock: Path, place: Path, what: str) -> Path:
+def installed(lock: Path, place: Path, what: str, python: str = "") -> Path:
     """The directory below `place` that holds a lock's packages, installed at the first use.
+
+    `python` is the version of CPython that they are for, if not this one.
 
     Raises:
         KeptError: they cannot be written.
         ProgramError: pip cannot get them.
     """
-    target = place / key([lock.read_bytes()])
+    target = place / key([lock.read_bytes() + python.encode()])
 
     def install(draft: Path) -> None:
         print(f"installing {what} (once)", file=sys.stderr)
@@ -71,6 +73,7 @@ def installed(lock: Path, place: Path, what: str) -> Path:
             [
                 *(sys.executable, "-m", "pip", "install", "-qq", "--disable-pip-version-check"),
                 *("--require-hashes", "--no-deps", "--only-binary", ":all:"),
+                *(("--python-version", python) if python else ()),
                 *("--target", str(draft), "-r", str(lock)),
             ],
             env={**network_env(), **pip_env()},

@@ -66,7 +66,7 @@ class Pin:
 TARGETS = tuple(
     Target(python, machine)
     for machine in ("x86_64", "aarch64")
-    for python in ("3.11", "3.12", "3.13")
+    for python in ("3.11", "3.12", "3.13", "3.14")
 )
 """The first is the one that is resolved for; the others add hashes to its versions."""
 

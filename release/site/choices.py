@@ -158,7 +158,7 @@ CHOICES = (
             Way("wheel", "Python 3.11 or newer, on any machine", "pipx install ./FILE"),
             Way(
                 "wheel-compiled",
-                "Python 3.11 on x86-64 Linux: etcd is twice as fast",
+                "Python 3.11 or 3.13 on x86-64 Linux: etcd is twice as fast",
                 "pipx install ./FILE",
             ),
         ),

@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
 
-from tools.native.finder import INDEX, ModuleIndex, install
+from tools.native.finder import INDEX, ModuleIndex, install, library_file
 
 NATIVE = Path(__file__).parent / "native"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the server; returns its exit status."""
-    if (NATIVE / INDEX).is_file() and os.environ.get("STRAKE_COMPILED") != "no":
+    if (NATIVE / library_file()).is_file() and os.environ.get("STRAKE_COMPILED") != "no":
         _use_compiled()
     return int(import_module("services.etcd.server.__main__").main(argv))
 

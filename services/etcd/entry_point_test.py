@@ -71,4 +71,4 @@ def test_they_work_together(
 
 
 def test_the_server_runs_compiled_modules(member: Member) -> None:
-    assert "/services/etcd/native/modules.so" in Path(f"/proc/{member.pid}/maps").read_text()
+    assert "/services/etcd/native/modules-3.11.so" in Path(f"/proc/{member.pid}/maps").read_text()

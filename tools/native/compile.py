@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -12,20 +11,24 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tools.native import emit
-from tools.native.finder import INDEX, LIBRARY, ModuleIndex, entry_point
+from tools.native.finder import INDEX, ModuleIndex, entry_point, library_file
+from tools.native.interpreters import OWN, Interpreter
 from tools.proc import run
 
 EMIT_TIMEOUT_S = 300.0
 COMPILE_TIMEOUT_S = 600.0
-FLAGS = ("-O1", "-fPIC", "-fwrapv", "-DNDEBUG", "-w")
+FLAGS = ("-O1", "-fPIC", "-fno-plt", "-fno-semantic-interposition", "-fwrapv", "-DNDEBUG", "-w")
 """More optimisation takes half as long again and gains nothing that can be measured."""
+LINK_FLAGS = ("-shared", "-Wl,-Bsymbolic")
+"""Modules call each other directly, not through the loader's tables."""
 
 
 @dataclass(frozen=True, slots=True)
 class Compiler:
-    """The words that begin a call of a C compiler, which finds `Python.h` by them."""
+    """The words that begin a call of a C compiler, and the interpreter that it compiles for."""
 
     words: tuple[str, ...]
+    python: Interpreter = OWN
 
 
 def build(
@@ -40,7 +43,7 @@ def build(
     """
     with tempfile.TemporaryDirectory(prefix="native-", dir=target.parent) as scratch:
         work = Path(scratch)
-        plan = _emit(root, modules, mypyc, work)
+        plan = _emit(compiler.python, root, modules, mypyc, work)
         library = str(plan["library"])
         include = [*_strings(plan["include"]), str(work)]
         sources = [work / source for source in _strings(plan["sources"])]
@@ -48,17 +51,17 @@ def build(
         assert isinstance(shims, dict)
         sources.append(_entry_points(shims, work))
         objects = _objects(compiler, sources, include, work)
-        run(
-            [*compiler.words, "-shared", "-o", target / LIBRARY, *objects],
-            timeout=COMPILE_TIMEOUT_S,
-        )
+        file = target / library_file(compiler.python.version)
+        run([*compiler.words, *LINK_FLAGS, "-o", file, *objects], timeout=COMPILE_TIMEOUT_S)
     ModuleIndex(library, tuple(modules)).write(target / INDEX)
 
 
-def _emit(root: Path, modules: Iterable[str], mypyc: Path, work: Path) -> dict[str, object]:
+def _emit(
+    python: Interpreter, root: Path, modules: Iterable[str], mypyc: Path, work: Path
+) -> dict[str, object]:
     files = [module.replace(".", "/") + ".py" for module in modules]
     done = run(
-        [sys.executable, Path(emit.__file__).resolve(), work, "strake", *files],
+        [python.program, Path(emit.__file__).resolve(), work, "strake", *files],
         env={"PYTHONPATH": str(mypyc), "PYTHONDONTWRITEBYTECODE": "1"},
         cwd=root,
         timeout=EMIT_TIMEOUT_S,
@@ -98,7 +101,7 @@ def _objects(
     compiler: Compiler, sources: Iterable[Path], include: Iterable[str], work: Path
 ) -> list[Path]:
     """Compile each source, as many at a time as there are processors."""
-    flags = [*FLAGS, *(f"-I{directory}" for directory in include)]
+    flags = [*FLAGS, *compiler.python.header_flags, *(f"-I{directory}" for directory in include)]
 
     def compiled(numbered: tuple[int, Path]) -> Path:
         number, source = numbered

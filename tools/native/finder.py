@@ -15,7 +15,12 @@ from types import ModuleType
 from tools.native.errors import NativeError
 
 INDEX = "modules.json"
-LIBRARY = "modules.so"
+RUNNING = f"{sys.version_info.major}.{sys.version_info.minor}"
+
+
+def library_file(python: str = RUNNING) -> str:
+    """The name of the library for a version of CPython; several may lie beside one index."""
+    return f"modules-{python}.so"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +89,7 @@ def install(directory: Path) -> CompiledFinder:
     early = sorted(sys.modules.keys() & index.modules)
     if early:
         raise NativeError(f"{early[0]} is imported already", "this is a defect of the caller")
-    file = directory / LIBRARY
+    file = directory / library_file()
     finder = CompiledFinder(dict.fromkeys((*index.modules, index.library), file))
     sys.meta_path.insert(0, finder)
     return finder

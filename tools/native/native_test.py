@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from tools.native import Compiler, NativeError, build, install
-from tools.native.compiler import locked_compiler
+from tools.native.compiler import locked_compiler, locked_interpreters
 from tools.native.finder import INDEX, ModuleIndex
+from tools.native.interpreters import installed_interpreter
 from tools.native.testkit import locked_packages
 from tools.proc import ProgramFailed
 from tools.workspace import store_dir
@@ -125,3 +126,34 @@ def test_a_module_that_is_imported_already(tmp_path: Path) -> None:
     with pytest.raises(NativeError, match="imported already"):
         install(tmp_path)
     assert not any(str(tmp_path) in str(vars(finder)) for finder in sys.meta_path)
+
+
+def test_the_newer_interpreter_takes_its_own_library(
+    tree: Path, mypyc: Path, tmp_path: Path
+) -> None:
+    _, newer = locked_interpreters(ROOT, store_dir())
+    pip = [mypyc.parents[2] / "bin/python", "-m", "pip", "install", "-qq", "--only-binary=:all:"]
+    pip += ["--no-deps", "--no-compile", f"--python-version={newer.version}", "--target=mypyc"]
+    lock = ROOT / "3rdparty/python/mypyc.lock"
+    subprocess.run([*pip, "-r", lock], cwd=tmp_path, check=True, timeout=300)
+    compiler = locked_compiler(ROOT, store_dir(), newer)
+    build(tree, ["things.shapes", "things.sums"], tmp_path / "mypyc", compiler, tree)
+    env = {"PYTHONPATH": os.pathsep.join((str(tree), str(ROOT)))}
+    said = subprocess.check_output([newer.program, "-Bc", USE, tree], env=env, timeout=60)
+    assert b"/modules-3.13.so" in said
+
+
+UNFIT = {
+    "without the lock": ("cpython-314t-x86_64-linux-gnu", "is cpython-314t"),
+    "another C library": ("cpython-314-x86_64-linux-musl", "linux-musl"),
+    "without headers": ("cpython-314-x86_64-linux-gnu", "has no Python.h"),
+}
+
+
+@pytest.mark.parametrize(("abi", "said"), UNFIT.values(), ids=UNFIT)
+def test_an_interpreter_that_takes_nothing(tmp_path: Path, abi: str, said: str) -> None:
+    program = tmp_path / "python"
+    program.write_text(f"""#!/bin/sh\necho '["3.14", "{abi}", "/nowhere"]'\n""")
+    program.chmod(0o755)
+    with pytest.raises(NativeError, match=said):
+        installed_interpreter(str(program))

@@ -8,6 +8,7 @@ import zipfile
 from base64 import urlsafe_b64encode
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import product
 
 _MODE = 0o100644
 _TIME = (1980, 1, 1, 0, 0, 0)
@@ -30,7 +31,9 @@ def pack(
     """
     described = f"{project}-{version}.dist-info"
     pure = str(tag.endswith("-none-any")).lower()
-    about = f"Wheel-Version: 1.0\nGenerator: strake\nRoot-Is-Purelib: {pure}\nTag: {tag}\n"
+    about = f"Wheel-Version: 1.0\nGenerator: strake\nRoot-Is-Purelib: {pure}\n"
+    tags = product(*(part.split(".") for part in tag.split("-")))
+    about += "".join(f"Tag: {'-'.join(one)}\n" for one in tags)
     last = {name: text.encode() for name, text in {**metadata, "WHEEL": about}.items()}
     members = dict(sorted(files.items()))
     members |= {f"{described}/{name}": data for name, data in sorted(last.items())}

@@ -27,3 +27,10 @@ def test_members_are_recorded() -> None:
         assert "Root-Is-Purelib: false\n" in read.read("box-1.0.dist-info/WHEEL").decode()
     # Known from `openssl dgst -sha256 -binary </dev/null | base64`.
     assert record[0] == "box/__init__.py,sha256=47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU,0"
+
+
+def test_a_name_for_several_interpreters_is_spelled_out() -> None:
+    wheel = pack("box", "1.0", "py2.py3-none-any", FILES, ABOUT)
+    with zipfile.ZipFile(io.BytesIO(wheel.data)) as read:
+        about = read.read("box-1.0.dist-info/WHEEL").decode()
+    assert about.endswith("Tag: py2-none-any\nTag: py3-none-any\n")

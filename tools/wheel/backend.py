@@ -21,6 +21,9 @@ from tools.wheel.errors import WheelError
 from tools.wheel.modules import GENERATED_FROM
 from tools.wheel.tree import packed
 
+_RELEASED = ("3.11", "3.13")
+"""Versions of CPython that the wheel of a release serves."""
+
 
 def build_wheel(
     wheel_directory: str,
@@ -46,16 +49,18 @@ def build_sdist(sdist_directory: str, config_settings: Mapping[str, object] | No
 
 
 def _takes_compiled() -> bool:
-    here = sys.implementation.cache_tag, sysconfig.get_platform(), platform.libc_ver()[0]
+    here = sys.implementation.name, sysconfig.get_platform(), platform.libc_ver()[0]
     wanted = os.environ.get("STRAKE_COMPILED") != "no"
-    return wanted and here == ("cpython-311", "linux-x86_64", "glibc")
+    return wanted and here == ("cpython", "linux-x86_64", "glibc")
 
 
 def _compiled(root: Path) -> Wheel:
     """The wheel that the tree's own command makes, with locked compilers. Raises ProgramError."""
+    released = sysconfig.get_python_version() + sys.abiflags in _RELEASED
+    words = ["package"] if released else ["package", "--python", sys.executable]
     with tempfile.TemporaryDirectory() as made:
-        run([root / "strake", "package", "--directory", made], base=os.environ, on_line=print)
-        (path,) = Path(made).glob(f"*-{contents.COMPILED_TAG}.whl")
+        run([root / "strake", *words, "--directory", made], base=os.environ, on_line=print)
+        (path,) = Path(made).glob(f"*-{contents.PLATFORM}.whl")
         return Wheel(path.name, path.read_bytes())
 
 

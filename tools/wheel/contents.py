@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.programs import PROGRAMS
-from tools.native.finder import INDEX, LIBRARY
+from tools.native.finder import INDEX, library_file
 from tools.version import load_version
 from tools.wheel import description
 from tools.wheel.archive import Wheel, pack
@@ -32,7 +32,7 @@ PACKAGES = (
 """Taken whole, since they import parts of themselves by names that are put together."""
 
 _GLIBC = 17
-COMPILED_TAG = f"cp311-cp311-manylinux_2_{_GLIBC}_x86_64"
+PLATFORM = f"manylinux_2_{_GLIBC}_x86_64"
 
 _NATIVE = "strake/_services/etcd/native"
 """Where `services.etcd.entry_point` looks."""
@@ -54,23 +54,26 @@ class Package:
         """For every machine."""
         return pack(self.name, self.version, "py3-none-any", self.files, self.about)
 
-    def native(self, directory: Path) -> Wheel:
-        """With what `tools.native.build` has put there: for CPython 3.11 on x86-64.
+    def native(self, directories: Mapping[str, Path]) -> Wheel:
+        """With what `tools.native.build` has put there, by version of CPython: for x86-64.
 
         Raises:
             WheelError: it needs a newer C library than the wheel's name says.
         """
-        library = (directory / LIBRARY).read_bytes()
-        libc = max(int(minor) for minor in re.findall(rb"GLIBC_2\.(\d+)", library))
+        compiled = {
+            f"{_NATIVE}/{name}": (directory / name).read_bytes()
+            for python, directory in directories.items()
+            for name in (INDEX, library_file(python))
+        }
+        libc = max(map(int, re.findall(rb"GLIBC_2\.(\d+)", b"".join(compiled.values()))))
         if libc > _GLIBC:
             raise WheelError(
                 f"the compiled modules need glibc 2.{libc}, and their wheel promises 2.{_GLIBC}",
                 "raise it in tools/wheel/contents.py and release/artifacts.toml",
             )
-        compiled = {
-            f"{_NATIVE}/{name}": (directory / name).read_bytes() for name in (INDEX, LIBRARY)
-        }
-        return pack(self.name, self.version, COMPILED_TAG, {**self.files, **compiled}, self.about)
+        pythons = ".".join(f"cp{python.replace('.', '')}" for python in sorted(directories))
+        tag = f"{pythons}-{pythons}-{PLATFORM}"
+        return pack(self.name, self.version, tag, {**self.files, **compiled}, self.about)
 
 
 def sources(root: Path, package: Package) -> Wheel:
