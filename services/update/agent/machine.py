@@ -12,6 +12,7 @@ from uuid import UUID
 
 from services.update.agent import slots
 from services.update.agent.partition_table import PartitionTable
+from services.update.agent.write_behind import open_slot
 from services.update.errors import DamagedError, UnsupportedError
 from services.update.payload import Old, kernel_image
 from services.update.payload.hashtree import Verity
@@ -107,7 +108,7 @@ class Machine:
             case slots.Blank(slot):
                 self._name(slot, slots.UNFINISHED)
             case slots.Fill(slot):
-                with self._partition(slot.label).open("r+b", buffering=_CHUNK) as device:
+                with open_slot(self._partition(slot.label)) as device:
                     write(device)
                 with kernel.open("rb") as image:
                     verity = Verity.of_command_line(kernel_image.command_line(image))

@@ -6,7 +6,6 @@ block: only what agrees is left to the machine, everything else is sent.
 
 from __future__ import annotations
 
-import ctypes
 import hashlib
 import os
 import re
@@ -21,7 +20,7 @@ from pathlib import Path
 from services.update.errors import DamagedError, UpdateError
 from services.update.payload import kernel_image
 from services.update.payload.hashtree import BLOCK, Verity
-from services.update.payload.lz4 import LIBRARY, Clusters, Lz4, Packer
+from services.update.payload.lz4 import Clusters, Lz4, Packer
 from services.update.payload.pack import Part, pack
 from services.update.payload.rebuild import (
     KERNEL_PIECE,
@@ -36,9 +35,6 @@ _KEPT_BLOCKS = (8 << 20) // BLOCK
 """Of the old slot, which a machine holds in memory. A month of updates takes 4.7 MB."""
 _LEGACY = struct.pack("<I", 0x184C2102)
 """How `lz4 -l` begins, which packs kernels."""
-_NEEDED = "libxxhash.so.0"
-"""liblz4 asks for it, and must find the one of its own release."""
-_LIBRARIES = ("usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib", "lib")
 
 
 class BuildError(UpdateError):
@@ -77,16 +73,6 @@ def build(old: Old, new: Old, target: Path, lz4: Lz4, clusters: Clusters | None 
         os.replace(draft, target)
     finally:
         draft.unlink(missing_ok=True)
-
-
-def library(root: Path) -> Lz4 | None:
-    """The liblz4 of a release whose files are below `root`, if it has one."""
-    for directory in _LIBRARIES:
-        if (root / directory / LIBRARY).is_file():
-            if (needed := root / directory / _NEEDED).is_file():
-                ctypes.CDLL(os.fspath(needed), ctypes.RTLD_GLOBAL)
-            return Lz4(os.fspath(root / directory / LIBRARY))
-    return None
 
 
 def compare(difference: Path, old: Old, new: Old, lz4: Lz4) -> None:

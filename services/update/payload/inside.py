@@ -9,7 +9,8 @@ import json
 import sys
 from pathlib import Path
 
-from services.update.payload.build import build, compare, library
+from services.update.payload.build import build, compare
+from services.update.payload.lz4 import library
 from services.update.payload.rebuild import Old, head
 from tools.errors import StrakeError
 from tools.proc import run

@@ -8,13 +8,18 @@ from __future__ import annotations
 
 import ctypes
 import mmap
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from services.update.errors import UnsupportedError
 
 BLOCK = 4096
 LIBRARY = "liblz4.so.1"
+_NEEDED = "libxxhash.so.0"
+"""liblz4 asks for it, and must find the one of its own release."""
+_LIBRARIES = ("usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu", "usr/lib", "lib")
 
 Room = bytearray | mmap.mmap
 """Memory that the library reads and writes."""
@@ -72,6 +77,16 @@ class Lz4:
             packed, _at(target, at), len(packed), most, most
         )
         return max(0, int(made))
+
+
+def library(root: Path) -> Lz4 | None:
+    """The liblz4 of a release whose files are below `root`, if it has one."""
+    for directory in _LIBRARIES:
+        if (root / directory / LIBRARY).is_file():
+            if (needed := root / directory / _NEEDED).is_file():
+                ctypes.CDLL(os.fspath(needed), ctypes.RTLD_GLOBAL)
+            return Lz4(os.fspath(root / directory / LIBRARY))
+    return None
 
 
 def _at(data: Room, at: int) -> ctypes.Array[ctypes.c_char]:

@@ -3,7 +3,8 @@
     python -m tools.bench.updates.apply_probe difference OLD.slot OLD_ROOT OLD.efi DIFFERENCE TARGET
     python -m tools.bench.updates.apply_probe whole NEW.slot NEW.efi TARGET
 
-A process of its own, so that its memory is that of nothing else.
+A process of its own, so that its memory is that of nothing else. It also runs on machines of the
+image, where slots and target are partitions.
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
+from services.update.agent.write_behind import open_slot
 from services.update.payload import Old, kernel_image, rebuild_slot
-from services.update.payload.build import library
 from services.update.payload.hashtree import Verity
+from services.update.payload.lz4 import library
 
 _AT_ONCE = 1 << 20
 
@@ -26,8 +28,9 @@ _AT_ONCE = 1 << 20
 def main(what: str, *words: str) -> None:
     """Print seconds and KiB as JSON."""
     *paths, target = map(Path, words)
+    target.touch()
     started = time.monotonic()
-    with target.open("wb") as out:
+    with open_slot(target) as out:
         if what == "difference":
             slot, root, uki, difference = paths
             rebuild_slot(difference, Old(slot, root, uki), out.write, library(root))
@@ -46,7 +49,7 @@ def _whole(slot: Path, uki: Path, out: BinaryIO) -> None:
     with uki.open("rb") as image:
         verity = Verity.of_command_line(kernel_image.command_line(image))
     with slot.open("rb") as source:
-        while data := source.read(_AT_ONCE):
+        while data := source.read(min(_AT_ONCE, verity.end - source.tell())):
             for _ in verity.digests(data):
                 pass
             out.write(data)

@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.update.payload import Old, make
-from services.update.payload.build import build, library
-from services.update.payload.lz4 import Lz4
+from services.update.payload.build import build
+from services.update.payload.lz4 import Lz4, library
 from services.update.payload.wire import PARTS, STREAMS, Reader
 from tools.bench import Row
 from tools.bench.builds import BenchError

@@ -1,4 +1,4 @@
-"""The image in a virtual machine: its memory when idle, and what an etcd notices of an update."""
+"""The image in a virtual machine: its memory when idle, and what an update costs there."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from pathlib import Path
 from release.keys import KeyDirectory
 from tools.bench import Row
 from tools.bench.builds import BenchError
-from tools.bench.updates import etcd_probe
-from tools.bench.updates.differences import MEMORY_LIMIT
+from tools.bench.updates import apply_probe, etcd_probe
+from tools.bench.updates.differences import MEMORY_LIMIT, TIME_LIMIT
 from tools.trials.release import Release, neighbours
 from tools.trials.repository import publish
 from tools.trials.serving import served
 from tools.trials.update import Situation, started
 from tools.trials.update_progress import UPDATE_S
-from tools.vm import Image, Options, Programs
+from tools.vm import Image, Machine, Options, Programs
 from tools.vm.bench import IDLE_MIB, SLOT_MB
 from tools.vm.check import boot_check
 
@@ -26,6 +26,13 @@ P99_LIMIT = 1.5
 
 _REAL_SYNCS = ("-set", "drive.disk0.cache.no-flush=off")
 """Machines of trials ignore syncs, and it is syncs that etcd waits for."""
+_AS_AGENT = (
+    "sudo systemd-run --quiet --pipe --slice=update.slice -p MemoryHigh=64M"
+    " -p BindReadOnlyPaths=/:/run/strake/root:norbind"
+    " -E PYTHONPATH=/usr/lib/strake/python python3 -"
+)
+_SLOT, _UKI, _DIFFERENCE = "/dev/disk/by-partlabel/ROOT-", "/var/tmp/uki", "/var/tmp/difference"
+_ROUNDS = 3
 
 
 def idle(image: Path, programs: Programs, work: Path) -> list[Row]:
@@ -54,12 +61,35 @@ def updating(
             machine.ssh("sudo systemctl stop update-engine.timer && sudo systemctl start etcd")
             script = inspect.getsource(etcd_probe).encode()
             found = json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
+            difference = next(repository.store.directory.rglob("*.difference"))
+            times = _applying(machine, old / "strake.efi", difference)
     cached = f"its unit, with the page cache: {found['unit'] / 1024:.1f}"
     quiet = _p99("before an update", found["before"])
     return [
         quiet,
         _p99("during it", found["during"], round(P99_LIMIT * quiet.value, 1)),
         Row("machine: agent's memory", found["process"] / 1024, "MiB", MEMORY_LIMIT, cached),
+        *times,
+    ]
+
+
+def _applying(machine: Machine, uki: Path, difference: Path) -> list[Row]:
+    """Fill the idle slot both ways in turn, within the bounds that the agent has."""
+    for place, file in ((_UKI, uki), (_DIFFERENCE, difference)):
+        machine.ssh(f"cat > {place} && sync", stdin=file.read_bytes())
+    script = inspect.getsource(apply_probe).encode()
+
+    def seconds(way: str) -> float:
+        said = machine.ssh(f"{_AS_AGENT} {way} {_SLOT}B", stdin=script, timeout=UPDATE_S)
+        return float(json.loads(said.text)[0])
+
+    ways = (f"whole {_SLOT}A {_UKI}", f"difference {_SLOT}A /run/strake/root {_UKI} {_DIFFERENCE}")
+    rounds = [list(map(seconds, ways)) for _ in range(_ROUNDS)]
+    writing, applying = map(statistics.median, zip(*rounds, strict=True))
+    note = f"median of {_ROUNDS}, synced, in update.slice"
+    return [
+        Row("machine: time of writing the slot", writing, "s", note=note),
+        Row("machine: time of applying", applying, "s", round(TIME_LIMIT * writing, 1), note),
     ]
 
 

@@ -51,4 +51,5 @@ def rows(
     with part("an idle machine") as work:
         yield from machine.idle(new, programs, work)
     with part("a machine with etcd, during an update") as work:
-        yield from machine.updating(old or new, new, keys, root, programs, work)
+        # Backwards, since the agent that does the work is that of the image which runs.
+        yield from machine.updating(new, old or new, keys, root, programs, work)
