@@ -8,12 +8,14 @@ from __future__ import annotations
 import argparse
 import asyncio
 import faulthandler
+import itertools
 import logging
 import math
 import os
 import signal
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -34,6 +36,7 @@ from services.fleet.registry import Registry, Store, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.migration import PREFIX as OLD
+from services.fleet.registry.migration import V2Keys, take_over
 from services.fleet.registry.store import PREFIX
 from services.update.agent.bus import notify
 from tools.errors import StrakeError
@@ -80,8 +83,7 @@ class Daemon:
         loop.add_signal_handler(signal.SIGHUP, self.reload)
         etcd = GatewayClient(self.settings.etcd)
         store = GatewayStore(etcd, self.settings.etcd_key_prefix)
-        # A prefix that is configured was that of fleet 1.0 too.
-        old = GatewayStore(etcd, OLD) if self.settings.etcd_key_prefix == PREFIX else store
+        old = GatewayStore(etcd, _old_prefix(self.settings))
         registry = Registry(store)
         metrics, tls = Metrics(), self.settings.api_tls
         if tls is not None:
@@ -103,7 +105,9 @@ class Daemon:
                 work = [group.create_task(one) for one in parts]
                 if not self.settings.disable_engine:
                     engine = Engine(registry, self._number, self._engine_ttl(), metrics)
-                    work.append(group.create_task(_lead(registry, old, engine, agent)))
+                    work.append(
+                        group.create_task(_lead(registry, old, engine, agent, self.settings))
+                    )
                 await stop.wait()
                 notify("STOPPING=1")
                 for task in work:
@@ -130,7 +134,9 @@ async def _serve_api(
         await server.stop(1.0)
 
 
-async def _lead(registry: Registry, old: Store, engine: Engine, agent: Agent) -> None:
+async def _lead(
+    registry: Registry, old: Store, engine: Engine, agent: Agent, given: settings.Settings
+) -> None:
     """Decide for the cluster whenever nobody else does, on a machine that takes part."""
     await agent.tried.wait()
     while agent.fault:
@@ -145,7 +151,32 @@ async def _lead(registry: Registry, old: Store, engine: Engine, agent: Agent) ->
                 log.info("the engine waits: %s", error)
             told = error.message
             await asyncio.sleep(PAUSE_S)
-    await engine.run()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(_take_over_v2(registry.store, given), name="fleet-take-over")
+        await engine.run()
+
+
+async def _take_over_v2(store: Store, given: settings.Settings) -> None:
+    """Look once in the cluster's own etcd, or in the one that is named until it answers."""
+    named, told = given.take_over_from, ""
+    client = GatewayClient(replace(given.etcd, servers=named or given.etcd.servers))
+    for _ in itertools.count() if named else given.etcd.servers:
+        try:
+            count = await take_over(store, V2Keys(client, _old_prefix(given)))
+        except StoreError as error:
+            if error.message != told:
+                log.warning("cannot look for units of fleet 1.0: %s", error.message)
+            told = error.message
+            await asyncio.sleep(PAUSE_S)
+        else:
+            if count or named:
+                log.info("%d units of fleet 1.0 are taken over", count)
+            return
+
+
+def _old_prefix(given: settings.Settings) -> str:
+    """One that is configured was that of fleet 1.0 too."""
+    return OLD if given.etcd_key_prefix == PREFIX else given.etcd_key_prefix
 
 
 def parser() -> argparse.ArgumentParser:

@@ -33,6 +33,8 @@ class Settings:
 
     etcd: Access = Access()
     etcd_key_prefix: str = PREFIX
+    take_over_from: tuple[str, ...] = ()
+    """Members of the etcd that fleet 1.0 used, where that is another."""
     public_ip: str = ""
     metadata: Mapping[str, str] = field(default_factory=dict)
     agent_ttl: float = 30.0
@@ -98,6 +100,7 @@ _READERS: Mapping[str, Callable[[str], object]] = {
     "etcd_servers": _servers,
     "etcd_request_timeout": _seconds,
     "etcd_key_prefix": _prefix,
+    "take_over_from": _servers,
     "metadata": _pairs,
     "agent_ttl": _ttl,
     "disable_engine": parse_bool,

@@ -146,7 +146,7 @@ class Systemd:
             await self._call("Subscribe")
             changed("")
             with suppress(OSError, EOFError):
-                await self._bus.wait_for_disconnect()
+                await self._bus.wait_for_disconnect()  # type: ignore[no-untyped-call]
             raise BusError
         finally:
             self._bus.remove_message_handler(heard)

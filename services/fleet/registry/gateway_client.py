@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
+from base64 import b64encode
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
+from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from services.fleet.registry.store import StoreError
 
@@ -25,7 +27,7 @@ _SPARE = 4
 """Connections kept for later questions."""
 _ALIVE = ((socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 3), (socket.TCP_KEEPCNT, 3))
 """A connection on which nothing is said is given up after so many seconds without an answer."""
-_UNAVAILABLE, _UNAUTHENTICATED = 503, 401
+_UNAVAILABLE, _UNAUTHENTICATED, _NOT_FOUND = 503, 401, 404
 _OLD_TOKEN = "revision of auth store is old"
 """Said of a JWT once users or roles have changed."""
 _PORT = 2379
@@ -165,6 +167,30 @@ class GatewayClient:
             raise StoreError(f"{url}: {_reason(error)}") from error
         finally:
             connection.close()
+
+    async def read_v2(self, key: str) -> Json:
+        """A node of etcd's old store with all below it; empty without that key, or that API."""
+        url = self._url
+        lines = [
+            f"GET /v2/keys{quote(key)}?recursive=true HTTP/1.1",
+            f"Host: {urlsplit(url).netloc}",
+        ]
+        if self._access.username:
+            who = f"{self._access.username}:{self._access.password}"
+            lines.append(f"Authorization: Basic {b64encode(who.encode()).decode()}")
+        try:
+            async with asyncio.timeout(self._access.request_timeout):
+                with closing(await self._connect()) as connection:
+                    status = await connection.ask("\r\n".join((*lines, "", "")).encode())
+                    if status == _NOT_FOUND:
+                        return {}
+                    answer = json.loads(b"".join([data async for data in connection.body()]))
+        except _FAILURES as error:
+            self._leave(url)
+            raise StoreError(f"{url}: {_reason(error)}") from error
+        if "node" not in answer:
+            raise StoreError(f"{url}: {answer.get('message', status)}")
+        return dict(answer["node"])
 
     @property
     def _url(self) -> str:

@@ -1,7 +1,8 @@
 """The units of fleet 1.0, from what it kept in etcd.
 
-It used etcd's old store. `etcdctl migrate` of etcd 3.4 carries that over to the one of today, where
-the keys have the same names, below `/_coreos.com/fleet/` unless it was configured otherwise:
+It used etcd's old store, which `V2Keys` reads. `etcdctl migrate` of etcd 3.4 carries keys over to
+the one of today under the same names, but leaves out hidden ones, as those below `/_coreos.com/`
+are. Below the prefix they are:
 
     job/NAME/object             {"Name", "UnitHash": [20 numbers]}
     job/NAME/target-state       inactive, loaded or launched
@@ -14,11 +15,13 @@ They are read once, and left as they are.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
 from services.fleet import unit as units
 from services.fleet.model import Desired, Unit
 from services.fleet.registry import changes
+from services.fleet.registry.gateway_client import GatewayClient, Json
 from services.fleet.registry.store import Change, Guard, Item, Store
 
 log = logging.getLogger("strake.fleet.registry")
@@ -28,7 +31,25 @@ PREFIX = "/_coreos.com/fleet/"
 _DONE = "taken"
 
 
-async def take_over(store: Store, old: Store) -> int:
+@dataclass(frozen=True, slots=True)
+class V2Keys:
+    """What an etcd has below a prefix in its old store."""
+
+    client: GatewayClient
+    prefix: str = PREFIX
+
+    async def read(self, directory: str) -> tuple[Sequence[Item], int]:
+        """As a `Store` does, without revisions. Raises StoreError."""
+        return list(self._leaves(await self.client.read_v2(self.prefix + directory))), 0
+
+    def _leaves(self, node: Json) -> Iterator[Item]:
+        if "value" in node:
+            yield Item(node["key"].removeprefix(self.prefix), node["value"].encode(), 0)
+        for child in node.get("nodes", ()):
+            yield from self._leaves(child)
+
+
+async def take_over(store: Store, old: Store | V2Keys) -> int:
     """Write units that fleet 1.0 had, unless that was done before; returns how many are new.
 
     `old` has its keys, without their prefix. Units that are known already stay as they are. Raises

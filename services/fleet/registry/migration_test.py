@@ -1,17 +1,22 @@
-"""Keys as fleet 1.0 wrote them, carried over by `etcdctl migrate`."""
+"""Keys as fleet 1.0 wrote them, in etcd's old store or copied to the new one."""
 
 import asyncio
 import json
 import logging
 from hashlib import sha1
+from http.client import HTTPConnection
+from urllib.parse import urlencode
 
 import pytest
 
+from services.etcd.torture.processes import LocalCluster, upstream
 from services.fleet.model import Desired, Machine
-from services.fleet.registry import Change, MemoryStore, Registry
+from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 from services.fleet.registry.etcd import EtcdStore
-from services.fleet.registry.migration import PREFIX, take_over
+from services.fleet.registry.gateway_client import Access, GatewayClient
+from services.fleet.registry.migration import PREFIX, V2Keys, take_over
 from services.fleet.registry.testkit import etcd
+from tools.testkit_programs import tree
 
 HELLO = "[Service]\nExecStart=/bin/hello\n"
 OTHER = "[Service]\nExecStart=/bin/other\n"
@@ -66,6 +71,22 @@ def test_units_are_taken_over_once(tmp_path):
             assert await registry.units() == (web,)
 
     asyncio.run(body())
+
+
+@pytest.mark.parametrize(("served", "count"), [("true", 2), ("false", 0)], ids=["v2", "v3 alone"])
+def test_hidden_keys_of_upstream_etcd(tmp_path, served, count):
+    with LocalCluster(upstream(tree("peers")), tmp_path, 1, [f"--enable-v2={served}"]) as cluster:
+        cluster.wait_healthy()
+        (member,) = cluster.members
+        http = HTTPConnection(member.endpoint, timeout=60)
+        for key, value in OLD.items():
+            http.request("PUT", f"/v2/keys{PREFIX}{key}?{urlencode({'value': value})}")
+            http.getresponse().read()
+        http.close()
+        old = V2Keys(GatewayClient(Access((member.client_url,), request_timeout=60)))
+        assert asyncio.run(take_over(MemoryStore(), old)) == count
+    with pytest.raises(StoreError, match=member.client_url):
+        asyncio.run(take_over(MemoryStore(), old))
 
 
 def test_both_versions_may_have_one_prefix(caplog):
