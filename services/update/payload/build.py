@@ -32,7 +32,7 @@ from services.update.payload.wire import PIECE
 
 _KERNEL_LEVEL = 9
 _KEPT_BLOCKS = (8 << 20) // BLOCK
-"""Of the old slot, which a machine holds in memory. A month of updates takes 4.7 MB."""
+"""Of the old slot, among which the rest is looked for. A month of updates takes 4.7 MB."""
 _LEGACY = struct.pack("<I", 0x184C2102)
 """How `lz4 -l` begins, which packs kernels."""
 
@@ -235,7 +235,7 @@ def _slot(old: Old, new: Old, verity: Verity, packer: Packer) -> tuple[Part, Par
 
 
 def _affordable(runs: Sequence[tuple[int, int, int]]) -> list[tuple[int, int, int]]:
-    """The shortest runs that fit a machine's memory: those are inodes, long ones removed files."""
+    """The shortest runs that are worth a search: those are inodes, long ones removed files."""
     by_length = sorted(runs, key=lambda run: run[2])
     totals = list(accumulate(count for _, _, count in by_length))
     return sorted(by_length[: bisect_right(totals, _KEPT_BLOCKS)])

@@ -16,9 +16,12 @@ import hashlib
 import mmap
 import os
 import stat
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
+from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any
@@ -172,7 +175,7 @@ def _unpacked(lz4: Lz4, file: int, table: Sequence[tuple[int, int]], kernel: IO[
     room, size = mmap.mmap(-1, KERNEL_PIECE), 0
     for at, packed in table:
         made = lz4.unpack(_exactly(file, at, packed), room, 0, KERNEL_PIECE)
-        kernel.write(room[:made])
+        kernel.write(memoryview(room)[:made])
         size += made
     kernel.flush()
     return _buffered(kernel.fileno(), 0, size)
@@ -186,7 +189,7 @@ def _pack(lz4: Lz4, patched: Iterator[bytes], length: int, image: IO[bytes], lev
         at += len(piece)
     made = lz4.pack(plain, length, packed, 0, level)
     image.write(made.to_bytes(4, "little"))
-    image.write(packed[:made])
+    image.write(memoryview(packed)[:made])
 
 
 def rebuild_slot(difference: Path, old: Old, write: Write, lz4: Lz4 | None = None) -> str:
@@ -256,8 +259,9 @@ class _Maker:
         if sum(one.size for one in self._files) > _LARGEST_SLOT:
             raise damaged("its files are too large")
         self._tails = [self._tail(one) for one in self._files]
-        base = self._kept(kept) + b"".join(map(self._packer.tail, filter(None, self._tails)))
-        self._rest = _Feed(rest_patches.apply(_within(base), rest))
+        tails = b"".join(map(self._packer.tail, filter(None, self._tails)))
+        base = _joined([*self._kept(kept), (_within(tails), 0, len(tails))])
+        self._rest = _Feed(rest_patches.apply(base, rest))
         self._made = _Feed(self._blocks())
 
     def output(self) -> Iterator[tuple[bytes, int | None]]:
@@ -310,15 +314,15 @@ class _Maker:
         with _opened_below(self._root, file.base) as number:
             yield _buffered(number, 0, os.fstat(number).st_size)
 
-    def _kept(self, runs: Sequence[tuple[int, int]]) -> bytes:
+    def _kept(self, runs: Sequence[tuple[int, int]]) -> Iterator[tuple[Read, int, int]]:
+        """Stretches of the old slot; they stay there until a patch asks for them."""
         if sum(count for _, count in runs) * BLOCK > _MOST_KEPT:
             raise damaged("it keeps too much of the old slot")
-        parts, at = [], 0
+        read, at = partial(_exactly, self._slot), 0
         for gap, count in runs:
             at += gap
-            parts.append(_exactly(self._slot, at * BLOCK, count * BLOCK))
+            yield read, at * BLOCK, count * BLOCK
             at += count
-        return b"".join(parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -368,6 +372,25 @@ def _within(data: bytes) -> Read:
         if at < 0 or at + length > len(data):
             raise damaged("a patch reads beyond what is old")
         return data[at : at + length]
+
+    return read
+
+
+def _joined(stretches: Sequence[tuple[Read, int, int]]) -> Read:
+    """One after the other: each a source, where it begins there, and its length."""
+    starts = [0, *accumulate(length for _, _, length in stretches)]
+
+    def read(at: int, length: int) -> bytes:
+        parts, end = [], at + length
+        if at < 0 or end > starts[-1]:
+            raise damaged("a patch reads beyond what is old")
+        while at < end:
+            number = bisect_right(starts, at) - 1
+            source, first, _ = stretches[number]
+            some = min(end, starts[number + 1]) - at
+            parts.append(source(first + at - starts[number], some))
+            at += some
+        return b"".join(parts)
 
     return read
 
