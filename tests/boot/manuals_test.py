@@ -34,7 +34,9 @@ def test_a_missing_disk_does_not_lock_the_door(way: Way) -> None:
         broken, other = lab.start("one"), lab.start("two")
         since = broken.console.mark()
         broken.run("cat >/etc/systemd/system/mnt-gone.mount", stdin=GONE.encode())
-        broken.run("systemctl enable mnt-gone.mount; systemctl restart --no-block local-fs.target")
+        broken.run("systemctl enable mnt-gone.mount")
+        # It may end the login that asks for it; the console tells whether it was done.
+        broken.run("systemctl restart --no-block local-fs.target", check=False)
         broken.console.wait_for(r"Failed to mount mnt-gone\.mount", 60, since=since)
         broken.console.wait_for("login:", 60, since=since)
         assert other.run(f"{greeting % broken.address}; sleep 1; done").text == "SSH-"
