@@ -8,7 +8,8 @@
 
 `events` are what happens, `scheduler` has the rules. `cluster` holds the indices, `machine_index`
 finds the best machine by looking at a few, on `ranking` and `patterns`; `rollout` changes global
-units on one machine after another; `explain` gives the reasons.
+units on one machine after another; `explain` gives the reasons. `leader` runs it on a registry,
+with `heap_freezer`.
 """
 
 from services.fleet.engine.cluster import Cluster

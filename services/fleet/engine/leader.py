@@ -13,6 +13,7 @@ from collections.abc import Sequence, Set
 from contextlib import suppress
 
 from services.fleet.engine.cluster import Cluster
+from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.engine.scheduler import Decision, step
 from services.fleet.metrics import Metrics
 from services.fleet.model import STEADY_S, Placement, Removal
@@ -97,20 +98,22 @@ class Engine:
         cluster = self.cluster = Cluster()
         log.info("this engine leads")
         self._metrics.set("fleet_engine_leader_start_time", time.time())
-        async with self._registry.feed() as feed:
-            async for events in feed:
-                decisions = list[Decision]()
-                for count, event in enumerate(events, 1):
-                    decisions += step(cluster, event)
-                    if count % _YIELD_EVERY == 0:
-                        await asyncio.sleep(0)  # Leases are kept meanwhile.
-                refused = await self._registry.write(decisions, mine)
-                self._count(decisions, {one.unit for one in refused})
-                if refused:
-                    feed.again(refused, PATIENCE_S)
-                if cluster.later:
-                    feed.again(tuple(cluster.later), STEADY_S)
-                    cluster.later.clear()
+        with HeapFreezer(cluster) as freezer:
+            async with self._registry.feed() as feed:
+                async for events in feed:
+                    decisions = list[Decision]()
+                    for count, event in enumerate(events, 1):
+                        decisions += step(cluster, event)
+                        freezer.catch_up()
+                        if count % _YIELD_EVERY == 0:
+                            await asyncio.sleep(0)  # Leases are kept meanwhile.
+                    refused = await self._registry.write(decisions, mine)
+                    self._count(decisions, {one.unit for one in refused})
+                    if refused:
+                        feed.again(refused, PATIENCE_S)
+                    if cluster.later:
+                        feed.again(tuple(cluster.later), STEADY_S)
+                        cluster.later.clear()
 
     def _count(self, decisions: Sequence[Decision], refused: Set[str]) -> None:
         self._metrics.add("fleet_engine_reconcile_count_total")

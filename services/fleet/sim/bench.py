@@ -22,6 +22,7 @@ from services.etcd.bench.load import cpu_seconds
 from services.etcd.client import Client, ClientConfig
 from services.etcd.torture.processes import LocalCluster, from_work_tree
 from services.fleet.engine import Cluster, Decision, MachineSet, Ready, UnitSet, step
+from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.model import Desired, Machine, Need, Requirements, Unit
 from services.fleet.registry import Registry
 from services.fleet.registry.etcd import EtcdStore
@@ -72,10 +73,11 @@ def rows(sizes: tuple[Size, ...], work: Path, say: Callable[[str], None]) -> lis
     for size in sizes:
         shutil.rmtree(work, ignore_errors=True)
         say(f"{size.units} units on {size.machines} machines")
-        with LocalCluster(from_work_tree(), work, 1) as cluster:
-            cluster.wait_healthy()
-            (member,) = cluster.members
-            one = asyncio.run(_measure(size, member.endpoint, member.pid))
+        cluster = Cluster()
+        with LocalCluster(from_work_tree(), work, 1) as etcd, HeapFreezer(cluster) as freezer:
+            etcd.wait_healthy()
+            (member,) = etcd.members
+            one = asyncio.run(_measure(size, cluster, freezer, member.endpoint, member.pid))
         found += _rows(size, one)
     shutil.rmtree(work, ignore_errors=True)
     return found
@@ -103,17 +105,20 @@ def _rows(size: Size, one: Measured) -> list[Row]:
         f"etcd {one.etcd / one.placed * 1e6:.0f} µs"
     )
     level = one.tenths[-1] / one.tenths[0]
+    each = " ".join(f"{tenth * TENTHS / size.units * 1e6:.0f}" for tenth in one.tenths)
     return [
         Row(f"{name}: a placement", cost / one.placed * 1e6, "µs", 1e6 / size.promised, note),
-        Row(f"{name}: last tenth to first", 100 * level, "%", 100 * LEVEL),
+        Row(f"{name}: last tenth to first", 100 * level, "%", 100 * LEVEL, f"µs in each: {each}"),
         Row(f"{name}: memory", one.memory / 1e6, "MB", MOST_MEMORY / 1e6),
     ]
 
 
-async def _measure(size: Size, endpoint: str, pid: int) -> Measured:
-    cluster = Cluster()
+async def _measure(
+    size: Size, cluster: Cluster, freezer: HeapFreezer, endpoint: str, pid: int
+) -> Measured:
     for machine in machines(size.machines):
         step(cluster, MachineSet(machine))
+        freezer.catch_up()
     step(cluster, Ready())
     async with Client(ClientConfig(endpoints=(endpoint,), timeout=60.0)) as client:
         registry = Registry(EtcdStore(client))
@@ -125,6 +130,7 @@ async def _measure(size: Size, endpoint: str, pid: int) -> Measured:
         decisions: list[Decision] = []
         for number, unit in enumerate(units(size.units), 1):
             decisions += step(cluster, UnitSet(unit))
+            freezer.catch_up()
             last = number % (size.units // TENTHS) == 0
             if len(decisions) >= BATCH or last:
                 if writing is not None:
