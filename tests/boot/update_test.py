@@ -83,6 +83,20 @@ def test_the_newest_release_is_installed_and_found_good(updated: Machine, newer:
     assert "is the newest" in root(updated, "strakectl update")
 
 
+def test_the_agent_takes_short_turns(updated: Machine) -> None:
+    pid = "$(sudo systemctl start update-engine && systemctl show -P MainPID update-engine)"
+    told = [line.split()[-1] for line in root(updated, f"chrt -p {pid}").splitlines()]
+    assert told == ["SCHED_BATCH", "0", "200000"]
+
+
+def test_udev_watches_nothing_that_an_update_writes(updated: Machine) -> None:
+    watched = root(updated, "ls /run/udev/watch").split()
+    lines = root(updated, "lsblk --raw --noheadings -o MAJ:MIN,PARTLABEL /dev/vda").splitlines()
+    labels = dict(line.partition(" ")[::2] for line in lines)
+    found = sorted(label for number, label in labels.items() if f"b{number}" in watched)
+    assert found == ["ESP", "OEM", "STATE"]
+
+
 def test_back_by_command_and_pinned(updated: Machine, release: Release) -> None:
     root(updated, f"strakectl pin {release.version}")
     trial.update(updated)

@@ -60,8 +60,8 @@ class _Copy:
 class PartitionTable:
     """The table of a disk.
 
-    The disk is opened for writing only to write: whenever such a handle is closed, udev probes all
-    partitions again, and it does not wait for others as an update does.
+    The disk is opened for writing only to write: where udev watches it, it probes all partitions
+    again whenever such a handle is closed.
 
     Raises:
         UnsupportedError: the disk has none that is whole.

@@ -6,7 +6,9 @@ import inspect
 import json
 import statistics
 from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
+from typing import Any
 
 from release.keys import KeyDirectory
 from tools.bench import Row
@@ -56,21 +58,29 @@ def updating(
     repository = publish([before, after], keys, work)
     with served(repository.store.directory, root) as server:
         situation = Situation(Image.load(old), programs, work, server, qemu=_REAL_SYNCS)
+        updates = [_beside_etcd(situation) for _ in range(_ROUNDS)]
         with situation.machine(fresh=True) as machine:
             started(machine)
-            machine.ssh("sudo systemctl stop update-engine.timer && sudo systemctl start etcd")
-            script = inspect.getsource(etcd_probe).encode()
-            found = json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
             difference = next(repository.store.directory.rglob("*.difference"))
             times = _applying(machine, old / "strake.efi", difference)
-    cached = f"its unit, with the page cache: {found['unit'] / 1024:.1f}"
-    quiet = _p99("before an update", found["before"])
+    process, unit = (max(one[name] for one in updates) / 1024 for name in ("process", "unit"))
+    cached = f"its unit, with the page cache: {unit:.1f}"
+    quiet = _p99("before an update", [one["before"] for one in updates])
     return [
         quiet,
-        _p99("during it", found["during"], round(P99_LIMIT * quiet.value, 1)),
-        Row("machine: agent's memory", found["process"] / 1024, "MiB", MEMORY_LIMIT, cached),
+        _p99("during it", [one["during"] for one in updates], round(P99_LIMIT * quiet.value, 1)),
+        Row("machine: agent's memory", process, "MiB", MEMORY_LIMIT, cached),
         *times,
     ]
+
+
+def _beside_etcd(situation: Situation) -> Any:
+    """What `etcd_probe` finds on a new machine."""
+    with situation.machine(fresh=True) as machine:
+        started(machine)
+        machine.ssh("sudo systemctl stop update-engine.timer && sudo systemctl start etcd")
+        script = inspect.getsource(etcd_probe).encode()
+        return json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
 
 
 def _applying(machine: Machine, uki: Path, difference: Path) -> list[Row]:
@@ -93,7 +103,17 @@ def _applying(machine: Machine, uki: Path, difference: Path) -> list[Row]:
     ]
 
 
-def _p99(when: str, seconds: Sequence[float], limit: float | None = None) -> Row:
-    centiles = [1e3 * one for one in statistics.quantiles(seconds, n=100, method="inclusive")]
-    note = f"{len(seconds)} writes, median {centiles[49]:.1f}, slowest {1e3 * max(seconds):.0f}"
-    return Row(f"machine: p99 of etcd {when}", centiles[98], "ms", limit, note)
+def _p99(when: str, rounds: Sequence[Sequence[float]], limit: float | None = None) -> Row:
+    """Of all rounds together: in one, ten writes would decide."""
+    seconds = list(chain.from_iterable(rounds))
+    each = ", ".join(f"{_centile(one, 99):.1f}" for one in rounds)
+    note = (
+        f"{len(seconds)} writes, median {_centile(seconds, 50):.1f},"
+        f" slowest {1e3 * max(seconds):.0f}; p99 of each machine: {each}"
+    )
+    return Row(f"machine: p99 of etcd {when}", _centile(seconds, 99), "ms", limit, note)
+
+
+def _centile(seconds: Sequence[float], number: int) -> float:
+    """In milliseconds."""
+    return 1e3 * statistics.quantiles(seconds, n=100, method="inclusive")[number - 1]
