@@ -9,11 +9,12 @@ import struct
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from services.update.errors import DamagedError, UnsupportedError, UpdateError
-from services.update.payload import Old, head, rebuild_slot, rebuild_uki, wire
+from services.update.payload import Old, head, rebuild, rebuild_slot, rebuild_uki, wire
 from services.update.payload.build import BuildError, build
 from services.update.payload.lz4 import Clusters, Lz4
 from services.update.payload.testkit import image, lz4, release, text
@@ -109,6 +110,36 @@ def test_a_large_file_that_is_gone_takes_no_memory(tmp_path: Path) -> None:
     with wire.Reader(tmp_path / "difference") as reader:
         plan, _ = reader.part("rest")
     assert 0 < sum(plan["kept"][1::2]) < 10
+
+
+@pytest.mark.parametrize(
+    ("room", "least", "most"),
+    [
+        pytest.param(5 << 20, 0.7, 0.95, id="in step with what is copied"),
+        pytest.param(100_000, 0.1, 0.3, id="as far as there is room"),
+    ],
+)
+def test_a_late_file_is_packed_while_the_disk_has_other_work(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, room: int, least: float, most: float
+) -> None:
+    unchanged, late = random.Random(7).randbytes(4 << 20), text(7, 1_200_000)
+    one = release(tmp_path / "one", {"a": unchanged, "z": late}, KERNEL, SMALL)
+    other = release(tmp_path / "other", {"a": unchanged, "z": moved(late)}, KERNEL, SMALL)
+    library = lz4()
+    build(one, other, tmp_path / "difference", library, SMALL)
+    monkeypatch.setattr(rebuild, "MOST_EARLY", room)
+    fill = Mock(wraps=library.fill)
+    monkeypatch.setattr(library, "fill", fill)
+    written, before = bytearray(), []
+
+    def write(data: bytes) -> None:
+        if len(written) < len(unchanged):
+            before.append(fill.call_count)
+        written.extend(data)
+
+    rebuild_slot(tmp_path / "difference", one, write, library)
+    assert written == other.slot.read_bytes()
+    assert least < before[-1] / fill.call_count < most
 
 
 def test_a_difference_is_small(tmp_path: Path) -> None:

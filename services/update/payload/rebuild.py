@@ -7,7 +7,9 @@ The slot is made from its first block to its last, each from one of three source
     2  the rest, mostly inodes and directories: a patch of the old slot's rest, together with the
        tails of changed files, which lie among the inodes
 
-Tails are made first, for that reason; everything else only when its turn comes, in small pieces.
+Tails are made first, for that reason. Everything else is made in small pieces, at an even pace over
+the whole slot: changed files lie close together, and the disk would wait for them after the
+processor has waited for the disk.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ import mmap
 import os
 import stat
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -37,6 +40,10 @@ Write = Callable[[bytes], object]
 
 _AHEAD = 128 << 10
 """Bytes of an old file that are read at a time."""
+_AT_ONCE = 128
+"""Blocks that are given away together."""
+MOST_EARLY = 5 << 20
+"""Bytes that each of the two sources may make before their turn."""
 _LARGEST_FILE = 1 << 30
 _LARGEST_SLOT = 1 << 32
 _MOST_KEPT = 32 << 20
@@ -261,8 +268,11 @@ class _Maker:
         self._tails = [self._tail(one) for one in self._files]
         tails = b"".join(map(self._packer.tail, filter(None, self._tails)))
         base = _joined([*self._kept(kept), (_within(tails), 0, len(tails))])
-        self._rest = _Feed(rest_patches.apply(base, rest))
-        self._made = _Feed(self._blocks())
+        made = sum(max(0, skip) + count for source, skip, count in self._steps if source == 1)
+        self._feeds = {
+            1: _Feed(self._blocks(), made * BLOCK),
+            2: _Feed(rest_patches.apply(base, rest), rest),
+        }
 
     def output(self) -> Iterator[tuple[bytes, int | None]]:
         """All blocks in their order, in pieces; with the first one's place in the old slot, where
@@ -271,21 +281,23 @@ class _Maker:
         for source, skip, count in self._steps:
             if not 0 < count <= left:
                 raise damaged("it makes more blocks than the slot has")
-            left -= count
             if source == 0:
                 next_old += skip
             elif skip < 0:
                 raise damaged("it goes back in what it makes")
             else:
-                (self._made if source == 1 else self._rest).skip(skip * BLOCK)
+                self._feeds[source].skip(skip * BLOCK)
             while count:
-                some = min(count, PIECE // BLOCK)
+                some = min(count, _AT_ONCE)
                 if source == 0:
                     yield _exactly(self._slot, next_old * BLOCK, some * BLOCK), next_old
                     next_old += some
                 else:
-                    yield (self._made if source == 1 else self._rest).take(some * BLOCK), None
+                    yield self._feeds[source].take(some * BLOCK), None
                 count -= some
+                left -= some
+                for feed in self._feeds.values():
+                    feed.keep_pace(1 - left / self._wanted)
         if left:
             raise damaged("it makes fewer blocks than the slot has")
 
@@ -342,19 +354,28 @@ class _File:
 
 
 class _Feed:
-    """Bytes that are made in pieces, taken in others."""
+    """Bytes that are made in pieces and taken in others, `size` in all."""
 
-    def __init__(self, pieces: Iterator[bytes]) -> None:
-        self._pieces, self._data, self._at = pieces, b"", 0
+    def __init__(self, pieces: Iterator[bytes], size: int) -> None:
+        self._pieces, self._size = pieces, size
+        self._early: deque[bytes] = deque()
+        self._made = self._taken = 0
+        self._data, self._at = b"", 0
+
+    def keep_pace(self, share: float) -> None:
+        """Have that share of all made, as far as there is room to keep it."""
+        while self._made < min(share * self._size, self._taken + MOST_EARLY):
+            self._make()
 
     def take(self, length: int) -> bytes:
         """The next bytes, exactly so many."""
         parts = []
+        self._taken += length
         while length:
             if self._at == len(self._data):
-                self._data, self._at = next(self._pieces, b""), 0
-                if not self._data:
-                    raise damaged("it makes less than it uses")
+                if not self._early:
+                    self._make()
+                self._data, self._at = self._early.popleft(), 0
             part = self._data[self._at : self._at + length]
             self._at += len(part)
             length -= len(part)
@@ -365,6 +386,13 @@ class _Feed:
         """Leave bytes out."""
         while length:
             length -= len(self.take(min(length, PIECE)))
+
+    def _make(self) -> None:
+        piece = next(self._pieces, b"")
+        if not piece:
+            raise damaged("it makes less than it uses")
+        self._early.append(piece)
+        self._made += len(piece)
 
 
 def _within(data: bytes) -> Read:

@@ -14,10 +14,8 @@ from __future__ import annotations
 import json
 import lzma
 import os
-import re
 import struct
 from collections.abc import Callable, Iterator
-from itertools import chain
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -38,11 +36,9 @@ _LONGEST_HEAD = 1 << 16
 _LONGEST_PLAN = 2 << 20
 _LONGEST_NUMBER = 42
 _FIELD = 4
-_FIELDS = struct.Struct("4s" * 64)
-"""Many at once take a third of the time."""
-_LONG = re.compile(b"(?s)" + LONG_GAP + b"+.?")
-_ZEROS = [bytes(length) for length in range(256)].__getitem__
-_SIGN = b"\0\0\0\x80"
+_FORMS = [*(f"{gap}xI" for gap in range(255)), "255x"].__getitem__
+"""What a byte of `gaps` stands for, as `struct` writes it."""
+_SIGN = 1 << 31
 
 Read = Callable[[int, int], bytes]
 """Old bytes: offset and length. It raises DamagedError where there are none."""
@@ -238,21 +234,13 @@ class Patches:
         if not 0 < length <= size:
             raise damaged("a piece has more changes than bytes")
         gaps = self._gaps.take(length)
-        zeros = list(map(_ZEROS, gaps))
-        for long in reversed(list(_LONG.finditer(gaps))):
-            first, end = long.span()
-            zeros[first:end] = [bytes(sum(long[0]))]
-        count = len(zeros)
-        changes = self._changes.take(count * _FIELD)
-        changes += bytes(-len(changes) % _FIELDS.size)
-        parts = [b""] * (2 * count)
-        parts[::2] = zeros
-        parts[1::2] = list(chain.from_iterable(_FIELDS.iter_unpack(changes)))[:count]
-        added = b"".join(parts)
-        if len(added) >= size + _FIELD:
+        fields = struct.Struct("<" + "".join(map(_FORMS, gaps)))
+        if fields.size >= size + _FIELD:
             raise damaged("a piece has changes behind its end")
-        total = int.from_bytes(added, "little")
-        signs = total & int.from_bytes(_SIGN.join([*zeros, b""]), "little")
+        count = length - gaps.count(LONG_GAP)
+        changes = struct.unpack(f"<{count}I", self._changes.take(count * _FIELD))
+        total = int.from_bytes(fields.pack(*changes), "little")
+        signs = total & int.from_bytes(fields.pack(*[_SIGN] * count), "little")
         total += int.from_bytes(piece, "little") - (signs << 1)
         return total.to_bytes(size + _FIELD + 1, "little", signed=True)[:size]
 
