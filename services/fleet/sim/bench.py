@@ -13,8 +13,9 @@ from __future__ import annotations
 import asyncio
 import resource
 import shutil
+import statistics
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -36,6 +37,8 @@ YIELD_EVERY = 40
 """Units after which what is written gets a turn."""
 PARTITIONS = 1000
 TENTHS = 10
+ROUNDS = 5
+"""A tenth takes about a second, and not each second of a computer is as fast."""
 MOST_MEMORY = 1.5 * GB
 LEVEL = 1.25
 """The last tenth may take this much longer than the first."""
@@ -66,21 +69,32 @@ class Measured:
     tenths: tuple[float, ...]
     memory: int
 
+    @property
+    def cost(self) -> float:
+        """The slower of the clock and one processor."""
+        return max(self.engine + self.etcd, self.wall)
+
 
 def rows(sizes: tuple[Size, ...], work: Path, say: Callable[[str], None]) -> list[Row]:
     """Measure; `work` is emptied. Raises ClusterError, StoreError."""
     found: list[Row] = []
     for size in sizes:
-        shutil.rmtree(work, ignore_errors=True)
-        say(f"{size.units} units on {size.machines} machines")
-        cluster = Cluster()
-        with LocalCluster(from_work_tree(), work, 1) as etcd, HeapFreezer(cluster) as freezer:
-            etcd.wait_healthy()
-            (member,) = etcd.members
-            one = asyncio.run(_measure(size, cluster, freezer, member.endpoint, member.pid))
-        found += _rows(size, one)
+        rounds = []
+        for number in range(1, ROUNDS + 1):
+            say(f"{size.units} units on {size.machines} machines, round {number} of {ROUNDS}")
+            rounds.append(_round(size, work))
+        found += _rows(size, rounds)
     shutil.rmtree(work, ignore_errors=True)
     return found
+
+
+def _round(size: Size, work: Path) -> Measured:
+    shutil.rmtree(work, ignore_errors=True)
+    cluster = Cluster()
+    with LocalCluster(from_work_tree(), work, 1) as etcd, HeapFreezer(cluster) as freezer:
+        etcd.wait_healthy()
+        (member,) = etcd.members
+        return asyncio.run(_measure(size, cluster, freezer, member.endpoint, member.pid))
 
 
 def partitions(say: Callable[[str], None]) -> Row:
@@ -95,21 +109,23 @@ def partitions(say: Callable[[str], None]) -> Row:
     return Row(f"{count} simulated partitions: violations", len(wrong), "", 0, "".join(wrong[:1]))
 
 
-def _rows(size: Size, one: Measured) -> list[Row]:
+def _rows(size: Size, rounds: Sequence[Measured]) -> list[Row]:
+    """Of the round in the middle; each tenth is the median of all rounds."""
+    one = sorted(rounds, key=lambda each: each.cost)[len(rounds) // 2]
+    tenths = list(map(statistics.median, zip(*(each.tenths for each in rounds), strict=True)))
     name = f"{size.machines} machines, {size.units} units"
     spent = one.engine + one.etcd
-    cost = max(spent, one.wall)
     note = (
         f"{one.placed} placed, {one.placed / spent:.0f} a second of one processor, "
         f"{one.placed / one.wall:.0f} by the clock; engine {one.engine / one.placed * 1e6:.0f} µs, "
         f"etcd {one.etcd / one.placed * 1e6:.0f} µs"
     )
-    level = one.tenths[-1] / one.tenths[0]
-    each = " ".join(f"{tenth * TENTHS / size.units * 1e6:.0f}" for tenth in one.tenths)
+    level = tenths[-1] / tenths[0]
+    each = " ".join(f"{tenth * TENTHS / size.units * 1e6:.0f}" for tenth in tenths)
     return [
-        Row(f"{name}: a placement", cost / one.placed * 1e6, "µs", 1e6 / size.promised, note),
+        Row(f"{name}: a placement", one.cost / one.placed * 1e6, "µs", 1e6 / size.promised, note),
         Row(f"{name}: last tenth to first", 100 * level, "%", 100 * LEVEL, f"µs in each: {each}"),
-        Row(f"{name}: memory", one.memory / 1e6, "MB", MOST_MEMORY / 1e6),
+        Row(f"{name}: memory", rounds[-1].memory / 1e6, "MB", MOST_MEMORY / 1e6),
     ]
 
 
