@@ -38,13 +38,19 @@ _PODMAN = "usr/bin/podman"
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What lies between two images, and the share of ostree's bytes that it may take."""
+    """What lies between two images, and the share of ostree's bytes that it may take.
+
+    `times` is how much longer than writing the slot it may take on this computer, unthrottled.
+    """
 
     name: str
     share: float
+    times: float | None
 
 
-RELEASE, ONE_UNIT = Change("release", 0.8), Change("one unit", 0.4)
+RELEASE = Change("release", 0.8, None)
+"""Its time is judged on a machine: LZ4 alone takes longer than a fast disk for the whole slot."""
+ONE_UNIT = Change("one unit", 0.4, TIME_LIMIT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +93,7 @@ def rows(
         Row("kernel image", uki / _KB, "kB", KERNEL_LIMIT),
         Row("root slot", slot / _KB, "kB", limit, f"{change.share} times ostree's"),
         *(Row(f"root slot by {name}", size / _KB, "kB") for name, size in others.items()),
-        *_applying(old, new, trees[0], work),
+        *_applying(old, new, trees[0], work, change.times),
     ]
     return [replace(row, name=f"{change.name}: {row.name}") for row in found]
 
@@ -167,7 +173,7 @@ def _size_of(directory: Path) -> int:
     return sum(path.stat().st_size for path in directory.rglob("*") if path.is_file())
 
 
-def _applying(old: Built, new: Built, root: Path, work: Path) -> list[Row]:
+def _applying(old: Built, new: Built, root: Path, work: Path, times: float | None) -> list[Row]:
     """Both ways in turn, since a disk is not always as fast."""
     os.sync()  # what the others wrote is not to be timed
     applied, written, target = [], [], work / "made"
@@ -176,9 +182,10 @@ def _applying(old: Built, new: Built, root: Path, work: Path) -> list[Row]:
         written.append(_probe("whole", new.slot, new.uki, target))
     applying, writing = (statistics.median(ms for ms, _ in one) for one in (applied, written))
     note = f"median of {ROUNDS}, synced, not throttled"
+    limit = round(times * writing) if times else None
     return [
         Row("time of writing the slot", writing, "ms", note=note),
-        Row("time of applying", applying, "ms", round(TIME_LIMIT * writing), note),
+        Row("time of applying", applying, "ms", limit, f"{applying / writing:.1f} times that"),
         Row("memory of applying", max(mib for _, mib in applied), "MiB", MEMORY_LIMIT),
     ]
 
