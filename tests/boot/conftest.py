@@ -27,6 +27,9 @@ from tools.vm.serial import Serial
 LOGIN_S = 300.0
 """Bound of what comes at latest with a login prompt; a slow computer is no fault."""
 
+CPUS = 1
+"""Of a machine whose test asks for no more: emulating two takes a third more time."""
+
 consoles = tests.machines.consoles
 pytest_runtest_makereport = tests.machines.pytest_runtest_makereport
 pytest_runtest_protocol = tests.machines.pytest_runtest_protocol
@@ -92,7 +95,8 @@ def boot(
 
     @contextmanager
     def start(name: str, disk: RawDisk | None = None, **more: object) -> Iterator[Machine]:
-        wanted = {"memory": 1024, "accel": os.environ.get("STRAKE_ACCEL", "auto"), **more}
+        accel = os.environ.get("STRAKE_ACCEL", "auto")
+        wanted = {"memory": 1024, "cpus": CPUS, "accel": accel, **more}
         options = Options(name=name, **wanted)  # type: ignore[arg-type]  # checked at run time
         chosen = replace(image, disk=disk.path if disk else raw)
         with launched(chosen, options, programs, base=base) as machine:

@@ -43,7 +43,7 @@ def machine(boot: Boot, raw: Path, extension: Path) -> Iterator[Machine]:
     drive = f"if=none,id=extension,format=raw,readonly=on,file={extension}"
     device = "virtio-blk-pci,drive=extension,serial=extension"
     extra = ("-drive", drive, "-device", device)
-    with boot("healthy", disk_size=size, extra=extra) as machine:
+    with boot("healthy", cpus=2, disk_size=size, extra=extra) as machine:
         log_in(machine)
         yield machine
 

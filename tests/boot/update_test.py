@@ -11,7 +11,7 @@ import pytest
 
 from release.keys import KeyDirectory
 from release.testkit import never_ask
-from tests.boot.conftest import root
+from tests.boot.conftest import CPUS, root
 from tools.trials import power_cuts
 from tools.trials import update as trial
 from tools.trials.release import Release
@@ -51,6 +51,7 @@ def situation(
             programs=programs,
             directory=directory,
             server=server,
+            cpus=CPUS,
             accel=os.environ.get("STRAKE_ACCEL", "auto"),
             consoles=lambda name, machine: consoles.append((name, machine.console)),
         )

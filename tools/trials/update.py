@@ -64,6 +64,7 @@ class Situation:
     server: TrialServer
     channel: str = CHANNEL
     memory: int = 1024
+    cpus: int = 2
     accel: str = "auto"
     qemu: tuple[str, ...] = ()
     """More arguments for QEMU."""
@@ -80,6 +81,7 @@ class Situation:
         options = Options(
             name="update",
             memory=self.memory,
+            cpus=self.cpus,
             accel=self.accel,
             keep=not fresh,
             server=server,
