@@ -109,7 +109,7 @@ def boot(
 @pytest.fixture(scope="session")
 def way(boot: Boot) -> Way:
     """Namespaces where the user may, else machines, which then need no firmware."""
-    machines = Machines(partial(boot, direct=True))
+    machines = Machines(partial(boot, direct=True, cpus=2))
     if os.environ.get("STRAKE_LAB") == "machines":
         return machines
     tree = built("os/rootfs:tree", "root.tar", "STRAKE_TREE_DIR") / "root.tar"
