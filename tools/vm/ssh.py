@@ -16,6 +16,10 @@ from tools.vm.programs import Programs
 USER = "core"
 _POLL_S = 0.25
 _BANNER_S = 5.0
+_PROBE_S = 15
+"""A machine that has restarted answers a probe by ending the connection."""
+_SILENT_S = 300
+"""An emulated machine on a busy computer may say nothing for minutes, and is not gone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,8 +44,9 @@ class Login:
             "GlobalKnownHostsFile": "/dev/null",
             "BatchMode": "yes",
             "LogLevel": "ERROR",
-            "ConnectTimeout": "30",
-            "ServerAliveInterval": "15",
+            "ConnectTimeout": _SILENT_S,
+            "ServerAliveInterval": _PROBE_S,
+            "ServerAliveCountMax": _SILENT_S // _PROBE_S,
         }
         words = [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
         words += ["-t"] if terminal else []

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tools.vm.spec import Accel
 from tools.vm.ssh import Login, answers
 
 LOGIN = Login(2222, Path("/k"))
@@ -23,6 +24,12 @@ def test_a_command_comes_last_and_a_terminal_when_asked() -> None:
     words = LOGIN.arguments(("uname", "-r"), terminal=True)
     assert words[-3:] == ("core@127.0.0.1", "uname", "-r")
     assert "-t" in words
+
+
+def test_a_silent_machine_is_waited_for_as_long_as_a_slow_command() -> None:
+    options = dict(word.split("=") for word in LOGIN.arguments() if "=" in word)
+    silence = int(options["ServerAliveInterval"]) * int(options["ServerAliveCountMax"])
+    assert min(silence, int(options["ConnectTimeout"])) >= Accel.TCG.patience(60)
 
 
 @pytest.fixture
