@@ -75,7 +75,7 @@ def _update(wanted: argparse.Namespace) -> None:
         return
     print(why)
     if staged:
-        print(f"{staged} is installed ({size / 1e6:.1f} MB fetched) and waits for a restart")
+        print(f"{staged} is installed ({size:,} bytes fetched) and waits for a restart")
 
 
 def _ask(method: str, signature: str = "", *body: object) -> tuple[Any, ...]:

@@ -16,8 +16,9 @@ import pytest
 from services.update.errors import DamagedError, UnsupportedError, UpdateError
 from services.update.payload import Old, head, rebuild, rebuild_slot, rebuild_uki, wire
 from services.update.payload.build import BuildError, build
-from services.update.payload.lz4 import Clusters, Lz4
-from services.update.payload.testkit import image, lz4, release, text
+from services.update.payload.erofs import Clusters
+from services.update.payload.lz4 import Lz4
+from services.update.payload.testkit import image, lz4, program, release, text
 from services.update.payload.wire import START, VERSION
 
 SMALL = Clusters(ahead=1 << 16, segment=1 << 17)
@@ -50,10 +51,14 @@ CHANGES = {
     "what cannot be packed": {"usr/bin/noise": moved(FILES["usr/bin/noise"])},
     "zeros": {"usr/lib/zeros": bytes(100_000) + b"x" + bytes(250_000)},
     "new files": {"etc/a": b"new", "usr/bin/zz": text(9, 70_000)},
+    "machine code": {"usr/bin/code": program(1, 1_200_000)},
+    "a program that ends early": {"usr/bin/code": program(1, 90_000)[:100]},
+    "a program without most of its code": {"usr/bin/code": program(1, 90_000)[:50_001]},
     "a file cut off": {"usr/bin/program": PROGRAM[:100_001]},
     "a file emptied": {"usr/bin/program": b""},
     "an empty file filled": {"etc/empty": text(8, 20_000)},
-    "everything": {path: moved(data) for path, data in FILES.items()},
+    "everything": {path: moved(data) for path, data in FILES.items()}
+    | {"usr/bin/code": program(2, 30_000)},
 }
 
 
@@ -100,6 +105,34 @@ def test_files_moved_renamed_and_gone(tmp_path: Path) -> None:
     assert same(tmp_path / "difference", one, other, lz4())
     size = (tmp_path / "difference").stat().st_size
     assert size < 6000, "a renamed library is sent as what changed in it"
+
+
+def added(place: Path, files: dict[str, bytes]) -> int:
+    """Bytes of the difference that brings these files."""
+    one = release(place / "one", FILES, KERNEL, SMALL)
+    other = release(place / "other", FILES | files, KERNEL, SMALL)
+    build(one, other, place / "difference", lz4(), SMALL)
+    assert same(place / "difference", one, other, lz4())
+    return (place / "difference").stat().st_size
+
+
+def test_new_machine_code_is_sent_without_its_distances(tmp_path: Path) -> None:
+    code = program(3, 200_000)
+    assert added(tmp_path, {"usr/bin/code": code}) < 0.5 * len(lzma.compress(code))
+
+
+def test_tails_are_sent_once_however_many_there_are(tmp_path: Path) -> None:
+    """More than the search for old bytes reaches over, with little in them once unpacked."""
+    files = {
+        f"usr/share/{number}": text(number % 4, 5000) + b"%d" % number for number in range(1500)
+    }
+    assert added(tmp_path, files) < 40_000
+
+
+def test_a_new_file_that_is_there_twice(tmp_path: Path) -> None:
+    data = text(11, 100_000)
+    once = added(tmp_path / "once", {"opt/a": data})
+    assert added(tmp_path / "twice", {"opt/a": data, "opt/b": data}) < 1.05 * once
 
 
 def test_a_large_file_that_is_gone_takes_no_memory(tmp_path: Path) -> None:
@@ -238,13 +271,11 @@ def edited(difference: Path, change: Callable[[dict[str, Any]], object]) -> None
         pytest.param(lambda head: head["new"].update(blocks=-1), id="negative"),
         pytest.param(lambda head: head["new"].update(blocks=1 << 60, start=1), id="huge"),
         pytest.param(lambda head: head["new"].update(root_hash="12"), id="short hash"),
-        pytest.param(lambda head: head["clusters"].update(ahead=1 << 40), id="much memory"),
-        pytest.param(lambda head: head["clusters"].update(cluster=0), id="no cluster"),
         pytest.param(lambda head: head["clusters"].update(level="high"), id="text"),
         pytest.param(lambda head: head["uki"].update(bytes=1e9), id="fraction"),
         pytest.param(lambda head: head["uki"].update(bytes=True), id="truth value"),
         pytest.param(lambda head: head["streams"].pop(), id="a stream less"),
-        pytest.param(lambda head: head.update(streams=[0] * 15), id="no streams"),
+        pytest.param(lambda head: head.update(streams=[0] * 27), id="no streams"),
     ],
 )
 def test_a_head_that_says_what_cannot_be(
@@ -275,28 +306,46 @@ def replanned(difference: Path, part: str, change: Callable[[dict[str, Any]], ob
     edited(difference, fits)
 
 
+def first_run(field: int, value: object) -> Callable[[dict[str, Any]], object]:
+    return lambda plan: plan["runs"][0].__setitem__(field, value)
+
+
+def first_step(field: int, value: object) -> Callable[[dict[str, Any]], object]:
+    return lambda plan: plan["steps"].__setitem__(field, value)
+
+
 @pytest.mark.parametrize(
     ("part", "change"),
     [
-        pytest.param("files", lambda plan: plan.pop("files"), id="no files"),
-        pytest.param("files", lambda plan: plan["files"].append(["../x", 9, 9]), id="way out"),
-        pytest.param("files", lambda plan: plan["files"].append(["/etc/x", 9, 9]), id="absolute"),
-        pytest.param("files", lambda plan: plan["files"].append(["etc", 9, 9]), id="a directory"),
-        pytest.param("files", lambda plan: plan["files"].append(["etc/no", 9, 9]), id="no file"),
-        pytest.param("files", lambda plan: plan["files"].append(["", 1 << 50, 0]), id="large file"),
-        pytest.param("files", lambda plan: plan["files"].append(["", 9, 10]), id="only a tail"),
-        pytest.param("rest", lambda plan: plan["steps"].pop(), id="half a step"),
-        pytest.param("rest", lambda plan: plan["steps"].__setitem__(0, 3), id="source"),
-        pytest.param("rest", lambda plan: plan["steps"].__setitem__(0, "0"), id="text"),
-        pytest.param("rest", lambda plan: plan["steps"].__setitem__(2, 0), id="no blocks"),
-        pytest.param("rest", lambda plan: plan["steps"].__setitem__(2, 1 << 30), id="many blocks"),
-        pytest.param("rest", lambda plan: plan.update(steps=[0, -9, 9]), id="before the old slot"),
-        pytest.param("rest", lambda plan: plan.update(steps=[0, 10**99, 9]), id="beyond counting"),
-        pytest.param("rest", lambda plan: plan.update(steps=[1, -1, 9]), id="back in its own"),
+        pytest.param("files", lambda plan: plan.pop("runs"), id="no runs"),
+        pytest.param("files", lambda plan: plan["runs"].append([0, "", 0]), id="no clusters"),
+        pytest.param("files", first_run(0, 1 << 30), id="behind the rest"),
+        pytest.param("files", first_run(1, "../x"), id="way out"),
+        pytest.param("files", first_run(1, "/etc/x"), id="absolute"),
+        pytest.param("files", first_run(1, "etc"), id="a directory"),
+        pytest.param("files", first_run(1, "etc/no"), id="no file"),
+        pytest.param("files", first_run(2, 1 << 50), id="a large file"),
+        pytest.param("files", first_run(3, [9, 0, 0]), id="half a cluster"),
+        pytest.param("files", first_run(3, [9, 0, 0, 0]), id="an empty run"),
+        pytest.param("files", first_run(3, [9, 0, 1 << 40, 9]), id="much room"),
+        pytest.param("files", first_run(3, [4 << 20, 4 << 20, 0, 9]), id="a long run"),
+        pytest.param("files", lambda plan: plan["runs"][0][3].__setitem__(3, 1), id="no room"),
+        pytest.param("rest", lambda plan: plan["steps"].pop(), id="part of a step"),
+        pytest.param("rest", first_step(0, "0"), id="text"),
+        pytest.param("rest", first_step(0, 10**99), id="beyond counting"),
+        pytest.param("rest", first_step(2, 0), id="few blocks"),
+        pytest.param("rest", first_step(2, 1 << 30), id="many blocks"),
+        pytest.param(
+            "rest",
+            lambda plan: plan.update(
+                steps=[-9, sum(plan["steps"][1::3]), sum(plan["steps"][2::3])]
+            ),
+            id="before the old slot",
+        ),
+        pytest.param("rest", lambda plan: plan["steps"].extend([0, 1, -1]), id="back in its own"),
         pytest.param("rest", lambda plan: plan.update(steps=[]), id="nothing"),
         pytest.param("rest", lambda plan: plan.update(kept=[0, 1 << 30]), id="much memory"),
         pytest.param("rest", lambda plan: plan.update(kept=[1 << 20, 1]), id="beyond the old slot"),
-        pytest.param("rest", lambda plan: plan.update(rest=1 << 50), id="a long rest"),
         pytest.param("uki", lambda plan: plan.update(before=0), id="another place"),
         pytest.param("uki", lambda plan: plan.update(pieces=[1 << 40]), id="a large piece"),
         pytest.param("uki", lambda plan: plan.update(pieces=[0]), id="an empty piece"),
@@ -315,12 +364,13 @@ def test_a_plan_that_cannot_be(
         same(difference, old, new, lz4())
 
 
-def test_a_newer_form(made: tuple[Path, Old, Old]) -> None:
+@pytest.mark.parametrize("form", [VERSION - 1, VERSION + 1], ids=["older", "newer"])
+def test_another_form(made: tuple[Path, Old, Old], form: int) -> None:
     difference, _, _ = made
     data = bytearray(difference.read_bytes())
-    data[8:12] = struct.pack("<I", VERSION + 1)
+    data[8:12] = struct.pack("<I", form)
     difference.write_bytes(data)
-    with pytest.raises(UnsupportedError, match=f"form {VERSION + 1}"):
+    with pytest.raises(UnsupportedError, match=f"form {form}"):
         head(difference)
 
 

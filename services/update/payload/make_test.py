@@ -11,7 +11,7 @@ import pytest
 
 from services.update.errors import UpdateError
 from services.update.payload import Old, head, make
-from services.update.payload.lz4 import Clusters
+from services.update.payload.erofs import Clusters
 from services.update.payload.testkit import finished, text
 from tools.image import slot_step
 from tools.proc import run

@@ -1,18 +1,21 @@
-"""Write a difference in the form that `wire` describes. Only who publishes needs it."""
+"""Write a difference as `wire` and `patches` describe it. Only who publishes needs it."""
 
 from __future__ import annotations
 
 import json
 import lzma
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from services.update.payload import wire
-from services.update.payload.match import stretches
-from services.update.payload.wire import LONG_GAP, PIECE
+from services.update.payload import wire, x86
+from services.update.payload.match import Stretch, stretches
+from services.update.payload.patches import FIELD, LONG_GAP, LONGEST_CODE
+from services.update.payload.wire import PIECE
 
 _UNLIKE = re.compile(rb"[^\0]")
+_SHORTEST_CODE = 32
+"""Fewer bytes do not pay for the number of their addresses."""
 
 
 class Part:
@@ -20,30 +23,55 @@ class Part:
 
     def __init__(self) -> None:
         self.plan: dict[str, Any] = {}
-        self._control, self._fresh = bytearray(), bytearray()
-        self._gaps, self._changes = bytearray(), bytearray()
+        self._streams = {name: bytearray() for name in wire.STREAMS}
 
     def patch(self, old: bytes, new: bytes, place: int = 0, growth: int = 0) -> None:
         """Append what makes `new` out of `old`; `place` and `growth` guide `stretches`."""
-        alike = bytearray(new)
-        done = there = seek = add = 0
-        for one in stretches(old, new, place, growth):
-            if done or one.start:
-                self._step(seek, add, new[done : one.start])
-            seek, add = one.start + one.shift - there, one.end - one.start
-            done, there = one.end, one.end + one.shift
-            alike[one.start : one.end] = old[one.start + one.shift : there]
-        if new:
-            self._step(seek, add, new[done:])
-        for at in range(0, len(new), PIECE):
-            self._correct(alike[at : at + PIECE], new[at : at + PIECE])
+        self.patch_of(range(len(new)), old, new, stretches(old, new, place, growth))
 
-    def _step(self, seek: int, add: int, fresh: bytes) -> None:
-        for value in (seek, add, len(fresh)):
-            self._control += _number(value)
-        self._fresh += fresh
+    def patch_of(
+        self,
+        wanted: range,
+        old: bytes,
+        new: bytes,
+        found: Iterable[Stretch],
+        code: Sequence[range] = (),
+    ) -> None:
+        """Append what makes some bytes of `new`, whose stretches and machine code are known."""
+        first, last = wanted.start, wanted.stop
+        alike = bytearray(new[first:last])
+        done, there, seek, add = first, first, 0, 0
+        for one in found:
+            start, end = max(one.start, first), min(one.end, last)
+            if start < end:
+                self._steps(seek, add, new, range(done, start), code)
+                seek, add = start + one.shift - there, end - start
+                done, there = end, end + one.shift
+                alike[start - first : end - first] = old[start + one.shift : there]
+        self._steps(seek, add, new, range(done, last), code)
+        for at in range(first, last, PIECE):
+            self._correct(alike[at - first : at - first + PIECE], new[at : min(at + PIECE, last)])
 
-    def _correct(self, alike: bytes, new: bytes) -> None:
+    def _steps(self, seek: int, add: int, new: bytes, fresh: range, code: Sequence[range]) -> None:
+        """Old bytes, then fresh ones: a step for each kind of those."""
+        if add and not fresh:
+            self._control(seek, add, 0)
+        for start, end, is_code in _kinds(fresh, code):
+            if is_code:
+                bare, addresses = x86.split(new[start:end], start)
+                self._control(seek, add, start - end, len(addresses))
+                self._streams["code"] += bare
+                for kind, address in addresses:
+                    self._streams[kind] += address
+            else:
+                self._control(seek, add, end - start)
+                self._streams["fresh"] += new[start:end]
+            seek = add = 0
+
+    def _control(self, *values: int) -> None:
+        self._streams["control"] += b"".join(map(_number, values))
+
+    def _correct(self, alike: bytearray, new: bytes) -> None:
         """Append the numbers that make a new piece of one that is alike."""
         size, end, carry = len(new), 0, 0
         both = int.from_bytes(alike, "little") ^ int.from_bytes(new, "little")
@@ -59,18 +87,17 @@ class Part:
                 break
             long, short = divmod(start - end, LONG_GAP[0])
             gaps += LONG_GAP * long + bytes([short])
-            end = start + 4
+            end = start + FIELD
             was = int.from_bytes(alike[start:end], "little") + carry
             less = (int.from_bytes(new[start:end], "little") - was) & 0xFFFFFFFF
-            self._changes += less.to_bytes(4, "little")
+            self._streams["changes"] += less.to_bytes(FIELD, "little")
             carry = (was + less - (less >> 31 << 32)) >> 32
-        self._gaps += _number(len(gaps)) + gaps
+        self._streams["gaps"] += _number(len(gaps)) + gaps
 
     def streams(self) -> list[bytes]:
         """The packed streams."""
-        plan = json.dumps(self.plan, separators=(",", ":")).encode()
-        streams = (plan, self._control, self._gaps, self._changes, self._fresh)
-        return [_packed(*one) for one in zip(wire.STREAMS, map(bytes, streams), strict=True)]
+        streams = {**self._streams, "plan": json.dumps(self.plan, separators=(",", ":")).encode()}
+        return [_packed(name, bytes(streams[name])) for name in wire.STREAMS]
 
 
 def pack(head: Mapping[str, Any], parts: Mapping[str, Part]) -> bytes:
@@ -79,6 +106,21 @@ def pack(head: Mapping[str, Any], parts: Mapping[str, Part]) -> bytes:
     about = {**head, "streams": [len(one) for one in streams]}
     text = json.dumps(about, separators=(",", ":")).encode()
     return wire.START.pack(wire.MAGIC, wire.VERSION, len(text)) + text + b"".join(streams)
+
+
+def _kinds(fresh: range, code: Sequence[range]) -> Iterator[tuple[int, int, bool]]:
+    """Start and end of what is machine code, and of what is not."""
+    at = fresh.start
+    for one in code:
+        start, end = max(one.start, at), min(one.stop, fresh.stop)
+        if end - start >= _SHORTEST_CODE:
+            if at < start:
+                yield at, start, False
+            for at in range(start, end, LONGEST_CODE):
+                yield at, min(at + LONGEST_CODE, end), True
+            at = end
+    if at < fresh.stop:
+        yield at, fresh.stop, False
 
 
 def _number(value: int) -> bytes:
@@ -93,4 +135,4 @@ def _number(value: int) -> bytes:
 
 
 def _packed(name: str, data: bytes) -> bytes:
-    return lzma.compress(data, lzma.FORMAT_RAW, filters=wire.filters(name))
+    return lzma.compress(data, lzma.FORMAT_RAW, filters=wire.filters(name)) if data else b""

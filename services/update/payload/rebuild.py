@@ -1,15 +1,11 @@
 """Apply a difference: the new kernel image and the new root slot, from what this machine has.
 
-The slot is made from its first block to its last, each from one of three sources:
+The slot is made from its first block to its last. Blocks are copied from the old slot, or made of
+two kinds of bytes that alternate: clusters of changed files, and the rest, mostly inodes and
+directories, which is a patch of the old slot's rest.
 
-    0  the old slot
-    1  changed files: patched, and packed again as mkfs.erofs did
-    2  the rest, mostly inodes and directories: a patch of the old slot's rest, together with the
-       tails of changed files, which lie among the inodes
-
-Tails are made first, for that reason. Everything else is made in small pieces, at an even pace over
-the whole slot: changed files lie close together, and the disk would wait for them after the
-processor has waited for the disk.
+They are made at an even pace over the whole slot: changed files lie close together, and the disk
+would wait for them after the processor has waited for the disk.
 """
 
 from __future__ import annotations
@@ -33,8 +29,10 @@ from uuid import UUID
 from services.update.errors import DamagedError
 from services.update.payload import kernel_image
 from services.update.payload.hashtree import BLOCK, DIGEST, Verity
-from services.update.payload.lz4 import Clusters, Lz4, Packer
-from services.update.payload.wire import PIECE, Read, Reader, damaged, whole
+from services.update.payload.lz4 import Lz4
+from services.update.payload.patches import Patches, Read
+from services.update.payload.runs import Run
+from services.update.payload.wire import PIECE, Reader, damaged, whole
 
 Write = Callable[[bytes], object]
 
@@ -42,9 +40,8 @@ _AHEAD = 128 << 10
 """Bytes of an old file that are read at a time."""
 _AT_ONCE = 128
 """Blocks that are given away together."""
-MOST_EARLY = 5 << 20
-"""Bytes that each of the two sources may make before their turn."""
-_LARGEST_FILE = 1 << 30
+MOST_EARLY = 8 << 20
+"""Bytes that may be made before their turn."""
 _LARGEST_SLOT = 1 << 32
 _MOST_KEPT = 32 << 20
 _LARGEST_UKI = 256 << 20
@@ -76,7 +73,7 @@ class Head:
     verity: Verity
     uki_bytes: int
     uki_sha256: str
-    clusters: Clusters
+    cluster_level: int
     kernel_level: int
 
     @property
@@ -93,7 +90,7 @@ class Head:
     def parse(cls, raw: Mapping[str, Any]) -> Head:
         """Raises DamagedError."""
         try:
-            old, new, uki, form = raw["old"], raw["new"], raw["uki"], raw["clusters"]
+            old, new, uki = raw["old"], raw["new"], raw["uki"]
             root_hash, salt = str(new["root_hash"]), bytes.fromhex(new["salt"])
             if len(bytes.fromhex(root_hash)) != 32 or len(bytes.fromhex(old["root_hash"])) != 32:
                 raise damaged("its head has no root hashes")
@@ -101,17 +98,12 @@ class Head:
             start = whole(new["start"], "the hash tree's place", blocks + 1)
             if blocks < 2 or start != blocks + 1:
                 raise damaged("its head describes no root slot")
-            cluster = whole(form["cluster"], "the cluster size", 1 << 20)
-            ahead = whole(form["ahead"], "the compressor's view", 8 << 20)
-            segment = whole(form["segment"], "the segment size", 1 << 30)
-            if min(cluster, segment) < BLOCK or segment % BLOCK or ahead < max(cluster, PIECE):
-                raise damaged("its head describes no compression")
             return cls(
                 old_root_hash=str(old["root_hash"]),
                 verity=Verity(UUID(root_hash[:32]), blocks, start, root_hash, salt),
                 uki_bytes=whole(uki["bytes"], "the kernel image's size", _LARGEST_UKI),
                 uki_sha256=str(uki["sha256"]),
-                clusters=Clusters(whole(form["level"], "a level", 12), cluster, segment, ahead),
+                cluster_level=whole(raw["clusters"]["level"], "a level", 12),
                 kernel_level=whole(raw["kernel"]["level"], "a level", 12),
             )
         except (KeyError, TypeError, ValueError) as error:
@@ -123,7 +115,7 @@ def head(difference: Path) -> Head:
 
     Raises:
         DamagedError: it is none.
-        UnsupportedError: its form is newer than this program.
+        UnsupportedError: it has another form than this program knows.
     """
     with Reader(difference) as reader:
         return Head.parse(reader.head)
@@ -145,7 +137,8 @@ def rebuild_uki(difference: Path, old: Old, lz4: Lz4 | None = None) -> bytes:
         file = stack.enter_context(_opened(old.uki))
         image = stack.enter_context(TemporaryFile(dir=difference.parent))
         about = Head.parse(reader.head)
-        plan, patches = reader.part("uki")
+        plan, streams = reader.part("uki")
+        patches = Patches(streams)
         size = os.fstat(file).st_size
         try:
             pieces = [whole(one, "a piece", KERNEL_PIECE) for one in plan["pieces"]]
@@ -213,8 +206,7 @@ def rebuild_slot(difference: Path, old: Old, write: Write, lz4: Lz4 | None = Non
         reader = stack.enter_context(Reader(difference))
         slot = stack.enter_context(_opened(old.slot))
         about = Head.parse(reader.head)
-        lz4 = lz4 or Lz4()
-        maker = _Maker(about, reader, slot, old.root, lz4)
+        maker = _Maker(about, reader, slot, old.root, lz4 or Lz4())
         known = _leaves(old, slot, about.verity)
         leaves, size = bytearray(), about.verity.blocks * DIGEST
         for data, copied in maker.output():
@@ -251,79 +243,56 @@ class _Maker:
     """Makes the blocks of a new slot, and the one between data and hash tree."""
 
     def __init__(self, about: Head, reader: Reader, slot: int, root: Path, lz4: Lz4) -> None:
-        self._slot, self._root = slot, root
-        self._wanted = about.verity.start
-        self._packer = Packer(lz4, about.clusters)
-        plan, self._files_patches = reader.part("files")
-        rest_plan, rest_patches = reader.part("rest")
+        self._slot, self._root, self._lz4 = slot, root, lz4
+        self._wanted, self._level = about.verity.start, about.cluster_level
+        plan, files = reader.part("files")
+        rest_plan, rest = reader.part("rest")
         try:
-            self._files = [_File.parse(one) for one in plan["files"]]
-            self._steps = _triples(rest_plan["steps"])
+            runs = [Run.parse(one) for one in plan["runs"]]
+            self._steps = _steps(rest_plan["steps"], self._wanted)
             kept = _pairs(rest_plan["kept"])
-            rest = whole(rest_plan["rest"], "the rest", self._wanted) * BLOCK
         except (KeyError, TypeError) as error:
             raise damaged("its plan for the root slot is not complete") from error
-        if sum(one.size for one in self._files) > _LARGEST_SLOT:
-            raise damaged("its files are too large")
-        self._tails = [self._tail(one) for one in self._files]
-        tails = b"".join(map(self._packer.tail, filter(None, self._tails)))
-        base = _joined([*self._kept(kept), (_within(tails), 0, len(tails))])
-        made = sum(max(0, skip) + count for source, skip, count in self._steps if source == 1)
-        self._feeds = {
-            1: _Feed(self._blocks(), made * BLOCK),
-            2: _Feed(rest_patches.apply(base, rest), rest),
-        }
+        made = sum(make for _, _, make in self._steps) * BLOCK
+        size = made - sum(run.length for run in runs)
+        behind = size - sum(run.before for run in runs)
+        if behind < 0:
+            raise damaged("its files are larger than their blocks")
+        self._files = Patches(files)
+        self._rest = _Feed(Patches(rest).apply(_joined(list(self._kept(kept))), size), size)
+        self._made = _Feed(self._alternating(runs, behind), made)
 
     def output(self) -> Iterator[tuple[bytes, int | None]]:
         """All blocks in their order, in pieces; with the first one's place in the old slot, where
         they are copied from there."""
-        left, next_old = self._wanted, 0
-        for source, skip, count in self._steps:
-            if not 0 < count <= left:
-                raise damaged("it makes more blocks than the slot has")
-            if source == 0:
-                next_old += skip
-            elif skip < 0:
-                raise damaged("it goes back in what it makes")
-            else:
-                self._feeds[source].skip(skip * BLOCK)
-            while count:
-                some = min(count, _AT_ONCE)
-                if source == 0:
-                    yield _exactly(self._slot, next_old * BLOCK, some * BLOCK), next_old
-                    next_old += some
-                else:
-                    yield self._feeds[source].take(some * BLOCK), None
-                count -= some
-                left -= some
-                for feed in self._feeds.values():
-                    feed.keep_pace(1 - left / self._wanted)
-        if left:
-            raise damaged("it makes fewer blocks than the slot has")
+        done = next_old = 0
+        for skip, copy, make in self._steps:
+            next_old += skip
+            for copied, count in (True, copy), (False, make):
+                for some in _portions(count, _AT_ONCE):
+                    self._made.keep_pace(done / self._wanted)
+                    if copied:
+                        yield _exactly(self._slot, next_old * BLOCK, some * BLOCK), next_old
+                        next_old += some
+                    else:
+                        yield self._made.take(some * BLOCK), None
+                    done += some
 
-    def _blocks(self) -> Iterator[bytes]:
-        for file, tail in zip(self._files, self._tails, strict=True):
-            if file.tail_at:
-                with self._old(file) as old:
-                    yield from self._packer.blocks(self._body(file, old, tail), file.size)
-
-    def _body(self, file: _File, old: Read, tail: bytes) -> Iterator[bytes]:
-        yield from self._files_patches.apply(old, file.tail_at)
-        for at in range(0, len(tail), PIECE):
-            yield tail[at : at + PIECE]
-
-    def _tail(self, file: _File) -> bytes:
-        if file.tail_at == file.size:
-            return b""
-        with self._old(file) as old:
-            return b"".join(self._files_patches.apply(old, file.size - file.tail_at))
+    def _alternating(self, runs: Sequence[Run], behind: int) -> Iterator[bytes]:
+        """The rest and the runs in their order; so many bytes of the rest lie behind the last."""
+        for run in runs:
+            yield from map(self._rest.take, _portions(run.before, PIECE))
+            with self._old(run.base) as old:
+                plain = b"".join(self._files.apply(old, run.end - run.start, run.start))
+            yield run.stored(plain, self._lz4, self._level)
+        yield from map(self._rest.take, _portions(behind, PIECE))
 
     @contextmanager
-    def _old(self, file: _File) -> Iterator[Read]:
-        if not file.base:
-            yield _within(b"")
+    def _old(self, path: str) -> Iterator[Read]:
+        if not path:
+            yield _joined([])
             return
-        with _opened_below(self._root, file.base) as number:
+        with _opened_below(self._root, path) as number:
             yield _buffered(number, 0, os.fstat(number).st_size)
 
     def _kept(self, runs: Sequence[tuple[int, int]]) -> Iterator[tuple[Read, int, int]]:
@@ -335,22 +304,6 @@ class _Maker:
             at += gap
             yield read, at * BLOCK, count * BLOCK
             at += count
-
-
-@dataclass(frozen=True, slots=True)
-class _File:
-    """A changed file: the old one it comes from, its size, and where its tail begins."""
-
-    base: str
-    size: int
-    tail_at: int
-
-    @classmethod
-    def parse(cls, raw: object) -> _File:
-        if not isinstance(raw, list) or len(raw) != 3 or not isinstance(raw[0], str):
-            raise damaged("a file's entry")
-        size = whole(raw[1], "a file's size", _LARGEST_FILE)
-        return cls(raw[0], size, size - whole(raw[2], "a file's tail", min(size, 1 << 20)))
 
 
 class _Feed:
@@ -382,26 +335,13 @@ class _Feed:
             parts.append(part)
         return b"".join(parts)
 
-    def skip(self, length: int) -> None:
-        """Leave bytes out."""
-        while length:
-            length -= len(self.take(min(length, PIECE)))
-
     def _make(self) -> None:
-        piece = next(self._pieces, b"")
-        if not piece:
-            raise damaged("it makes less than it uses")
-        self._early.append(piece)
-        self._made += len(piece)
+        self._early.append(next(self._pieces))
+        self._made += len(self._early[-1])
 
 
-def _within(data: bytes) -> Read:
-    def read(at: int, length: int) -> bytes:
-        if at < 0 or at + length > len(data):
-            raise damaged("a patch reads beyond what is old")
-        return data[at : at + length]
-
-    return read
+def _portions(total: int, most: int) -> Iterator[int]:
+    return (min(most, total - done) for done in range(0, total, most))
 
 
 def _joined(stretches: Sequence[tuple[Read, int, int]]) -> Read:
@@ -488,9 +428,13 @@ def _pairs(raw: object) -> list[tuple[int, int]]:
     return list(zip(numbers[::2], numbers[1::2], strict=True))
 
 
-def _triples(raw: object) -> list[tuple[int, int, int]]:
+def _steps(raw: object, blocks: int) -> list[tuple[int, int, int]]:
+    """Blocks of the old slot to skip, blocks to copy, blocks to make: `blocks` in all."""
     if not isinstance(raw, list) or len(raw) % 3 or {type(one) for one in raw} - {int}:
         raise damaged("its steps")
-    if not set(raw[::3]) <= {0, 1, 2} or max(map(abs, raw), default=0) > _LARGEST_SLOT:
+    counts = raw[1::3] + raw[2::3]
+    if min(counts, default=0) < 0 or max(map(abs, raw), default=0) > _LARGEST_SLOT:
         raise damaged("its steps")
+    if sum(counts) != blocks:
+        raise damaged(f"it makes {sum(counts)} blocks of a slot that has {blocks}")
     return list(zip(raw[::3], raw[1::3], raw[2::3], strict=True))

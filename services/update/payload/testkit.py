@@ -11,8 +11,9 @@ from pathlib import Path
 from uuid import UUID
 
 from services.update.payload import Old
+from services.update.payload.erofs import Clusters, cuts
 from services.update.payload.hashtree import BLOCK, Verity
-from services.update.payload.lz4 import LIBRARY, Clusters, Lz4, Packer
+from services.update.payload.lz4 import LIBRARY, Lz4
 from tools.testkit_programs import tree
 
 SALT = bytes(range(32))
@@ -31,18 +32,31 @@ def text(seed: int, size: int) -> bytes:
     return b"".join(choose.choices(words, k=size // 6 + 1))[:size]
 
 
+def program(seed: int, size: int) -> bytes:
+    """An ELF file for x86-64, all code, which calls a few functions from many places."""
+    choose, start = random.Random(seed), 64 + 56
+    code, functions = bytearray(), [choose.randrange(size) for _ in range(16)]
+    while len(code) < size:
+        code += choose.choice([b"\x48\x89\xc7\xe8", b"\x31\xc0\xe9", b"\x48\x8d\x3d"])
+        code += struct.pack("<i", choose.choice(functions) - len(code))
+    head = b"\x7fELF\2\1\1".ljust(16, b"\0")
+    head += struct.pack("<HHIQQQIHHHHHH", 3, 62, 1, 0, 64, 0, 0, 64, 56, 1, 64, 0, 0)
+    return head + struct.pack("<IIQQQQQQ", 1, 5, start, start, start, size, size, 1) + code[:size]
+
+
 def release(place: Path, files: Mapping[str, bytes], kernel: bytes, clusters: Clusters) -> Old:
     """A release with these files and this kernel in a new directory."""
     root = place / "root"
     library, data, inodes = lz4(), bytearray(), bytearray()
-    packer = Packer(library, clusters)
     for path, content in sorted(files.items()):
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         (root / path).write_bytes(content)
-        pieces = iter([content[at : at + BLOCK] for at in range(0, len(content), BLOCK)])
-        start = len(data) // BLOCK
-        data += b"".join(packer.blocks(pieces, len(content)))
-        tail = packer.tail(content[packer.tail_at :]) if content else b""
+        start, tail = len(data) // BLOCK, b""
+        for cut in cuts(content, library, clusters):
+            if cut.tail:
+                tail = cut.stored
+            else:
+                data += cut.stored + bytes(-len(cut.stored) % BLOCK)
         inodes += struct.pack("<IQH", start, len(content), len(tail)) + path.encode() + tail
     data[:0] = inodes + bytes(-len(inodes) % BLOCK)
     return finished(place, bytes(data), kernel)

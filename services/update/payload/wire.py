@@ -5,8 +5,8 @@
     head      JSON
     streams   raw LZMA2, one after the other; the head has their lengths
 
-Each part (the kernel image, changed files, the rest of the root slot) has five streams. `plan` is
-JSON; the others hold patches, which `Patches` describes.
+Each part (the kernel image, changed files, the rest of the root slot) has the same streams.
+`plan` is JSON; the others hold `patches`.
 """
 
 from __future__ import annotations
@@ -15,38 +15,31 @@ import json
 import lzma
 import os
 import struct
-from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
 from services.update.errors import DamagedError, UnsupportedError
+from services.update.payload import x86
 
 MAGIC = b"SLOTDIFF"
-VERSION = 1
+VERSION = 2
 START = struct.Struct("<8sII")
 PARTS = ("uki", "files", "rest")
-STREAMS = ("plan", "control", "gaps", "changes", "fresh")
+STREAMS = ("plan", "control", "gaps", "changes", "fresh", "code", *x86.KINDS)
 DICTIONARY = 1 << 20
 PIECE = 1 << 16
 """Bytes of a new file that are made at a time."""
-LONG_GAP = b"\xff"
 
 _LONGEST_HEAD = 1 << 16
-_LONGEST_PLAN = 2 << 20
+_LONGEST_PLAN = 8 << 20
 _LONGEST_NUMBER = 42
-_FIELD = 4
-_FORMS = [*(f"{gap}xI" for gap in range(255)), "255x"].__getitem__
-"""What a byte of `gaps` stands for, as `struct` writes it."""
-_SIGN = 1 << 31
-
-Read = Callable[[int, int], bytes]
-"""Old bytes: offset and length. It raises DamagedError where there are none."""
 
 
 def filters(stream: str) -> list[dict[str, int]]:
     """How a stream is packed. The dictionary bounds the memory of who unpacks it."""
-    context, place = {"changes": (1, 2), "gaps": (1, 0)}.get(stream, (3, 0))
+    numbers = {"changes": (1, 2), "gaps": (1, 0), **dict.fromkeys(x86.KINDS, (0, 2))}
+    context, place = numbers.get(stream, (3, 0))
     preset = 9 | lzma.PRESET_EXTREME
     fields = {"lc": context, "lp": place, "pb": place}
     return [{"id": lzma.FILTER_LZMA2, "preset": preset, "dict_size": DICTIONARY, **fields}]
@@ -58,7 +51,7 @@ def damaged(what: str) -> DamagedError:
 
 
 class Reader:
-    """An open difference. Raises DamagedError, and UnsupportedError for a newer form."""
+    """An open difference. Raises DamagedError, and UnsupportedError for another form."""
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -99,17 +92,16 @@ class Reader:
             raise damaged("it has another length than its head says")
         return head, found, START.size + length
 
-    def part(self, name: str) -> tuple[dict[str, Any], Patches]:
-        """The plan and the patches of one part."""
+    def part(self, name: str) -> tuple[dict[str, Any], dict[str, Stream]]:
+        """The plan of one part, and the streams of its patches."""
         first = PARTS.index(name) * len(STREAMS)
         at = self._start + sum(self._lengths[:first])
-        streams = []
+        streams = {}
         for number, stream in enumerate(STREAMS, first):
             length = self._lengths[number]
-            streams.append(Stream(stream, self._file, at, length))
+            streams[stream] = Stream(stream, self._file, at, length)
             at += length
-        plan, *patches = streams
-        return parse(plan.rest(_LONGEST_PLAN), "a plan"), Patches(*patches)
+        return parse(streams.pop("plan").rest(_LONGEST_PLAN), "a plan"), streams
 
 
 class Stream:
@@ -131,6 +123,10 @@ class Stream:
         self._next = end
         return self._data[start:end]
 
+    def at_hand(self, width: int) -> bytes:
+        """The next fields of a width, as many as are unpacked already."""
+        return self.take((len(self._data) - self._next) // width * width)
+
     def number(self) -> int:
         """A signed number, seven bits a byte."""
         value = shift = 0
@@ -147,11 +143,6 @@ class Stream:
             shift += 7
             if shift > _LONGEST_NUMBER:
                 raise damaged("a number is too long")
-
-    def chunks(self) -> Iterator[bytes]:
-        """All that is left, in pieces."""
-        while data := self._more(PIECE):
-            yield data
 
     def rest(self, limit: int) -> bytes:
         """All that is left, at most `limit` bytes."""
@@ -177,72 +168,6 @@ class Stream:
             parts.append(data)
             have += len(data)
         return b"".join(parts)
-
-
-class Patches:
-    """The patches of one part, one after the other.
-
-    A patch is a list of steps (seek, add, take): go on `seek` bytes further in the old ones; take
-    `add` of them; then take `take` bytes from `fresh`. What that makes resembles the new bytes, and
-    is corrected in pieces of `PIECE` bytes. Where a piece is wrong, a number of four bytes is added
-    to it: it is mostly an address, and all that lead to the same place change by the same number.
-
-    `gaps` has for each piece how many bytes follow, then those from the end of one such field to
-    the next, 255 meaning that there are 255 and more. `changes` has the numbers, signed. The piece
-    is one long number, least byte first, to which all of them are added, and keeps its length.
-    """
-
-    def __init__(self, control: Stream, gaps: Stream, changes: Stream, fresh: Stream) -> None:
-        self._control, self._fresh = control, fresh
-        self._gaps, self._changes = gaps, changes
-
-    def apply(self, old: Read, size: int) -> Iterator[bytes]:
-        """The new bytes, `size` of them, in pieces of `PIECE`."""
-        number = self._control.number
-        at = add = take = 0
-        for start in range(0, size, PIECE):
-            left = min(PIECE, size - start)
-            parts = []
-            while left:
-                if not add and not take:
-                    at += number()
-                    add, take = number(), number()
-                    if add < 0 or take < 0 or not add + take:
-                        raise damaged("a step makes nothing")
-                if add:
-                    some = min(add, left)
-                    parts.append(old(at, some))
-                    at += some
-                    add -= some
-                else:
-                    some = min(take, left)
-                    parts.append(self._fresh.take(some))
-                    take -= some
-                left -= some
-            yield self._corrected(b"".join(parts))
-        if add or take:
-            raise damaged("a patch makes more than it should")
-
-    def _corrected(self, piece: bytes) -> bytes:
-        """A piece with its changes, added up at once.
-
-        A change below zero has its highest bit set, and is then too large by the next higher one.
-        """
-        size, length = len(piece), self._gaps.number()
-        if not length:
-            return piece
-        if not 0 < length <= size:
-            raise damaged("a piece has more changes than bytes")
-        gaps = self._gaps.take(length)
-        fields = struct.Struct("<" + "".join(map(_FORMS, gaps)))
-        if fields.size >= size + _FIELD:
-            raise damaged("a piece has changes behind its end")
-        count = length - gaps.count(LONG_GAP)
-        changes = struct.unpack(f"<{count}I", self._changes.take(count * _FIELD))
-        total = int.from_bytes(fields.pack(*changes), "little")
-        signs = total & int.from_bytes(fields.pack(*[_SIGN] * count), "little")
-        total += int.from_bytes(piece, "little") - (signs << 1)
-        return total.to_bytes(size + _FIELD + 1, "little", signed=True)[:size]
 
 
 def parse(data: bytes, what: str) -> dict[str, Any]:

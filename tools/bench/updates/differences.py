@@ -151,7 +151,8 @@ def _others(
         [
             *(programs / "ostree", repo, "static-delta", "generate", "--inline"),
             *("--max-bsdiff-size=64", f"--from={commits[0]}", f"--to={commits[1]}"),
-            f"--filename={out}",
+            # Else it leaves large new files out, for machines to fetch one by one.
+            *("--min-fallback-size=0", f"--filename={out}"),
         ]
     )
     found[_OSTREE] = out.stat().st_size
