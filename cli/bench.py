@@ -121,12 +121,20 @@ def etcd(
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="Also measure the step from the built image of an earlier release in this directory.",
 )
+@click.option(
+    "--packages-of",
+    "commit",
+    metavar="COMMIT",
+    help="The same from this tree with the package versions of a commit. Another kernel among them"
+    " takes a quarter of an hour to compile, once.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def update(old: Path | None, as_json: bool) -> None:
+def update(old: Path | None, commit: str | None, as_json: bool) -> None:
     """Bytes, time and memory of an update, beside casync, ostree, xdelta3 and zstd.
 
     \b
     ./strake bench update
+    ./strake bench update --packages-of 77c15fc
     ./strake bench update --old ~/before/dist/os.image/strake
 
     It leads to the image of this tree. All get the same two images. Then come a check for news, and
@@ -136,16 +144,28 @@ def update(old: Path | None, as_json: bool) -> None:
     from cli.build import IMAGE, own_target, run_build
     from cli.releases import open_keys, pinned_root
     from release.artifacts import DEFAULT_BRAND
+    from release.git import WorkTree
     from tools.bench.updates import suite
+    from tools.debian import lock
 
+    earlier: Path | lock.Lock | None = old
+    if commit is not None:
+        if old is not None:
+            raise click.UsageError("--old and --packages-of both name the earlier release")
+        tree = WorkTree(repo_root())
+        if not tree.holds(commit, builds.LOCK):
+            raise builds.BenchError(
+                f"there is no commit {commit} with {builds.LOCK}",
+                f"git log -- {builds.LOCK} lists them",
+            )
+        earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
     new = image_dir(run_build(IMAGE).artifacts)
     brand = os.environ["STRAKE_BRAND"] if laid_out_for() else DEFAULT_BRAND
     keys, root = open_keys(None, brand), pinned_root(None, None, brand)
+    programs, base = machine_programs(), cache_dir() / "bench"
     rows: list[Row] = []
     try:
-        rows += suite.rows(
-            old, new, own_target(IMAGE), keys, root, machine_programs(), cache_dir() / "bench", _say
-        )
+        rows += suite.rows(earlier, new, own_target(IMAGE), keys, root, programs, base, _say)
     finally:  # a part that fails does not cost the minutes before it
         if as_json:
             click.echo(json.dumps([row.as_dict() for row in rows], indent=2))

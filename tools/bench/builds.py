@@ -13,14 +13,17 @@ import statistics
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from tools import pants
 from tools.bench._row import Row
+from tools.debian import lock
 from tools.errors import StrakeError
 from tools.reproduce import copy_tree
 
 KERNEL = "os/kernel:kernel"
+LOCK = Path("os/packages/packages.lock")
 UNITS = "os/rootfs/overlay/usr/lib/systemd/system"
 PYTHON = "services"
 
@@ -69,11 +72,30 @@ def one_unit_changed(root: Path, image: str, work: Path, say: Callable[[str], No
     with _copy(root, work) as tree:
         with _first(tree / UNITS, "*.service").open("a") as stream:
             stream.write("# changed\n")
-        _timed(tree, image, dict(os.environ), say)
-        target = work / "one-unit-changed"
-        shutil.rmtree(target, ignore_errors=True)
-        shutil.copytree(tree / "dist" / image.replace("/", ".").replace(":", "/"), target)
-        return target
+        return _built(tree, image, work / "one-unit-changed", say)
+
+
+def with_packages_of(
+    earlier: lock.Lock, root: Path, image: str, work: Path, say: Callable[[str], None]
+) -> Path:
+    """The outputs of an image of the same tree, with the versions of an earlier lock."""
+    with _copy(root, work) as tree:
+        (tree / LOCK).write_text(lock.dump(turned_back(lock.load(tree / LOCK), earlier)), "utf-8")
+        return _built(tree, image, work / "earlier-packages", say)
+
+
+def turned_back(today: lock.Lock, earlier: lock.Lock) -> lock.Lock:
+    """Today's sets, which the tree needs; their packages as they were, where they were locked."""
+    were = {one.name: one for one in earlier.packages}
+    packages = tuple(replace(were.get(one.name, one), sets=one.sets) for one in today.packages)
+    return replace(earlier, packages=packages, wanted=today.wanted).dated(today)
+
+
+def _built(tree: Path, image: str, target: Path, say: Callable[[str], None]) -> Path:
+    _timed(tree, image, dict(os.environ), say)
+    shutil.rmtree(target, ignore_errors=True)
+    shutil.copytree(tree / "dist" / image.replace("/", ".").replace(":", "/"), target)
+    return target
 
 
 def _measure(
