@@ -4,7 +4,7 @@ The slot is made from its first block to its last. Blocks are copied from the ol
 two kinds of bytes that alternate: clusters of changed files, and the rest, mostly inodes and
 directories, which is a patch of the old slot's rest.
 
-They are made at an even pace over the whole slot: changed files lie close together, and the disk
+Each is made at an even pace over the whole slot: changed files lie close together, and the disk
 would wait for them after the processor has waited for the disk.
 """
 
@@ -40,8 +40,8 @@ _AHEAD = 128 << 10
 """Bytes of an old file that are read at a time."""
 _AT_ONCE = 128
 """Blocks that are given away together."""
-MOST_EARLY = 8 << 20
-"""Bytes that may be made before their turn."""
+MOST_EARLY = 5 << 20
+"""Bytes of the runs, and of the rest, that may be made before their turn."""
 _LARGEST_SLOT = 1 << 32
 _MOST_KEPT = 32 << 20
 _LARGEST_UKI = 256 << 20
@@ -258,7 +258,7 @@ class _Maker:
         behind = size - sum(run.before for run in runs)
         if behind < 0:
             raise damaged("its files are larger than their blocks")
-        self._files = Patches(files)
+        self._runs = _Feed(self._stored(runs, Patches(files)), made - size)
         self._rest = _Feed(Patches(rest).apply(_joined(list(self._kept(kept))), size), size)
         self._made = _Feed(self._alternating(runs, behind), made)
 
@@ -270,7 +270,8 @@ class _Maker:
             next_old += skip
             for copied, count in (True, copy), (False, make):
                 for some in _portions(count, _AT_ONCE):
-                    self._made.keep_pace(done / self._wanted)
+                    for feed in self._runs, self._rest:
+                        feed.keep_pace(done / self._wanted)
                     if copied:
                         yield _exactly(self._slot, next_old * BLOCK, some * BLOCK), next_old
                         next_old += some
@@ -282,10 +283,14 @@ class _Maker:
         """The rest and the runs in their order; so many bytes of the rest lie behind the last."""
         for run in runs:
             yield from map(self._rest.take, _portions(run.before, PIECE))
-            with self._old(run.base) as old:
-                plain = b"".join(self._files.apply(old, run.end - run.start, run.start))
-            yield run.stored(plain, self._lz4, self._level)
+            yield self._runs.take(run.length)
         yield from map(self._rest.take, _portions(behind, PIECE))
+
+    def _stored(self, runs: Sequence[Run], patches: Patches) -> Iterator[bytes]:
+        for run in runs:
+            with self._old(run.base) as old:
+                plain = b"".join(patches.apply(old, run.end - run.start, run.start))
+            yield run.stored(plain, self._lz4, self._level)
 
     @contextmanager
     def _old(self, path: str) -> Iterator[Read]:
