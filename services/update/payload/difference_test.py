@@ -122,11 +122,10 @@ def test_new_machine_code_is_sent_without_its_distances(tmp_path: Path) -> None:
 
 
 def test_tails_are_sent_once_however_many_there_are(tmp_path: Path) -> None:
-    """More than the search for old bytes reaches over, with little in them once unpacked."""
-    files = {
-        f"usr/share/{number}": text(number % 4, 5000) + b"%d" % number for number in range(1500)
-    }
-    assert added(tmp_path, files) < 40_000
+    """More than the search for old bytes reaches over; alike as they are, and not once packed."""
+    words = text(4, 9000)
+    files = {f"usr/share/{at}": words[at : at + 4000] for at in range(0, 4500, 3)}
+    assert added(tmp_path, files) < 20_000
 
 
 def test_a_new_file_that_is_there_twice(tmp_path: Path) -> None:
