@@ -37,7 +37,7 @@ pytest_runtest_protocol = tests.machines.pytest_runtest_protocol
 TINY = (
     "tar -C / -c bin lib lib64 usr/bin/sh usr/bin/dash usr/bin/cat usr/bin/head usr/bin/tail"
     " usr/lib64/ld-linux-x86-64.so.2 usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2"
-    " usr/lib/x86_64-linux-gnu/libc.so.6"
+    " usr/lib/x86_64-linux-gnu/libc.so.6 usr/bin/sleep"
 )
 """Prints a container's files to import: enough for `sh`, out of the machine's own system."""
 

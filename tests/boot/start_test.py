@@ -155,7 +155,9 @@ def test_the_memory_limit_is_set(machine: Machine, tiny: str) -> None:
 
 def test_who_takes_more_is_killed(machine: Machine, tiny: str) -> None:
     hog = f"sudo podman run --name hog --memory 32m --memory-swap 32m {tiny}"
-    done = machine.ssh(f"{hog} sh -c 'head -c 200m /dev/zero | tail'", check=False)
+    # conmon learns of the kill from the container's cgroup, which goes with its last process.
+    script = "head -c 200m /dev/zero | tail; killed=$?; sleep 2; exit $killed"
+    done = machine.ssh(f"{hog} sh -c '{script}'", check=False)
     assert done.returncode == 137
     assert root(machine, "podman inspect --format '{{.State.OOMKilled}}' hog") == "true"
     root(machine, "podman rm hog")
