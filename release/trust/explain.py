@@ -68,6 +68,10 @@ def explain(
             return UnreachableError(
                 f"cannot be had: {said}", "is this the address of a repository?"
             )
+        case tuf_errors.DownloadError() if isinstance(error.__cause__, ConnectionResetError):
+            return UnreachableError(
+                f"cannot be had: {said}", "the server or the network hung up; try again"
+            )
         case tuf_errors.DownloadError():
             return UnreachableError(f"cannot be had: {said}", "is the address right?")
     return MetadataError(

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import datetime
 import itertools
 import socketserver
 import threading
@@ -10,6 +11,7 @@ import pytest
 from tuf.api.exceptions import DownloadError, DownloadHTTPError, SlowRetrievalError
 
 from release import trust
+from release.trust.explain import explain
 
 _OK = b"HTTP/1.1 200 OK\r\n"
 _MOVED = b"HTTP/1.1 302 Found\r\nLocation: /found\r\n"
@@ -98,6 +100,14 @@ def test_a_redirect_without_end(server: _Server) -> None:
     }
     assert b"".join(trust.HttpFetcher().fetch(f"{server.url}/moved")) == b"abcde"
     assert server.left.wait(60)
+
+
+def test_a_server_that_hangs_up_is_no_wrong_address(server: _Server) -> None:
+    server.answers["/root.json"] = []
+    with pytest.raises(DownloadError) as caught:
+        list(trust.HttpFetcher().fetch(f"{server.url}/root.json"))
+    explained = explain(caught.value, datetime.datetime.now(datetime.UTC), "root.json")
+    assert explained.hint == "the server or the network hung up; try again"
 
 
 def test_addresses_arrive_as_they_were_quoted(server: _Server) -> None:
