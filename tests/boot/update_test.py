@@ -24,6 +24,18 @@ from tools.vm import Image, Machine, Programs
 from tools.vm.serial import Serial
 
 KEYS = Path(trial.__file__).resolve().parents[2] / "os/brands/strake/trust"
+COMPILES = """
+import json.decoder
+from pathlib import Path
+from services.update.payload import bytecode
+
+work, modules = Path("/var/lib/strake/update"), (bytecode, json.decoder)
+texts = [(one.__file__[1:], Path(one.__file__).read_bytes()) for one in modules]
+with bytecode.prepared(texts, Path("/run/strake/root"), work) as made:
+    codes = made.content(1), made.content(3)
+same = [code == Path(one.__cached__).read_bytes() for code, one in zip(codes, modules)]
+(work / "compiles").write_text(" ".join(map(str, same)))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -88,6 +100,21 @@ def test_the_agent_takes_short_turns(updated: Machine) -> None:
     pid = "$(sudo systemctl start update-engine && systemctl show -P MainPID update-engine)"
     told = [line.split()[-1] for line in root(updated, f"chrt -p {pid}").splitlines()]
     assert told == ["SCHED_BATCH", "0", "200000"]
+
+
+def test_the_agent_makes_the_byte_code_that_images_have(updated: Machine) -> None:
+    """Within all that its unit forbids. Else machines would fall back to blocks, without a word."""
+    script, drop_in = "/run/compiles.py", "/run/systemd/system/update-engine.service.d"
+    start = f"[Service]\nExecStartPre=env PYTHONPATH=/usr/lib/strake/python python3 {script}\n"
+    updated.ssh(f"sudo tee {script}", stdin=COMPILES.encode())
+    updated.ssh(f"sudo mkdir {drop_in} && sudo tee {drop_in}/test.conf", stdin=start.encode())
+    try:
+        root(updated, "systemctl daemon-reload")
+        root(updated, "systemctl restart update-engine")
+    finally:
+        root(updated, f"rm -r {drop_in}")
+        root(updated, "systemctl daemon-reload")
+    assert root(updated, "cat /var/lib/strake/update/compiles").split() == ["True", "True"]
 
 
 def test_udev_watches_nothing_that_an_update_writes(updated: Machine) -> None:

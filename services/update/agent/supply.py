@@ -12,6 +12,7 @@ import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
 
@@ -20,6 +21,7 @@ from release.trust.layout import Offer, target_path
 from services.update import payload
 from services.update.agent.machine import Machine, version_of
 from services.update.agent.status import Operation
+from services.update.agent.write_behind import AnyOrder
 from services.update.errors import DamagedError, NoRoomError, UpdateError
 from services.update.payload import blocks, hashtree, kernel_image
 from services.update.payload.hashtree import Verity
@@ -27,7 +29,7 @@ from tools import files
 
 SPARE = 64 << 20
 """Bytes of `/var` that stay free: a database there must not stop for an update. What a kernel image
-is made with, for a moment, is less."""
+or byte code is made with, for a moment, is less."""
 
 _KERNEL, _DIFFERENCE, _BLOCKS = "kernel.efi", "difference", "blocks"
 
@@ -145,13 +147,9 @@ class Supply:
         old = self._machine.old
         if self._difference is None or old is None:
             return False
-
-        def write(data: bytes) -> None:
-            device.write(data)
-            self._say(Operation.DOWNLOADING, device.tell() / verity.end)
-
         try:
-            payload.rebuild_slot(self._difference, old, write)
+            progress = partial(self._say, Operation.DOWNLOADING)
+            payload.rebuild_slot(self._difference, old, AnyOrder(device), progress=progress)
             self._check(verity, device)
         except UpdateError:
             return False

@@ -11,8 +11,10 @@ python_test_utils(name="kit", sources=["testkit.py"])
 
 python_tests(
     name="tests",
-    # liblz4 and mkfs.erofs come from the store.
+    # liblz4, mkfs.erofs and the image's Python come from the store.
     overrides={
-        ("difference_test.py", "make_test.py"): {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]}
+        ("bytecode_test.py", "difference_test.py", "make_test.py"): {
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"]
+        }
     },
 )

@@ -8,6 +8,7 @@ library and liblz4. `wire` is its form; docs/update-format.md says why it is so.
 hash that is signed with its kernel.
 """
 
-from services.update.payload.rebuild import Head, Old, head, rebuild_slot, rebuild_uki
+from services.update.payload.old import Old
+from services.update.payload.rebuild import Head, head, rebuild_slot, rebuild_uki
 
 __all__ = ["Head", "Old", "head", "rebuild_slot", "rebuild_uki"]

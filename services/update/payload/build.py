@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.update.errors import DamagedError, UpdateError
-from services.update.payload import kernel_image, slot_parts
+from services.update.payload import changes, kernel_image, slot_parts
 from services.update.payload.erofs import Clusters
 from services.update.payload.hashtree import BLOCK, Verity
 from services.update.payload.lz4 import Lz4
+from services.update.payload.old import Old
 from services.update.payload.pack import Part, pack
-from services.update.payload.rebuild import KERNEL_PIECE, Old, rebuild_slot, rebuild_uki
+from services.update.payload.rebuild import KERNEL_PIECE, head, rebuild_slot, rebuild_uki
 
 _KERNEL_LEVEL = 9
 _LEGACY = struct.pack("<I", 0x184C2102)
@@ -36,7 +37,14 @@ def build(old: Old, new: Old, target: Path, lz4: Lz4, clusters: Clusters | None 
     clusters = clusters or Clusters()
     before, after = _verity(old.uki), _verity(new.uki)
     uki = new.uki.read_bytes()
-    head = {
+    slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
+    every = list(changes.paired(changes.contents(old.root), changes.contents(new.root)))
+    prepared, sources = changes.prepare(every, old.root, target.parent)
+    changed = (prepared.get(one.path, one) for one in every if one.old != one.new)
+    files, rest = slot_parts.parts(*slots, changed, lz4, clusters)
+    kernel = _uki(old.uki.read_bytes(), uki, lz4)
+    parts = {"uki": kernel, "sources": sources, "files": files, "rest": rest}
+    about = {
         "old": {"root_hash": before.root_hash},
         "new": {
             "root_hash": after.root_hash,
@@ -48,11 +56,8 @@ def build(old: Old, new: Old, target: Path, lz4: Lz4, clusters: Clusters | None 
         "clusters": {"level": clusters.level},
         "kernel": {"level": _KERNEL_LEVEL},
     }
-    slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
-    files, rest = slot_parts.parts(*slots, (old.root, new.root), lz4, clusters)
-    parts = {"uki": _uki(old.uki.read_bytes(), uki, lz4), "files": files, "rest": rest}
     draft = target.with_name(f".{target.name}.part")
-    draft.write_bytes(pack(head, parts))
+    draft.write_bytes(pack(about, parts))
     try:
         compare(draft, old, new, lz4)
         os.replace(draft, target)
@@ -67,18 +72,27 @@ def compare(difference: Path, old: Old, new: Old, lz4: Lz4) -> None:
         BuildError: it does not lead there.
     """
     with new.slot.open("rb") as slot:
-
-        def same(data: bytes) -> None:
-            if slot.read(len(data)) != data:
-                raise DamagedError("the root slot made from it is another one")
-
         try:
             uki = rebuild_uki(difference, old, lz4)
-            rebuild_slot(difference, old, same, lz4)
+            rebuild_slot(difference, old, _Same(slot.fileno()), lz4)
         except UpdateError as error:
             raise BuildError(f"the difference does not work: {error.message}") from error
-        if slot.read(1) or uki != new.uki.read_bytes():
-            raise BuildError("the difference leads to another release")
+    if new.slot.stat().st_size != head(difference).slot_bytes or uki != new.uki.read_bytes():
+        raise BuildError("the difference leads to another release")
+
+
+@dataclass(frozen=True, slots=True)
+class _Same:
+    """A target that is to get nothing but what an open file has."""
+
+    file: int
+
+    def write(self, at: int, data: bytes) -> None:
+        if os.pread(self.file, len(data), at) != data:
+            raise DamagedError("the root slot made from it is another one")
+
+    def sync(self) -> None:
+        """Nothing was written."""
 
 
 def _verity(uki: Path) -> Verity:

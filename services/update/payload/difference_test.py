@@ -6,19 +6,19 @@ import lzma
 import random
 import shutil
 import struct
+import threading
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
 from services.update.errors import DamagedError, UnsupportedError, UpdateError
-from services.update.payload import Old, head, rebuild, rebuild_slot, rebuild_uki, wire
+from services.update.payload import Old, head, rebuild_slot, rebuild_uki, wire
 from services.update.payload.build import BuildError, build
 from services.update.payload.erofs import Clusters
 from services.update.payload.lz4 import Lz4
-from services.update.payload.testkit import image, lz4, program, release, text
+from services.update.payload.testkit import Memory, image, lz4, program, release, text
 from services.update.payload.wire import START, VERSION
 
 SMALL = Clusters(ahead=1 << 16, segment=1 << 17)
@@ -63,13 +63,13 @@ CHANGES = {
 
 
 def same(difference: Path, old: Old, new: Old, library: Lz4) -> bool:
-    made: list[bytes] = []
-    root_hash = rebuild_slot(difference, old, made.append, library)
+    made = Memory()
+    root_hash = rebuild_slot(difference, old, made, library)
     about = head(difference)
     assert root_hash == about.new_root_hash
     assert about.slot_bytes == new.slot.stat().st_size
     return (
-        b"".join(made) == new.slot.read_bytes()
+        made.whole() == new.slot.read_bytes()
         and rebuild_uki(difference, old, library) == new.uki.read_bytes()
     )
 
@@ -144,34 +144,51 @@ def test_a_large_file_that_is_gone_takes_no_memory(tmp_path: Path) -> None:
     assert 0 < sum(plan["kept"][1::2]) < 10
 
 
-@pytest.mark.parametrize(
-    ("room", "least", "most"),
-    [
-        pytest.param(5 << 20, 0.7, 0.95, id="in step with what is copied"),
-        pytest.param(100_000, 0.1, 0.3, id="as far as there is room"),
-    ],
-)
-def test_a_late_file_is_packed_while_the_disk_has_other_work(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, room: int, least: float, most: float
+@pytest.fixture
+def late(tmp_path: Path) -> tuple[Path, Old, Old]:
+    """A step that copies much, and then makes a file."""
+    unchanged, changed = random.Random(7).randbytes(6 << 20), text(7, 1_200_000)
+    one = release(tmp_path / "one", {"a": unchanged, "z": changed}, KERNEL, SMALL)
+    other = release(tmp_path / "other", {"a": unchanged, "z": moved(changed)}, KERNEL, SMALL)
+    build(one, other, tmp_path / "difference", lz4(), SMALL)
+    return tmp_path / "difference", one, other
+
+
+def test_a_late_file_is_made_while_the_disk_is_busy_with_copies(
+    late: tuple[Path, Old, Old],
 ) -> None:
-    unchanged, late = random.Random(7).randbytes(4 << 20), text(7, 1_200_000)
-    one = release(tmp_path / "one", {"a": unchanged, "z": late}, KERNEL, SMALL)
-    other = release(tmp_path / "other", {"a": unchanged, "z": moved(late)}, KERNEL, SMALL)
-    library = lz4()
-    build(one, other, tmp_path / "difference", library, SMALL)
-    monkeypatch.setattr(rebuild, "MOST_EARLY", room)
-    fill = Mock(wraps=library.fill)
-    monkeypatch.setattr(library, "fill", fill)
-    written, before = bytearray(), []
+    difference, old, new = late
+    made_late, caller, shares = threading.Event(), threading.current_thread(), []
 
-    def write(data: bytes) -> None:
-        if len(written) < len(unchanged):
-            before.append(fill.call_count)
-        written.extend(data)
+    class Busy(Memory):
+        def write(self, at: int, data: bytes) -> None:
+            if threading.current_thread() is not caller:
+                assert made_late.wait(60)
+            elif at > 6 << 20:
+                made_late.set()
+            super().write(at, data)
 
-    rebuild_slot(tmp_path / "difference", one, write, library)
-    assert written == other.slot.read_bytes()
-    assert least < before[-1] / fill.call_count < most
+    target = Busy()
+    rebuild_slot(difference, old, target, lz4(), shares.append)
+    assert target.whole() == new.slot.read_bytes()
+    assert shares == sorted(shares)
+    assert shares[0] < 0.2
+    assert shares[-1] == 1
+
+
+@pytest.mark.parametrize("place", [0, 2 << 20, 13 << 19], ids=["inodes", "copies", "a file"])
+def test_a_disk_that_fails_ends_all_threads(late: tuple[Path, Old, Old], place: int) -> None:
+    difference, old, _ = late
+
+    class Failing(Memory):
+        def write(self, at: int, data: bytes) -> None:
+            if at <= place < at + len(data):
+                raise OSError("a bad sector")
+
+    threads = set(threading.enumerate())
+    with pytest.raises(OSError, match="a bad sector"):
+        rebuild_slot(difference, old, Failing(), lz4())
+    assert set(threading.enumerate()) <= threads
 
 
 def test_a_difference_is_small(tmp_path: Path) -> None:
@@ -223,7 +240,7 @@ def made(releases: tuple[Path, Old, Old], tmp_path: Path) -> tuple[Path, Old, Ol
 def test_the_wrong_old_release(made: tuple[Path, Old, Old]) -> None:
     difference, _, other = made
     with pytest.raises(DamagedError):
-        rebuild_slot(difference, other, len, lz4())
+        rebuild_slot(difference, other, Memory(), lz4())
     with pytest.raises(DamagedError):
         rebuild_uki(difference, other, lz4())
 
@@ -274,7 +291,7 @@ def edited(difference: Path, change: Callable[[dict[str, Any]], object]) -> None
         pytest.param(lambda head: head["uki"].update(bytes=1e9), id="fraction"),
         pytest.param(lambda head: head["uki"].update(bytes=True), id="truth value"),
         pytest.param(lambda head: head["streams"].pop(), id="a stream less"),
-        pytest.param(lambda head: head.update(streams=[0] * 27), id="no streams"),
+        pytest.param(lambda head: head.update(streams=[0] * len(head["streams"])), id="no streams"),
     ],
 )
 def test_a_head_that_says_what_cannot_be(
@@ -309,6 +326,10 @@ def first_run(field: int, value: object) -> Callable[[dict[str, Any]], object]:
     return lambda plan: plan["runs"][0].__setitem__(field, value)
 
 
+def with_sources(*sources: list[object]) -> Callable[[dict[str, Any]], object]:
+    return lambda plan: plan.update(sources=sources)
+
+
 def first_step(field: int, value: object) -> Callable[[dict[str, Any]], object]:
     return lambda plan: plan["steps"].__setitem__(field, value)
 
@@ -329,6 +350,16 @@ def first_step(field: int, value: object) -> Callable[[dict[str, Any]], object]:
         pytest.param("files", first_run(3, [9, 0, 1 << 40, 9]), id="much room"),
         pytest.param("files", first_run(3, [4 << 20, 4 << 20, 0, 9]), id="a long run"),
         pytest.param("files", lambda plan: plan["runs"][0][3].__setitem__(3, 1), id="no room"),
+        pytest.param("files", first_run(1, 0), id="no prepared file"),
+        pytest.param("files", first_run(1, -1), id="before the prepared files"),
+        pytest.param("files", first_run(1, None), id="no base"),
+        pytest.param("sources", lambda plan: plan.pop("sources"), id="no sources"),
+        pytest.param("sources", with_sources(["a.py", ""]), id="half a source"),
+        pytest.param("sources", with_sources([1, "", 9]), id="a source without a path"),
+        pytest.param("sources", with_sources(["a.py", "../x", 9]), id="a source from outside"),
+        pytest.param("sources", with_sources(["a.py", "", 9]), id="a source without a patch"),
+        pytest.param("sources", with_sources(["a.py", "", 1 << 30]), id="a large source"),
+        pytest.param("sources", with_sources(*[["a.py", "", 99_000]] * 999), id="many sources"),
         pytest.param("rest", lambda plan: plan["steps"].pop(), id="part of a step"),
         pytest.param("rest", first_step(0, "0"), id="text"),
         pytest.param("rest", first_step(0, 10**99), id="beyond counting"),

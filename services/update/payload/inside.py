@@ -11,7 +11,8 @@ from pathlib import Path
 
 from services.update.payload.build import build, compare
 from services.update.payload.lz4 import library
-from services.update.payload.rebuild import Old, head
+from services.update.payload.old import Old
+from services.update.payload.rebuild import head
 from tools.errors import StrakeError
 from tools.proc import run
 

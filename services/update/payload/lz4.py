@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import mmap
 import os
+import threading
 from pathlib import Path
 
 from services.update.errors import UnsupportedError
@@ -23,7 +24,7 @@ Room = bytearray | mmap.mmap
 
 
 class Lz4:
-    """The functions of the library. Raises UnsupportedError where there is none."""
+    """The functions of the library, for any thread. Raises UnsupportedError where there is none."""
 
     def __init__(self, library: str = LIBRARY) -> None:
         try:
@@ -32,8 +33,14 @@ class Lz4:
             raise UnsupportedError(
                 "there is no liblz4 here: only whole root slots can be installed"
             ) from error
-        state = self._lz4.LZ4_sizeofStateHC()
-        self._state = (ctypes.c_uint64 * (state // 8 + 1))()
+        self._own = threading.local()
+
+    @property
+    def _state(self) -> object:
+        """What the compressor works in."""
+        if not hasattr(self._own, "state"):
+            self._own.state = (ctypes.c_uint64 * (self._lz4.LZ4_sizeofStateHC() // 8 + 1))()
+        return self._own.state
 
     def fill(self, data: bytes, room: int, level: int) -> tuple[int, bytes]:
         """Pack as much of `data` as fits in `room` bytes: how much that is, and what it became."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from services.update.payload import wire, x86
 from services.update.payload.match import Stretch, stretches
-from services.update.payload.patches import FIELD, LONG_GAP, LONGEST_CODE
+from services.update.payload.patches import BIAS, FIELD, LONGEST_CODE, LONGEST_GAP
 from services.update.payload.wire import PIECE
 
 _UNLIKE = re.compile(rb"[^\0]")
@@ -85,14 +85,15 @@ class Part:
                 start = found.start()
             else:
                 break
-            long, short = divmod(start - end, LONG_GAP[0])
-            gaps += LONG_GAP * long + bytes([short])
+            start = min(start, end + LONGEST_GAP)
+            gaps.append(start - end)
             end = start + FIELD
             was = int.from_bytes(alike[start:end], "little") + carry
-            less = (int.from_bytes(new[start:end], "little") - was) & 0xFFFFFFFF
-            self._streams["changes"] += less.to_bytes(FIELD, "little")
-            carry = (was + less - (less >> 31 << 32)) >> 32
-        self._streams["gaps"] += _number(len(gaps)) + gaps
+            change = (int.from_bytes(new[start:end], "little") - was + BIAS) & 0xFFFFFFFF
+            self._streams["changes"] += change.to_bytes(FIELD, "little")
+            carry = (was + change - BIAS) >> 32
+        self._streams["counts"] += _number(len(gaps))
+        self._streams["gaps"] += gaps
 
     def streams(self) -> list[bytes]:
         """The packed streams."""

@@ -6,9 +6,9 @@ followed by the number of addresses in it.
 
 What the steps make resembles the new bytes, and is corrected in pieces of `PIECE`. Where a piece is
 wrong, a number of four bytes is added to it: it is mostly an address, and all that lead to the same
-place change by the same number. `gaps` has for each piece how many bytes follow, then those from
-the end of one such field to the next, 255 meaning that there are 255 and more. `changes` has the
-numbers, signed.
+place change by the same number. `counts` has how many such fields each piece has, and `gaps` the
+bytes before each; where those are more than 255, fields without a change lie between. `changes` has
+the numbers, each with `BIAS` added.
 """
 
 from __future__ import annotations
@@ -16,29 +16,29 @@ from __future__ import annotations
 import io
 import struct
 from collections.abc import Callable, Iterator, Mapping
+from operator import itemgetter
 
-from services.update.payload import x86
+from services.update.payload import sums, x86
+from services.update.payload.old import Read
 from services.update.payload.wire import PIECE, Stream, damaged
 
-LONG_GAP = b"\xff"
+LONGEST_GAP = 255
 FIELD = 4
+BIAS = 0x80808080
 LONGEST_CODE = 1 << 20
 """Bytes of machine code in one step."""
 
-Read = Callable[[int, int], bytes]
-"""Old bytes: offset and length. It raises DamagedError where there are none."""
-
-_FORMS = [*(b"%03dxI" % gap for gap in range(255)), b"255x "]
-"""What a byte of `gaps` stands for, as `struct` writes it."""
-_LETTERS = [bytes(column) for column in zip(*_FORMS, strict=True)]
-_NEGATIVE = bytes(byte >> 7 for byte in range(256))
+_NO_CHANGE = b"\x80" * PIECE
+_GAPS = [_NO_CHANGE[:gap] for gap in range(LONGEST_GAP + 1)]
+_FIELDS = struct.Struct(f"{FIELD}s" * 128)
 
 
 class Patches:
     """The patches of one part, one after the other."""
 
     def __init__(self, streams: Mapping[str, Stream]) -> None:
-        self._control, self._fresh = streams["control"], streams["fresh"]
+        self._control, self._fresh = streams["control"].numbers().__next__, streams["fresh"]
+        self._counts = streams["counts"].numbers()
         self._gaps, self._changes = streams["gaps"], streams["changes"]
         self._code = streams["code"]
         self._addresses = {kind: _addresses(streams[kind]) for kind in x86.KINDS}
@@ -48,7 +48,7 @@ class Patches:
 
         `start` is their place in the new file; the old one is read from the same place on.
         """
-        number = self._control.number
+        number = self._control
         fresh: Callable[[int], bytes] = self._fresh.take
         at, end, add, take = start, start + size, 0, 0
         for first in range(start, end, PIECE):
@@ -78,7 +78,7 @@ class Patches:
             raise damaged("a patch makes more than it should")
 
     def _machine_code(self, at: int, size: int) -> bytes:
-        count = self._control.number()
+        count = self._control()
         if not 0 <= count * x86.WIDTH < size <= LONGEST_CODE:
             raise damaged("a step has more machine code than it can")
         code = x86.join(self._code.take(size - count * x86.WIDTH), at, count, self._addresses)
@@ -89,30 +89,29 @@ class Patches:
     def _corrected(self, piece: bytes) -> bytes:
         """A piece with its changes, added up at once: it is one long number, least byte first.
 
-        Read without its sign, a change below zero is too large by one in the byte behind it.
+        All bytes of `BIAS` are alike. So with such bytes in the gaps, the changes are one long
+        number too, which is too large by a row of them, whatever their places and signs.
         """
-        size, length = len(piece), self._gaps.number()
-        if not length:
+        count = next(self._counts)
+        if not count:
             return piece
-        if not 0 < length <= size:
+        if not 0 < count * FIELD < len(piece) + FIELD:
             raise damaged("a piece has more changes than bytes")
-        gaps = self._gaps.take(length)
-        fields, count = _fields(gaps), length - gaps.count(LONG_GAP)
-        if fields.size >= size + FIELD:
+        parts = [b""] * (2 * count + 1)
+        parts[::2] = itemgetter(*self._gaps.take(count), 0)(_GAPS)
+        parts[1::2] = _fields(self._changes.take(count * FIELD))
+        changes = b"".join(parts)
+        if len(changes) >= len(piece) + FIELD:
             raise damaged("a piece has changes behind its end")
-        changes = self._changes.take(count * FIELD)
-        unsigned = fields.pack(*struct.unpack(f"<{count}I", changes))
-        excess = bytes(FIELD) + fields.pack(*changes[FIELD - 1 :: FIELD].translate(_NEGATIVE))
-        total = int.from_bytes(piece, "little") + int.from_bytes(unsigned, "little")
-        total -= int.from_bytes(excess, "little")
-        return total.to_bytes(size + 2 * FIELD, "little", signed=True)[:size]
+        return sums.total(piece, changes.ljust(len(piece), _NO_CHANGE[:1]), _NO_CHANGE)
 
 
-def _fields(gaps: bytes) -> struct.Struct:
-    form = bytearray(len(gaps) * len(_LETTERS))
-    for column, letters in enumerate(_LETTERS):
-        form[column :: len(_LETTERS)] = gaps.translate(letters)
-    return struct.Struct(b"<" + form)
+def _fields(data: bytes) -> list[bytes]:
+    found: list[bytes] = []
+    for some in _FIELDS.iter_unpack(data + bytes(-len(data) % _FIELDS.size)):
+        found += some
+    del found[len(data) // FIELD :]
+    return found
 
 
 def _addresses(stream: Stream) -> Iterator[int]:

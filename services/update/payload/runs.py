@@ -6,13 +6,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from services.update.payload.lz4 import Lz4
-from services.update.payload.wire import damaged, whole
+from services.update.payload.wire import LARGEST_SLOT, damaged, whole
 
 LONGEST_RUN = 4 << 20
 """Bytes of a file, and bytes that are made of them."""
 
 _LARGEST_FILE = 1 << 30
-_LARGEST_SLOT = 1 << 32
 
 
 class Cluster(NamedTuple):
@@ -44,12 +43,12 @@ class Run:
 
     Attributes:
         before: bytes of the slot's rest since the last run.
-        base: the old file that it is a patch of, or "".
+        base: what it is a patch of: an old file, "", or the number of a prepared one.
         start: its place in the new file.
     """
 
     before: int
-    base: str
+    base: str | int
     start: int
     clusters: tuple[Cluster, ...]
 
@@ -84,12 +83,12 @@ class Run:
     @classmethod
     def parse(cls, raw: object) -> Run:
         """Raises DamagedError."""
-        if not isinstance(raw, list) or len(raw) < 4 or not isinstance(raw[1], str):
+        if not isinstance(raw, list) or len(raw) < 4:
             raise damaged("a run's entry")
         before, base, start, *clusters = raw
         run = cls(
-            whole(before, "the rest before a run", _LARGEST_SLOT),
-            base,
+            whole(before, "the rest before a run", LARGEST_SLOT),
+            base if isinstance(base, str) else whole(base, "what a run is a patch of"),
             whole(start, "a run's place", _LARGEST_FILE),
             tuple(map(_cluster, clusters)),
         )

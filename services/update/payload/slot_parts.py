@@ -7,26 +7,16 @@ a patch of the old slot's rest.
 
 from __future__ import annotations
 
-import hashlib
-import io
-import os
-import re
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from itertools import accumulate
-from pathlib import Path
 
-from elftools.common.exceptions import ELFError
-from elftools.elf.constants import P_FLAGS
-from elftools.elf.elffile import ELFFile
-
+from services.update.payload.changes import File
 from services.update.payload.erofs import Clusters, Cut, cuts
 from services.update.payload.hashtree import BLOCK
 from services.update.payload.lz4 import Lz4
-from services.update.payload.match import Stretch, stretches
 from services.update.payload.pack import Part
 from services.update.payload.runs import Cluster, Run
 
@@ -42,46 +32,20 @@ _COMMON = 8
 """A block that the slot has more often says nothing about a file's place."""
 
 
-@dataclass(frozen=True, eq=False)
-class _File:
-    """A new or changed file, and the old one that it is a patch of."""
-
-    base: str
-    old: bytes
-    new: bytes
-
-    @cached_property
-    def stretches(self) -> list[Stretch]:
-        return list(stretches(self.old, self.new, growth=len(self.new) - len(self.old)))
-
-    @cached_property
-    def code(self) -> list[range]:
-        """Where it has machine code of x86-64."""
-        try:
-            elf = ELFFile(io.BytesIO(self.new))
-            loaded = list(elf.iter_segments("PT_LOAD")) if elf["e_machine"] == "EM_X86_64" else []
-        except (ELFError, ValueError, OverflowError):
-            return []
-        places = [
-            (one["p_offset"], one["p_filesz"]) for one in loaded if one["p_flags"] & P_FLAGS.PF_X
-        ]
-        return [range(start, start + size) for start, size in sorted(places)]
-
-
 @dataclass(frozen=True, slots=True)
 class _Found:
     """A cut of a file, at a place among the bytes that are made."""
 
     at: int
-    file: _File
+    file: File
     cut: Cut
 
 
 def parts(
-    old: bytes, new: bytes, roots: tuple[Path, Path], lz4: Lz4, form: Clusters
+    old: bytes, new: bytes, changed: Iterable[File], lz4: Lz4, form: Clusters
 ) -> tuple[Part, Part]:
-    """`files` and `rest`, from two slots without their hash trees, and the files of both."""
-    files = {one: list(cuts(one.new, lz4, form)) for one in _changed(*map(_contents, roots))}
+    """`files` and `rest`, from two slots without their hash trees, and the files to make."""
+    files = {one: list(cuts(one.new, lz4, form)) for one in changed}
     old_blocks, new_blocks = _blocks(old), _blocks(new)
     bodies = list(_bodies(files, new_blocks, set(old_blocks)))
     packed = {at for one in bodies for at in _blocks_of(one)}
@@ -107,7 +71,10 @@ def parts(
     files_part.plan = {"runs": runs}
 
     replaced = {
-        block for one in files for cut in cuts(one.old, lz4, form) for block in _blocks(cut.stored)
+        block
+        for one in files
+        for cut in cuts(one.replaced, lz4, form)
+        for block in _blocks(cut.stored)
     }
     used = set(sources)
     kept = _affordable(
@@ -125,7 +92,7 @@ def parts(
 
 
 def _bodies(
-    files: Mapping[_File, Sequence[Cut]], blocks: Sequence[bytes], there: set[bytes]
+    files: Mapping[File, Sequence[Cut]], blocks: Sequence[bytes], there: set[bytes]
 ) -> Iterator[_Found]:
     """The clusters that the new slot has in blocks of their own, unless those are `there`."""
     places: dict[bytes, list[int]] = {}
@@ -152,7 +119,7 @@ def _bodies(
 
 
 def _tails(
-    files: Mapping[_File, Sequence[Cut]], made: bytes, bodies: Iterable[_Found]
+    files: Mapping[File, Sequence[Cut]], made: bytes, bodies: Iterable[_Found]
 ) -> list[_Found]:
     """The tails that are among the bytes that are made; mostly each lies behind the last."""
     taken, found, last = bytearray(len(made)), [], 0
@@ -240,27 +207,6 @@ def _affordable(unused: Sequence[range]) -> list[range]:
     by_length = sorted(unused, key=len)
     count = bisect_right(list(accumulate(map(len, by_length))), _KEPT_BLOCKS)
     return sorted(by_length[:count], key=lambda one: one.start)
-
-
-def _contents(root: Path) -> dict[str, bytes]:
-    """All files of a tree."""
-    found = {}
-    for directory, _, names in os.walk(root):
-        for name in names:
-            path = Path(directory, name)
-            if path.is_file() and not path.is_symlink():
-                found[os.fspath(path.relative_to(root))] = path.read_bytes()
-    return found
-
-
-def _changed(old: Mapping[str, bytes], new: Mapping[str, bytes]) -> Iterator[_File]:
-    """Each with the old file of its name, in which numbers may have moved on."""
-    have = {hashlib.sha256(data).digest() for data in old.values()}
-    alike = {re.sub(r"\d+", "#", path): path for path in sorted(old)}
-    for path, data in sorted(new.items()):
-        if data and hashlib.sha256(data).digest() not in have:
-            base = path if path in old else alike.get(re.sub(r"\d+", "#", path), "")
-            yield _File(base, old.get(base, b""), data)
 
 
 def _blocks(data: bytes) -> list[bytes]:

@@ -19,6 +19,28 @@ from tools.testkit_programs import tree
 SALT = bytes(range(32))
 
 
+class Memory:
+    """A target that takes each byte once."""
+
+    def __init__(self) -> None:
+        self._writes: list[tuple[int, bytes]] = []
+
+    def write(self, at: int, data: bytes) -> None:
+        """Keep it."""
+        self._writes.append((at, data))
+
+    def sync(self) -> None:
+        """There is no disk to wait for."""
+
+    def whole(self) -> bytes:
+        """All that was written, which has no holes and no overlaps."""
+        found = bytearray()
+        for at, data in sorted(self._writes):
+            assert at == len(found)
+            found += data
+        return bytes(found)
+
+
 def lz4() -> Lz4:
     """The library that images are made with."""
     (found,) = (tree("mkimage") / "usr/lib").glob(f"*/{LIBRARY}")

@@ -5,8 +5,8 @@
     head      JSON
     streams   raw LZMA2, one after the other; the head has their lengths
 
-Each part (the kernel image, changed files, the rest of the root slot) has the same streams.
-`plan` is JSON; the others hold `patches`.
+Each part (the kernel image, Python's sources, changed files, the rest of the root slot) has the
+same streams. `plan` is JSON; the others hold `patches`.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import json
 import lzma
 import os
 import struct
+from collections.abc import Iterator
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -23,13 +24,14 @@ from services.update.errors import DamagedError, UnsupportedError
 from services.update.payload import x86
 
 MAGIC = b"SLOTDIFF"
-VERSION = 2
+VERSION = 3
 START = struct.Struct("<8sII")
-PARTS = ("uki", "files", "rest")
-STREAMS = ("plan", "control", "gaps", "changes", "fresh", "code", *x86.KINDS)
+PARTS = ("uki", "sources", "files", "rest")
+STREAMS = ("plan", "control", "counts", "gaps", "changes", "fresh", "code", *x86.KINDS)
 DICTIONARY = 1 << 20
 PIECE = 1 << 16
 """Bytes of a new file that are made at a time."""
+LARGEST_SLOT = 1 << 32
 
 _LONGEST_HEAD = 1 << 16
 _LONGEST_PLAN = 8 << 20
@@ -127,22 +129,20 @@ class Stream:
         """The next fields of a width, as many as are unpacked already."""
         return self.take((len(self._data) - self._next) // width * width)
 
-    def number(self) -> int:
-        """A signed number, seven bits a byte."""
+    def numbers(self) -> Iterator[int]:
+        """All that is left as signed numbers, seven bits a byte."""
         value = shift = 0
         while True:
-            if self._next == len(self._data):
-                self._data, self._next = self._more(1), 0
-                if not self._data:
-                    raise damaged("a stream ends early")
-            byte = self._data[self._next]
-            self._next += 1
-            value |= (byte & 127) << shift
-            if byte < 128:
-                return -(value + 1) // 2 if value & 1 else value // 2
-            shift += 7
-            if shift > _LONGEST_NUMBER:
-                raise damaged("a number is too long")
+            for byte in self.take(1) + self.at_hand(1):
+                if byte < 128:
+                    value |= byte << shift
+                    yield value >> 1 ^ -(value & 1)
+                    value = shift = 0
+                else:
+                    value |= (byte & 127) << shift
+                    shift += 7
+                    if shift > _LONGEST_NUMBER:
+                        raise damaged("a number is too long")
 
     def rest(self, limit: int) -> bytes:
         """All that is left, at most `limit` bytes."""

@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 from typing import BinaryIO
 
-from services.update.agent.write_behind import open_slot
+from services.update.agent.write_behind import AnyOrder, open_slot
 from services.update.payload import Old, kernel_image, rebuild_slot
 from services.update.payload.hashtree import Verity
 from services.update.payload.lz4 import library
@@ -33,7 +33,7 @@ def main(what: str, *words: str) -> None:
     with open_slot(target) as out:
         if what == "difference":
             slot, root, uki, difference = paths
-            rebuild_slot(difference, Old(slot, root, uki), out.write, library(root))
+            rebuild_slot(difference, Old(slot, root, uki), AnyOrder(out), library(root))
         else:
             slot, uki = paths
             _whole(slot, uki, out)

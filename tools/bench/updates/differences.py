@@ -9,12 +9,11 @@ from __future__ import annotations
 import json
 import os
 import statistics
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.update.payload import Old, make
+from services.update.payload import Old, bytecode, make
 from services.update.payload.build import build
 from services.update.payload.lz4 import Lz4, library
 from services.update.payload.wire import PARTS, STREAMS, Reader
@@ -29,7 +28,7 @@ from tools.workspace import repo_root, store_dir
 KERNEL_LIMIT = 2500.0
 MEMORY_LIMIT = 64.0
 TIME_LIMIT = 1.3
-ROUNDS = 5
+ROUNDS = 11
 
 _KB = 1e3
 _OSTREE = "ostree's static delta"
@@ -105,7 +104,8 @@ def podman(image: Built, work: Path) -> Row:
     program[::256] = bytes(byte ^ 1 for byte in program[::256])
     (old.root / _PODMAN).write_bytes(program)
     build(old, new, work / "difference", library(old.root) or Lz4())
-    _, mib = _probe("difference", old.slot, old.root, old.uki, work / "difference", work / "made")
+    words = old.slot, old.root, old.uki, work / "difference", work / "made"
+    _, mib = _probe(old.root, "difference", *words)
     note = f"{len(program) / 1e6:.0f} MB, one byte in 256 changed"
     return Row("podman: memory of applying", mib, "MiB", MEMORY_LIMIT, note)
 
@@ -179,22 +179,26 @@ def _applying(old: Built, new: Built, root: Path, work: Path, times: float | Non
     os.sync()  # what the others wrote is not to be timed
     applied, written, target = [], [], work / "made"
     for _ in range(ROUNDS):
-        applied.append(_probe("difference", old.slot, root, old.uki, work / "difference", target))
-        written.append(_probe("whole", new.slot, new.uki, target))
+        applied.append(
+            _probe(root, "difference", old.slot, root, old.uki, work / "difference", target)
+        )
+        written.append(_probe(root, "whole", new.slot, new.uki, target))
     applying, writing = (statistics.median(ms for ms, _ in one) for one in (applied, written))
     note = f"median of {ROUNDS}, synced, not throttled"
     limit = round(times * writing) if times else None
     return [
         Row("time of writing the slot", writing, "ms", note=note),
-        Row("time of applying", applying, "ms", limit, f"{applying / writing:.1f} times that"),
+        Row("time of applying", applying, "ms", limit, f"{applying / writing:.2f} times that"),
         Row("memory of applying", max(mib for _, mib in applied), "MiB", MEMORY_LIMIT),
     ]
 
 
-def _probe(*words: str | Path) -> tuple[float, float]:
-    """Milliseconds and MiB of one installation."""
+def _probe(root: Path, *words: str | Path) -> tuple[float, float]:
+    """Milliseconds and MiB of one installation, by the Python of the release below `root`."""
+    python = bytecode.interpreter(root)
+    if python is None:
+        raise BenchError("the old image has no Python", "name the directory of a built image")
     env = {"PYTHONPATH": str(repo_root())}
-    seconds, kib = json.loads(
-        run([sys.executable, "-m", apply_probe.__name__, *words], env=env).text
-    )
+    said = run([*python, "-SB", "-m", apply_probe.__name__, *words], env=env)
+    seconds, kib = json.loads(said.text)
     return seconds * 1e3, kib / 1024

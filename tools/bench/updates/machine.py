@@ -29,10 +29,11 @@ P99_LIMIT = 1.5
 _REAL_SYNCS = ("-set", "drive.disk0.cache.no-flush=off")
 """Machines of trials ignore syncs, and it is syncs that etcd waits for."""
 _AS_AGENT = (
-    "sudo systemd-run --quiet --pipe --slice=update.slice -p MemoryHigh=64M"
+    "sudo systemd-run --quiet --pipe -p MemoryHigh=64M"
     " -p BindReadOnlyPaths=/:/run/strake/root:norbind"
-    " -E PYTHONPATH=/usr/lib/strake/python python3 -"
+    " -E PYTHONPATH=/usr/lib/strake/python"
 )
+_SLICES = {"in update.slice": "update.slice", "unthrottled": "system.slice"}
 _SLOT, _UKI, _DIFFERENCE = "/dev/disk/by-partlabel/ROOT-", "/var/tmp/uki", "/var/tmp/difference"
 _ROUNDS = 3
 
@@ -62,7 +63,9 @@ def updating(
         with situation.machine(fresh=True) as machine:
             started(machine)
             difference = next(repository.store.directory.rglob("*.difference"))
-            times = _applying(machine, old / "strake.efi", difference)
+            for place, file in ((_UKI, old / "strake.efi"), (_DIFFERENCE, difference)):
+                machine.ssh(f"cat > {place} && sync", stdin=file.read_bytes())
+            times = [row for how in _SLICES for row in _applying(machine, how)]
     process, unit = (max(one[name] for one in updates) / 1024 for name in ("process", "unit"))
     cached = f"its unit, with the page cache: {unit:.1f}"
     quiet = _p99("before an update", [one["before"] for one in updates])
@@ -83,23 +86,22 @@ def _beside_etcd(situation: Situation) -> Any:
         return json.loads(machine.ssh("sudo python3 -", stdin=script, timeout=UPDATE_S).text)
 
 
-def _applying(machine: Machine, uki: Path, difference: Path) -> list[Row]:
-    """Fill the idle slot both ways in turn, within the bounds that the agent has."""
-    for place, file in ((_UKI, uki), (_DIFFERENCE, difference)):
-        machine.ssh(f"cat > {place} && sync", stdin=file.read_bytes())
+def _applying(machine: Machine, how: str) -> list[Row]:
+    """Fill the idle slot both ways in turn, with the memory that the agent has."""
     script = inspect.getsource(apply_probe).encode()
 
     def seconds(way: str) -> float:
-        said = machine.ssh(f"{_AS_AGENT} {way} {_SLOT}B", stdin=script, timeout=UPDATE_S)
+        command = f"{_AS_AGENT} --slice={_SLICES[how]} python3 - {way} {_SLOT}B"
+        said = machine.ssh(command, stdin=script, timeout=UPDATE_S)
         return float(json.loads(said.text)[0])
 
     ways = (f"whole {_SLOT}A {_UKI}", f"difference {_SLOT}A /run/strake/root {_UKI} {_DIFFERENCE}")
     rounds = [list(map(seconds, ways)) for _ in range(_ROUNDS)]
     writing, applying = map(statistics.median, zip(*rounds, strict=True))
-    note = f"median of {_ROUNDS}, synced, in update.slice"
+    note, limit = f"median of {_ROUNDS}, synced", round(TIME_LIMIT * writing, 1)
     return [
-        Row("machine: time of writing the slot", writing, "s", note=note),
-        Row("machine: time of applying", applying, "s", round(TIME_LIMIT * writing, 1), note),
+        Row(f"machine, {how}: time of writing the slot", writing, "s", note=note),
+        Row(f"machine, {how}: time of applying", applying, "s", limit, note),
     ]
 
 
