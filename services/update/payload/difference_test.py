@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from services.update.errors import DamagedError, UnsupportedError, UpdateError
-from services.update.payload import Old, head, rebuild_slot, rebuild_uki, wire
+from services.update.payload import Old, head, rebuild_slot, rebuild_uki, slot_writer, wire
 from services.update.payload.build import BuildError, build
 from services.update.payload.erofs import Clusters
 from services.update.payload.lz4 import Lz4
@@ -174,6 +174,26 @@ def test_a_late_file_is_made_while_the_disk_is_busy_with_copies(
     assert shares == sorted(shares)
     assert shares[0] < 0.2
     assert shares[-1] == 1
+
+
+def test_copies_wait_for_the_disk(
+    late: tuple[Path, Old, Old], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    difference, old, _ = late
+    monkeypatch.setattr(slot_writer, "MOST_UNSYNCED", 512)
+    caller, waiting = threading.current_thread(), [0]
+
+    class Slow(Memory):
+        def write(self, at: int, data: bytes) -> None:
+            if threading.current_thread() is not caller:
+                waiting[-1] += len(data)
+
+        def sync(self) -> None:
+            waiting.append(0)
+
+    rebuild_slot(difference, old, Slow(), lz4())
+    assert sum(waiting) >= 6 << 20
+    assert max(waiting) == 2 << 20
 
 
 @pytest.mark.parametrize("place", [0, 2 << 20, 13 << 19], ids=["inodes", "copies", "a file"])

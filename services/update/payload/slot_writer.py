@@ -18,6 +18,9 @@ from services.update.payload.hashtree import BLOCK, DIGEST, Verity
 from services.update.payload.old import exactly
 from services.update.payload.slot_plan import Extent
 
+MOST_UNSYNCED = (8 << 20) // BLOCK
+"""Copies that wait for the disk. More would fill the agent's memory, and stop its other threads."""
+
 _AT_ONCE = 256
 """Blocks that are written together."""
 _LONG = 32
@@ -89,11 +92,15 @@ class SlotWriter:
         return sum(len(digests) for _, digests in self._written) / DIGEST / self._verity.start
 
     def _copy(self) -> None:
+        unsynced = 0
         for batch in _batches(filter(_is_long_copy, self._extents)):
             if self._given_up.is_set():
                 return
             self._write(batch, bytes)
-        self._target.sync()
+            unsynced += batch[-1].end - batch[0].first
+            if unsynced >= MOST_UNSYNCED:
+                self._target.sync()
+                unsynced = 0
 
     def _write(self, batch: Sequence[Extent], make: Callable[[int], bytes]) -> None:
         parts: list[bytes] = []

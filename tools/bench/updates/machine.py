@@ -33,7 +33,11 @@ _AS_AGENT = (
     " -p BindReadOnlyPaths=/:/run/strake/root:norbind"
     " -E PYTHONPATH=/usr/lib/strake/python"
 )
-_SLICES = {"in update.slice": "update.slice", "unthrottled": "system.slice"}
+_SLICES = {
+    "in update.slice": ("update.slice", TIME_LIMIT),
+    "unthrottled": ("system.slice", None),
+}
+"""Where a slot is filled, and the limit of applying: it holds where updates are applied."""
 _SLOT, _UKI, _DIFFERENCE = "/dev/disk/by-partlabel/ROOT-", "/var/tmp/uki", "/var/tmp/difference"
 _ROUNDS = 3
 
@@ -88,20 +92,21 @@ def _beside_etcd(situation: Situation) -> Any:
 
 def _applying(machine: Machine, how: str) -> list[Row]:
     """Fill the idle slot both ways in turn, with the memory that the agent has."""
-    script = inspect.getsource(apply_probe).encode()
+    script, (unit, times) = inspect.getsource(apply_probe).encode(), _SLICES[how]
 
     def seconds(way: str) -> float:
-        command = f"{_AS_AGENT} --slice={_SLICES[how]} python3 - {way} {_SLOT}B"
+        command = f"{_AS_AGENT} --slice={unit} python3 - {way} {_SLOT}B"
         said = machine.ssh(command, stdin=script, timeout=UPDATE_S)
         return float(json.loads(said.text)[0])
 
     ways = (f"whole {_SLOT}A {_UKI}", f"difference {_SLOT}A /run/strake/root {_UKI} {_DIFFERENCE}")
     rounds = [list(map(seconds, ways)) for _ in range(_ROUNDS)]
     writing, applying = map(statistics.median, zip(*rounds, strict=True))
-    note, limit = f"median of {_ROUNDS}, synced", round(TIME_LIMIT * writing, 1)
+    note, limit = f"median of {_ROUNDS}, synced", round(times * writing, 1) if times else None
+    share = f"{applying / writing:.2f} times that"
     return [
         Row(f"machine, {how}: time of writing the slot", writing, "s", note=note),
-        Row(f"machine, {how}: time of applying", applying, "s", limit, note),
+        Row(f"machine, {how}: time of applying", applying, "s", limit, share),
     ]
 
 
