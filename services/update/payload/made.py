@@ -1,7 +1,7 @@
 """The blocks of a new root slot that the old one lacks.
 
 Two kinds of bytes alternate in them: runs of changed files, which are patched here and packed by
-other threads meanwhile; and the rest, mostly inodes and directories.
+another thread meanwhile; and the rest, mostly inodes and directories.
 """
 
 from __future__ import annotations

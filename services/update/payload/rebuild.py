@@ -30,7 +30,6 @@ KERNEL_PIECE = 8 << 20
 
 _LARGEST_UKI = 256 << 20
 _MOST_PIECES = 64
-_PACKERS = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,10 +188,10 @@ def rebuild_slot(
         copies = stack.enter_context(writer.copying())
         texts = _sources(reader, old.root)
         prepared = stack.enter_context(bytecode.prepared(texts, old.root, difference.parent))
-        packers = stack.enter_context(ThreadPoolExecutor(_PACKERS))
+        packer = stack.enter_context(ThreadPoolExecutor(1))
 
         def pack(run: Run, plain: bytes) -> Future[bytes]:
-            return packers.submit(run.stored, plain, library, about.cluster_level)
+            return packer.submit(run.stored, plain, library, about.cluster_level)
 
         stored = made.stored(plan, Patches(files), old.root, prepared, pack)
         blocks = made.blocks(plan, stored, made.rest(plan, Patches(rest), slot))
