@@ -21,8 +21,8 @@ from services.update.payload.old import Read, buffered, exactly, old_file
 from services.update.payload.patches import Patches
 from services.update.payload.wire import damaged, whole
 
-LARGEST_SOURCE = 128 << 10
-"""With such sources the compiler takes 23 MiB of memory; with larger ones more."""
+LARGEST_SOURCE = 64 << 10
+"""With such sources the compiler takes 20 MiB of memory; with larger ones more."""
 MOST_SOURCES = 12 << 20
 """Bytes of all. With their byte code they lie on the disk while the slot is made."""
 

@@ -379,7 +379,7 @@ def first_step(field: int, value: object) -> Callable[[dict[str, Any]], object]:
         pytest.param("sources", with_sources(["a.py", "../x", 9]), id="a source from outside"),
         pytest.param("sources", with_sources(["a.py", "", 9]), id="a source without a patch"),
         pytest.param("sources", with_sources(["a.py", "", 1 << 30]), id="a large source"),
-        pytest.param("sources", with_sources(*[["a.py", "", 99_000]] * 999), id="many sources"),
+        pytest.param("sources", with_sources(*[["a.py", "", 60_000]] * 999), id="many sources"),
         pytest.param("rest", lambda plan: plan["steps"].pop(), id="part of a step"),
         pytest.param("rest", first_step(0, "0"), id="text"),
         pytest.param("rest", first_step(0, 10**99), id="beyond counting"),
