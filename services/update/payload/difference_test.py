@@ -211,6 +211,26 @@ def test_a_disk_that_fails_ends_all_threads(late: tuple[Path, Old, Old], place: 
     assert set(threading.enumerate()) <= threads
 
 
+def test_an_error_of_the_last_copy_is_told(late: tuple[Path, Old, Old]) -> None:
+    """It comes when the caller has made all that is to be made."""
+    difference, old, _ = late
+    caller, waits, shares = threading.current_thread(), threading.Event(), [-1.0]
+
+    def progress(share: float) -> None:
+        if share == shares[-1]:
+            waits.set()
+        shares.append(share)
+
+    class Failing(Memory):
+        def write(self, at: int, data: bytes) -> None:
+            if threading.current_thread() is not caller:
+                assert waits.wait(60)
+                raise OSError("a bad sector")
+
+    with pytest.raises(OSError, match="a bad sector"):
+        rebuild_slot(difference, old, Failing(), lz4(), progress)
+
+
 def test_a_difference_is_small(tmp_path: Path) -> None:
     one = release(tmp_path / "one", FILES, KERNEL, SMALL)
     other = release(
