@@ -133,9 +133,10 @@ class Supply:
         self._fetch(found.target, path)
         try:
             kernel = payload.rebuild_uki(path, old)
-        except UpdateError:
-            return False
-        if hashlib.sha256(kernel).hexdigest() != self._offer.uki.sha256:
+            if hashlib.sha256(kernel).hexdigest() != self._offer.uki.sha256:
+                raise DamagedError("it leads to another kernel image")
+        except UpdateError as error:
+            self._without_difference(error)
             return False
         files.write(self.kernel, kernel)
         self._difference = path
@@ -151,9 +152,14 @@ class Supply:
             progress = partial(self._say, Operation.DOWNLOADING)
             payload.rebuild_slot(self._difference, old, AnyOrder(device), progress=progress)
             self._check(verity, device)
-        except UpdateError:
+        except UpdateError as error:
+            self._without_difference(error)
             return False
         return True
+
+    def _without_difference(self, why: UpdateError) -> None:
+        version = self._offer.version
+        print(f"fetching blocks of {version}, since its difference failed: {why}", flush=True)
 
     # Blocks
 

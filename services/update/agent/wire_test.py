@@ -36,7 +36,7 @@ from services.update.agent.status import Status
 from services.update.agent.testkit_bus import on_test_bus
 from services.update.agent.testkit_server import MirrorServer, serving
 from services.update.ctl import show
-from services.update.payload import Old, head, rebuild
+from services.update.payload import Old, head, rebuild, wire
 from services.update.payload.build import build
 from services.update.payload.hashtree import BLOCK
 from services.update.payload.testkit import lz4
@@ -393,13 +393,23 @@ def test_a_preview_is_exact_where_a_difference_leads_there(world: World) -> None
     assert world.update(BY_DIFFERENCE)[2] == len(difference)
 
 
-def test_a_damaged_disk_is_made_good(world: World) -> None:
+def test_a_damaged_disk_is_made_good(world: World, capsys: pytest.CaptureFixture[str]) -> None:
     """A difference copies what is wrong in the running slot; the server has the right blocks."""
     with world.place.partition(2).open("r+b") as running:
         running.seek(7 * BLOCK)
         running.write(bytes(BLOCK))
     assert world.update(BY_DIFFERENCE)[0] == BY_DIFFERENCE
     assert str(world.place.restart().version) == BY_DIFFERENCE
+    assert "its difference failed: the root slot is not as written" in capsys.readouterr().out
+
+
+def test_a_difference_of_a_newer_form(
+    world: World, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(wire, "VERSION", wire.VERSION - 1)
+    assert world.update(BY_DIFFERENCE)[0] == BY_DIFFERENCE
+    assert str(world.place.restart().version) == BY_DIFFERENCE
+    assert "its difference failed: the difference has form" in capsys.readouterr().out
 
 
 def test_a_state_that_cannot_be_saved(world: World) -> None:
