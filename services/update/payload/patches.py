@@ -117,4 +117,4 @@ def _fields(data: bytes) -> list[bytes]:
 def _addresses(stream: Stream) -> Iterator[int]:
     while True:
         data = stream.take(x86.WIDTH) + stream.at_hand(x86.WIDTH)
-        yield from struct.unpack(f">{len(data) // x86.WIDTH}I", data)
+        yield from map(itemgetter(0), struct.iter_unpack(">I", data))

@@ -39,12 +39,13 @@ def split(code: bytes, at: int) -> tuple[bytes, list[tuple[str, bytes]]]:
 
 def join(bare: bytes, at: int, count: int, addresses: Mapping[str, Iterator[int]]) -> bytes:
     """What `split` was given, from the code that it left and so many addresses."""
-    parts: list[bytes] = []
-    done = 0
+    code, done = bytearray(), 0  # a list of its parts would take thirty times its bytes
     for found in islice(_WITHOUT.finditer(bare), count):
         end = found.end()
         at += WIDTH
         distance = next(addresses[_KIND[found[0][0]]]) - at - end
-        parts += (bare[done:end], (distance & _MASK).to_bytes(WIDTH, "little"))
+        code += bare[done:end]
+        code += (distance & _MASK).to_bytes(WIDTH, "little")
         done = end
-    return b"".join(parts) + bare[done:]
+    code += bare[done:]
+    return bytes(code)

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
 import random
+import tracemalloc
+from itertools import repeat
 
 import pytest
 
@@ -30,6 +32,18 @@ def test_where_an_instruction_leads(instruction: str, kind: str, target: int) ->
     code = bytes.fromhex(instruction)
     assert x86.split(code, 0x1000) == (code[:-4], [(kind, target.to_bytes(4, "big"))])
     assert again(code, 0x1000) == code
+
+
+def test_joining_takes_little_more_memory_than_the_code() -> None:
+    count = 20_000
+    bare = b"\x48\x89\xc7\xe8" * count
+    tracemalloc.start()
+    try:
+        code = x86.join(bare, 0, count, {"calls": repeat(7)})
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 3 * len(code)
 
 
 def test_any_bytes_come_back() -> None:
