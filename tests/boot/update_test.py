@@ -103,7 +103,7 @@ def test_the_agent_takes_short_turns(updated: Machine) -> None:
 
 
 def test_the_agent_makes_the_byte_code_that_images_have(updated: Machine) -> None:
-    """Within all that its unit forbids. Else machines would fall back to blocks, and no test fail."""
+    """Within all that its unit forbids. Else machines would fall back to blocks unnoticed."""
     script, drop_in = "/run/compiles.py", "/run/systemd/system/update-engine.service.d"
     start = f"[Service]\nExecStartPre=env PYTHONPATH=/usr/lib/strake/python python3 {script}\n"
     updated.ssh(f"sudo tee {script}", stdin=COMPILES.encode())

@@ -29,6 +29,7 @@ KERNEL_LIMIT = 2500.0
 MEMORY_LIMIT = 64.0
 TIME_LIMIT = 1.3
 ROUNDS = 11
+NOT_JUDGED = f"; the limit of {TIME_LIMIT} is applied in update.slice"
 
 _KB = 1e3
 _OSTREE = "ostree's static delta"
@@ -186,9 +187,10 @@ def _applying(old: Built, new: Built, root: Path, work: Path, times: float | Non
     applying, writing = (statistics.median(ms for ms, _ in one) for one in (applied, written))
     note = f"median of {ROUNDS}, synced, not throttled"
     limit = round(times * writing) if times else None
+    share = f"{applying / writing:.2f} times that{'' if times else NOT_JUDGED}"
     return [
         Row("time of writing the slot", writing, "ms", note=note),
-        Row("time of applying", applying, "ms", limit, f"{applying / writing:.2f} times that"),
+        Row("time of applying", applying, "ms", limit, share),
         Row("memory of applying", max(mib for _, mib in applied), "MiB", MEMORY_LIMIT),
     ]
 

@@ -14,7 +14,7 @@ from release.keys import KeyDirectory
 from tools.bench import Row
 from tools.bench.builds import BenchError
 from tools.bench.updates import apply_probe, etcd_probe
-from tools.bench.updates.differences import MEMORY_LIMIT, TIME_LIMIT
+from tools.bench.updates.differences import MEMORY_LIMIT, NOT_JUDGED, TIME_LIMIT
 from tools.trials.release import Release, neighbours
 from tools.trials.repository import publish
 from tools.trials.serving import served
@@ -103,7 +103,7 @@ def _applying(machine: Machine, how: str) -> list[Row]:
     rounds = [list(map(seconds, ways)) for _ in range(_ROUNDS)]
     writing, applying = map(statistics.median, zip(*rounds, strict=True))
     note, limit = f"median of {_ROUNDS}, synced", round(times * writing, 1) if times else None
-    share = f"{applying / writing:.2f} times that"
+    share = f"{applying / writing:.2f} times that{'' if times else NOT_JUDGED}"
     return [
         Row(f"machine, {how}: time of writing the slot", writing, "s", note=note),
         Row(f"machine, {how}: time of applying", applying, "s", limit, share),
