@@ -61,6 +61,7 @@ class Strategy(StrEnum):
     REBOOT = "reboot"
     BEST_EFFORT = "best-effort"
     ETCD_LOCK = "etcd-lock"
+    FLEET_LOCK = "fleet-lock"
     OFF = "off"
 
 
@@ -80,6 +81,11 @@ class Settings:
     """The default repository URL of each channel, used if `server` is empty."""
     strategy: Strategy = Strategy.BEST_EFFORT
     window: Window | None = None
+    fleet_lock_url: str = ""
+    """The base URL of the FleetLock server. It is set if the strategy is FLEET_LOCK."""
+    fleet_lock_group: str = "default"
+    values: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The merged keys, in uppercase, of update.conf and of locksmithd.service's environment."""
     user: str = ""
     password: str = field(default="", repr=False)
     notes: tuple[str, ...] = ()
@@ -194,6 +200,9 @@ def from_values(values: Mapping[str, str], zone: Path = _LOCAL_ZONE) -> Settings
         },
         strategy=strategy,
         window=window,
+        fleet_lock_url=values.get("FLEET_LOCK_URL", ""),
+        fleet_lock_group=values.get("LOCKSMITHD_GROUP") or "default",
+        values=values,
         user=values.get("DOWNLOAD_USER", ""),
         password=password,
         notes=tuple(notes),
@@ -212,9 +221,6 @@ def _strategy(text: str, notes: list[str]) -> Strategy:
             f" expected one of {known}"
         )
         return Strategy.OFF
-    if strategy is Strategy.ETCD_LOCK:
-        notes.append("REBOOT_STRATEGY=etcd-lock is not supported: using best-effort")
-        return Strategy.BEST_EFFORT
     return strategy
 
 

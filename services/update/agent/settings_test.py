@@ -96,7 +96,7 @@ def test_disabled_or_invalid_server_is_an_error(text: str, expected: str) -> Non
         ("", Strategy.BEST_EFFORT, ""),
         ("REBOOT_STRATEGY=Off", Strategy.OFF, ""),
         ("REBOOT_STRATEGY=best_effort", Strategy.BEST_EFFORT, ""),
-        ("REBOOT_STRATEGY=etcd-lock", Strategy.BEST_EFFORT, "etcd-lock is not supported"),
+        ("REBOOT_STRATEGY=etcd-lock", Strategy.ETCD_LOCK, ""),
         ("REBOOT_STRATEGY=of", Strategy.OFF, "REBOOT_STRATEGY=of is unknown"),
         ("LOCKSMITHD_REBOOT_WINDOW_START=14:00", Strategy.OFF, "must be set together"),
         (
