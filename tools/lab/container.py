@@ -18,7 +18,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn
 
 from services.lib.proc import FIXED_ENV, Completed, Output, run
 from tools.lab import enter
@@ -31,6 +30,7 @@ from tools.vm.spec import Credential
 
 _BOOT_TIMEOUT_S = 300.0
 _COMMAND_TIMEOUT_S = 300.0
+_POLL_S = 0.1
 _NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
 # Without --expand-environment=no, systemd would expand ${…} before the shell sees it.
 _SYSTEMD_RUN = (
@@ -59,6 +59,8 @@ class ContainerBackend:
             place = tempfile.TemporaryDirectory(prefix="strake-lab-")
             work = Path(stack.enter_context(place))
             (work / "credentials").mkdir()
+            (work / "state").mkdir()
+            (work / "tree").symlink_to(self.tree.absolute())
             for credential in credentials:
                 (work / "credentials" / credential.name).write_bytes(credential.value)
             ready = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
@@ -69,7 +71,8 @@ class ContainerBackend:
             stack.callback(console.close)
             config = enter.Config(
                 name=name,
-                tree=os.fspath(self.tree.absolute()),
+                tree=os.fspath(work / "tree"),
+                state=os.fspath(work / "state"),
                 work=os.fspath(work),
                 cgroup=os.fspath(stack.enter_context(new_cgroup(f"strake-{name}-{os.getpid()}"))),
                 console=theirs.fileno(),
@@ -84,15 +87,38 @@ class ContainerBackend:
             # systemd also sends a notification on every reload, and would block on an unread
             # socket.
             ready.close()
-            yield Container(_init_pid(process.pid), console)
+            yield Container(process, work / "tree", console)
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """A running container. `pid` is the host PID of its init process."""
+    """A running container.
 
-    pid: int
+    Attributes:
+        process: the `enter` program, which boots the container again when it reboots.
+        tree_link: a symbolic link to the root file system of the next boot.
+    """
+
+    process: subprocess.Popen[bytes]
+    tree_link: Path
     console: Serial
+
+    @property
+    def pid(self) -> int:
+        """The host PID of the container's init. During a reboot, this waits for the next init."""
+        deadline = time.monotonic() + _BOOT_TIMEOUT_S
+        while self.process.poll() is None and time.monotonic() < deadline:
+            relay = _only_child(self.process.pid)
+            init = relay and _only_child(relay)
+            if init and _runs_systemd(init):
+                return init
+            time.sleep(_POLL_S)
+        raise LabError("the container is not running", self.console.tail)
+
+    def use_tree(self, tree: Path) -> None:
+        """Use another root file system from the next boot on, as an update does."""
+        self.tree_link.unlink()
+        self.tree_link.symlink_to(tree.absolute())
 
     def run(
         self,
@@ -112,9 +138,20 @@ class Container:
         argv = (*self._nsenter(), "/bin/bash", "-l")
         return run(argv, env=env, output=Output.TERMINAL, check=False).returncode
 
-    def reboot(self) -> NoReturn:
-        """Raise NotAllowed, because a container cannot reboot."""
-        raise NotAllowed("a container cannot reboot", "use virtual machines")
+    def reboot(self) -> None:
+        """Reboot the container and wait until it has finished booting."""
+        before = self.pid
+        self.run("systemctl reboot", check=False)
+        deadline = time.monotonic() + _BOOT_TIMEOUT_S
+        while self.pid == before or not self._has_booted():
+            if time.monotonic() > deadline:
+                raise LabError("the container did not reboot", self.console.tail)
+            time.sleep(_POLL_S)
+
+    def _has_booted(self) -> bool:
+        argv = (*self._nsenter(), "systemctl", "is-system-running", "--wait")
+        state = run(argv, check=False, timeout=_BOOT_TIMEOUT_S).text.strip()
+        return state in ("running", "degraded")
 
     def _nsenter(self) -> tuple[str, ...]:
         return ("nsenter", f"--target={self.pid}", *_NAMESPACES, "--root", "--wd")
@@ -158,6 +195,17 @@ def _wait_ready(
         os.close(pidfd)
 
 
-def _init_pid(parent: int) -> int:
-    """Return the container's init PID: the only child of the process that made the namespaces."""
-    return int(Path(f"/proc/{parent}/task/{parent}/children").read_text().split()[0])
+def _only_child(parent: int) -> int | None:
+    try:
+        children = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    return int(children[0]) if children else None
+
+
+def _runs_systemd(pid: int) -> bool:
+    """Return whether an init has left the host's root file system and started systemd."""
+    try:
+        return Path(f"/proc/{pid}/comm").read_text().startswith("systemd")
+    except (FileNotFoundError, ProcessLookupError):
+        return False

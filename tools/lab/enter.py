@@ -8,8 +8,9 @@ steps are:
 2. Extract the root file system into a tmpfs and make it the read-only `/`. STATE is a tmpfs too.
 3. Mount /etc and /var from STATE using the image's own fstab, and exec systemd.
 
-The outer process keeps running to relay console output and Ethernet frames. If its parent exits for
-any reason, the kernel kills the entire container. If the container cannot be started, the program
+The outermost process holds STATE, and repeats these steps whenever the container reboots. Its child
+relays console output and Ethernet frames during one boot. If the program's parent exits for any
+reason, the kernel kills the entire container. If the container cannot be started, the program
 prints a one-line reason and exits with status 125.
 """
 
@@ -25,6 +26,8 @@ import socket
 import struct
 import subprocess
 import sys
+import traceback
+import uuid
 from typing import NoReturn, TypedDict
 
 from tools.sandbox.enter import (
@@ -63,6 +66,8 @@ HOST_CAPABILITIES = (16, 17, 25, 35)
 They are CAP_SYS_MODULE, CAP_SYS_RAWIO, CAP_SYS_TIME and CAP_WAKE_ALARM. With them, `timedatectl
 set-timezone` in the container would change the host's clock.
 """
+REBOOTED = 128 + signal.SIGHUP
+"""The exit status of a PID namespace's init that has called reboot(2)."""
 MS_SHARED = 1 << 20
 TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
 SIOCSIFHWADDR, ARPHRD_ETHER = 0x8924, 1
@@ -83,6 +88,9 @@ class Config(TypedDict):
 
     name: str
     tree: str
+    """The root file system as a tar archive. It is opened again at every boot."""
+    state: str
+    """An empty directory on which STATE is mounted."""
     work: str
     """Directory with the socket `notify` and the directory `credentials`."""
     cgroup: str
@@ -93,6 +101,44 @@ class Config(TypedDict):
 
 def main(text: str) -> int:
     config: Config = json.loads(text)
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    try:
+        check(libc.unshare(CLONE_NEWNS), "create namespaces")
+        mount("none", "/", None, MS_REC | MS_PRIVATE)
+        mount("tmpfs", config["state"], "tmpfs", NOSUID_NODEV, "mode=755")
+    except (SetupError, OSError) as error:
+        print(f"cannot start a container: {error}", file=sys.stderr)
+        return FAILED
+    while (status := boot_in_child(config)) == REBOOTED:
+        reset_cgroup(config["cgroup"])
+    return status
+
+
+def boot_in_child(config: Config) -> int:
+    """Run `boot` in a child process, because a process can create only one PID namespace."""
+    child = os.fork()
+    if child == 0:
+        try:
+            os._exit(boot(config))
+        finally:
+            traceback.print_exc()
+            os._exit(1)
+    return exit_code(os.waitpid(child, 0)[1])
+
+
+def reset_cgroup(group: str) -> None:
+    """Remove what systemd created in the cgroup, so that a process can join the cgroup again."""
+    for directory, _, _ in os.walk(group, topdown=False):
+        if directory != group:
+            os.rmdir(directory)
+    with open(group + "/cgroup.subtree_control", encoding="ascii") as file:
+        controllers = file.read().split()
+    for controller in controllers:
+        write(group + "/cgroup.subtree_control", "-" + controller)
+
+
+def boot(config: Config) -> int:
+    """Boot the container in new namespaces, and return the exit status of its init."""
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     pty_master, pty_slave = pty.openpty()
     try:
@@ -169,6 +215,7 @@ def set_up_root(config: Config, console: str) -> None:
     mount("none", "/", None, MS_REC | MS_PRIVATE)
     tree = os.open(config["tree"], os.O_RDONLY)
     work = os.open(config["work"], os.O_PATH)
+    state = os.open(config["state"], os.O_PATH)
     new = "/tmp"  # Any directory works: the mount is private and moves with the pivot.
     mount("tmpfs", new, "tmpfs", 0, "mode=755")
     subprocess.run(
@@ -176,16 +223,26 @@ def set_up_root(config: Config, console: str) -> None:
         stdin=tree,
         check=True,
     )
-    for path, mode in (("/run", "755"), ("/tmp", "1777"), ("/state", "755")):
+    for path, mode in (("/run", "755"), ("/tmp", "1777")):
         mount("tmpfs", new + path, "tmpfs", NOSUID_NODEV, "mode=" + mode)
+    mount("/proc/self/fd/%d/." % state, new + "/state", None, MS_BIND)
     mount("proc", new + "/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
     for path in ("/proc/sys", "/proc/sys/net"):
         bind(new + path, new + path, path.endswith("/net"))
+    set_boot_id(new)
     mount("sysfs", new + "/sys", "sysfs", NOSUID_NODEV | MS_NOEXEC | MS_RDONLY)
     mount("cgroup2", new + "/sys/fs/cgroup", "cgroup2", NOSUID_NODEV | MS_NOEXEC)
     set_up_dev(new, console)
     bind("/proc/self/fd/%d/." % work, new + HOST, True)
     pivot(new)
+
+
+def set_boot_id(new: str) -> None:
+    """Cover the host's boot ID with a random one."""
+    path = new + "/run/boot_id"
+    with open(path, "w", encoding="ascii") as file:
+        print(uuid.uuid4(), file=file)
+    mount(path, new + "/proc/sys/kernel/random/boot_id", None, MS_BIND)
 
 
 def set_up_dev(new: str, console: str) -> None:

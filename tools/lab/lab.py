@@ -56,11 +56,7 @@ class SystemHandle(Protocol):
         """Run an interactive root shell on the user's terminal and return its exit status."""
 
     def reboot(self) -> None:
-        """Reboot the system and wait for its login prompt.
-
-        Raises:
-            NotAllowed: the system is a container, whose namespaces do not outlive PID 1.
-        """
+        """Reboot the system and wait until it accepts commands again. STATE is kept."""
 
     def run(
         self,
@@ -138,7 +134,7 @@ class System:
         return self.handle.console
 
     def reboot(self) -> None:
-        """Reboot the system and wait for its login prompt. Containers raise NotAllowed."""
+        """Reboot the system and wait until it accepts commands again. STATE is kept."""
         self.handle.reboot()
 
     def run(
