@@ -31,6 +31,7 @@ _SPELLINGS: Mapping[str, str] = {
     "apache-2.0": "Apache-2.0",
     "bsd-2-clause": "BSD-2-Clause",
     "bsd-3-clause": "BSD-3-Clause",
+    "gpl-2.0-or-later": "GPL-2.0-or-later",
     "lgpl-2.1-or-later": "LGPL-2.1-or-later",
     "lgpl-2.1-only": "LGPL-2.1-only",
     "mit": "MIT",

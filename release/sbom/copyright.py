@@ -15,6 +15,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from types import MappingProxyType
 
+from debian.deb822 import Deb822
+
 _FORMAT = re.compile(r"\s*Format(-Specification)?:", re.IGNORECASE)
 _VERSIONED = re.compile(r"(A|L)?GPL-v?(\d)(\.\d)?(\.0)?(\+|-or-later|-only)?", re.IGNORECASE)
 _FREE_DOCUMENTATION = re.compile(r"GFDL-NIV-1\.(\d)(\+)?|GFDL-1\.(\d)(\+)?-no-invariants?")
@@ -71,12 +73,12 @@ def read(package: str, text: str) -> Licences:
         return Licences(reference, {reference: text.strip()})
     bodies: dict[str, str] = {}
     used: dict[str, str] = {}
-    for paragraph in _paragraphs(text):
-        name, _, body = paragraph.get("license", "").partition("\n")
-        name = " ".join(name.split())
+    # `debian.copyright` would refuse the files that name an older draft of the format.
+    for paragraph in Deb822.iter_paragraphs(text.splitlines()):
+        name, body = _licence_field(paragraph)
         if body.strip():
-            bodies.setdefault(name, body.strip("\n"))
-        if name and "files" in paragraph:
+            bodies.setdefault(name, body)
+        if name and "Files" in paragraph:
             used.setdefault(name, "")
     refs: dict[str, str] = {}
     terms = {_expression(name, bodies, refs) for name in (used or bodies)}
@@ -151,21 +153,8 @@ def _joined(terms: set[str], operator: str) -> str:
     )
 
 
-def _paragraphs(text: str) -> list[dict[str, str]]:
-    """Split a file into paragraphs. Field names are lowercased; continuation lines are dedented."""
-    found: list[dict[str, str]] = []
-    current: dict[str, str] = {}
-    field = ""
-    for line in text.splitlines():
-        if not line.strip():
-            found.append(current)
-            current, field = {}, ""
-        elif line[0] in " \t":
-            if field:
-                body = line[1:]
-                current[field] += "\n" + ("" if body.strip() == "." else body)
-        elif ":" in line and not line.startswith("#"):
-            field, _, value = line.partition(":")
-            field = field.strip().lower()
-            current[field] = value.strip()
-    return [paragraph for paragraph in [*found, current] if paragraph]
+def _licence_field(paragraph: Deb822) -> tuple[str, str]:
+    """Return the short names and the text in a paragraph's License field. Both may be empty."""
+    name, *lines = paragraph.get("License", "").split("\n")
+    body = "\n".join("" if line.strip() == "." else line[1:] for line in lines)
+    return " ".join(name.split()), body.strip("\n")
