@@ -168,22 +168,35 @@ def image_steps(base, kernel, debs):
         payload_wheels=IMAGE_WHEELS,
         outputs=["root.tar", "tree.json", "elf.json"],
     )
+    disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand")
+    image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
+    release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)
+
+
+def disk_steps(base, tree, kernel, brand, image="image", docker="docker"):
+    """Define the steps from a root tree to a bootable disk, and the optional downloads.
+
+    The targets are `slot` (the root file system with its dm-verity hash tree), `uki` (the signed
+    unified kernel image), the disk, the Docker Engine extension, and `toolbox` (a container image
+    with debugging tools). `image` and `docker` name the targets of the disk and the extension. The
+    other arguments are target addresses.
+    """
     strake_step(  # noqa: F821
         name="slot",
         program="tools.image.slot_step",
         tools="os/packages:mkimage",
-        dependencies=[":tree", "os/image:layout.toml"],
+        dependencies=[tree, "os/image:layout.toml"],
         outputs=["root.slot", "slot.json"],
     )
     strake_step(  # noqa: F821
         name="uki",
         program="tools.image.uki_step",
         tools="os/packages:mkimage",
-        dependencies=[":slot", kernel, ":brand", "release:version", "os/image:cmdline.toml"],
+        dependencies=[":slot", kernel, brand, "release:version", "os/image:cmdline.toml"],
         outputs=["strake.efi", "systemd-boot.efi", "uki.json"],
     )
     strake_step(  # noqa: F821
-        name="image",
+        name=image,
         program="tools.image.disk_step",
         tools="os/packages:mkimage",
         dependencies=[
@@ -205,13 +218,13 @@ def image_steps(base, kernel, debs):
         ],
     )
     strake_step(  # noqa: F821
-        name="docker",
+        name=docker,
         program="tools.image.sysext_step",
         tools="os/packages:mkimage",
         debs=["os/packages:docker"],
         dependencies=[
             base,
-            ":brand",
+            brand,
             "release:version",
             "os/image:docker",
             "os/image:layout.toml",
@@ -228,5 +241,3 @@ def image_steps(base, kernel, debs):
         dependencies=["os/packages:packages.toml"],
         outputs=["toolbox.tar"],
     )
-    image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
-    release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)

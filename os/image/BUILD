@@ -3,7 +3,7 @@
 
 files(name="data", sources=["*.toml", "loader.conf", "startup.nsh"])
 
-# The same files as separate targets, for the steps of other brands.
+# The same files as separate targets, for the steps in `disk_steps`.
 file(name="layout.toml", source="layout.toml")
 file(name="cmdline.toml", source="cmdline.toml")
 file(name="loader.conf", source="loader.conf")
@@ -20,67 +20,11 @@ strake_step(
     outputs=["base.tar", "base.json"],
 )
 
-# The content of a root partition: the root file system and its dm-verity hash tree.
-strake_step(
-    name="slot",
-    program="tools.image.slot_step",
-    tools="os/packages:mkimage",
-    dependencies=["os/rootfs:tree"],
-    sources=["layout.toml"],
-    outputs=["root.slot", "slot.json"],
-)
-
-# The signed unified kernel image (UKI): the kernel and the command line with the root hash.
-strake_step(
-    name="uki",
-    program="tools.image.uki_step",
-    tools="os/packages:mkimage",
-    dependencies=[":slot", "os/kernel:kernel", "os/brands/strake:brand", "release:version"],
-    sources=["cmdline.toml"],
-    outputs=["strake.efi", "systemd-boot.efi", "uki.json"],
-)
-
-# The bootable disk image.
-strake_step(
-    name="strake",
-    program="tools.image.disk_step",
-    tools="os/packages:mkimage",
-    dependencies=[":slot", ":uki", "os/kernel:kernel"],
-    sources=["layout.toml", "loader.conf", "startup.nsh"],
-    outputs=[
-        "bzImage",
-        "disk.raw.zst",
-        "image.json",
-        "root.slot",
-        "slot.json",
-        "strake.efi",
-        "uki.json",
-    ],
-)
-
-# Docker Engine as a system extension, an alternative to podman's docker command.
-strake_step(
-    name="docker-sysext",
-    program="tools.image.sysext_step",
-    tools="os/packages:mkimage",
-    debs=["os/packages:docker"],
-    dependencies=[
-        ":base",
-        "os/packages:packages.toml",
-        "os/brands/strake:brand",
-        "release:version",
-    ],
-    sources=["layout.toml", "docker/**"],
-    params={"name": "docker"},
-    outputs=["docker.raw", "docker.json"],
-)
-
-# A container image with debugging tools that the OS omits. The `toolbox` command loads it.
-strake_step(
-    name="toolbox",
-    program="tools.image.toolbox_step",
-    tools="os/packages:mkimage",
-    debs=["os/packages:toolbox"],
-    dependencies=["os/packages:packages.toml"],
-    outputs=["toolbox.tar"],
+disk_steps(
+    base=":base",
+    tree="os/rootfs:tree",
+    kernel="os/kernel:kernel",
+    brand="os/brands/strake:brand",
+    image="strake",
+    docker="docker-sysext",
 )
