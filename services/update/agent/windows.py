@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import datetime
 import re
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from services.lib.gotext import GoError, parse_non_negative_duration
 from services.update.errors import UpdateError
@@ -25,6 +27,13 @@ class WindowError(UpdateError):
     """A reboot window is invalid."""
 
 
+class Period(NamedTuple):
+    """A stretch of time in which reboots are allowed. It does not include `end`."""
+
+    start: datetime.datetime
+    end: datetime.datetime
+
+
 @dataclass(frozen=True, slots=True)
 class Window:
     """A reboot window, weekly on `weekday` (Monday is 0) or daily if `weekday` is None."""
@@ -36,19 +45,54 @@ class Window:
 
     def next_open(self, now: datetime.datetime) -> datetime.datetime:
         """Return `now` if the window is open, or else the start of the next window."""
+        return max(self.period(now).start, now)
+
+    def period(self, now: datetime.datetime) -> Period:
+        """Return the period that contains `now`, or else the next one."""
+        return _period(self.occurrences(now), now)
+
+    def occurrences(self, now: datetime.datetime) -> Iterator[Period]:
+        """Yield the window's occurrences from more than a week before `now` to two weeks after."""
         today = now.astimezone(self.zone).date()
-        days = (today + _DAY * distance for distance in range(-8, 9))
-        starts = (
-            datetime.datetime.combine(day, self.time, self.zone).astimezone(datetime.UTC)
-            for day in days
-            if self.weekday in (None, day.weekday())
-        )
-        return next(max(start, now) for start in starts if start + self.length > now)
+        for day in (today + _DAY * distance for distance in range(-8, 16)):
+            if self.weekday in (None, day.weekday()):
+                start = datetime.datetime.combine(day, self.time, self.zone)
+                start = start.astimezone(datetime.UTC)
+                yield Period(start, start + self.length)
 
     def __str__(self) -> str:
         day = "" if self.weekday is None else f"{_DAYS[self.weekday].capitalize()} "
         minutes = int(self.length.total_seconds()) // 60
         return f"{day}{self.time:%H:%M} ({self.zone}), for {minutes // 60}:{minutes % 60:02} h"
+
+
+@dataclass(frozen=True, slots=True)
+class Windows:
+    """One or more windows, as in Zincati. A reboot is allowed while any of them is open."""
+
+    windows: tuple[Window, ...]
+
+    def next_open(self, now: datetime.datetime) -> datetime.datetime:
+        """Return `now` if a window is open, or else the start of the next window."""
+        return max(self.period(now).start, now)
+
+    def period(self, now: datetime.datetime) -> Period:
+        """Return the period that contains `now`, or else the next one."""
+        return _period((each for window in self.windows for each in window.occurrences(now)), now)
+
+    def __str__(self) -> str:
+        return "; ".join(map(str, self.windows))
+
+
+def _period(occurrences: Iterable[Period], now: datetime.datetime) -> Period:
+    """Join the occurrences that touch or overlap, and return the first that ends after `now`."""
+    joined: list[Period] = []
+    for start, end in sorted(occurrences):
+        if joined and start <= joined[-1].end:
+            joined[-1] = Period(joined[-1].start, max(end, joined[-1].end))
+        else:
+            joined.append(Period(start, end))
+    return next(period for period in joined if period.end > now)
 
 
 def parse_window(start: str, length: str, zone: datetime.tzinfo) -> Window:
