@@ -10,6 +10,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from services.config.limits import MAX_DOWNLOAD_BYTES
+from services.config.redaction import redact
+
+DEFAULT_USER = "core"
+DEFAULT_RETRY_S = 48.0
+"""Long enough for a slow network start or a server restart."""
+
 
 @dataclass(frozen=True, slots=True)
 class Transport:
@@ -21,11 +28,18 @@ class Transport:
     """CA certificates (PEM) that are trusted in addition to the system's."""
     timeout_s: int | None = None
     """The timeout for one response. 0 disables the timeout."""
+    total_s: int = 0
+    """The time limit for one download, including its retries. 0 disables the limit."""
+    retry_s: float | None = DEFAULT_RETRY_S
+    """How long to retry a server that is unavailable. None retries without end, as Ignition."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remote:
-    """Remote content, which is downloaded before anything is written."""
+    """Remote content, which is downloaded before anything is written.
+
+    In a cloud-config, `url` can also be a `file://` URL on the machine.
+    """
 
     url: str
     compression: str = ""
@@ -34,6 +48,10 @@ class Remote:
     """The `sha512-…` or `sha256-…` digest of the decompressed content."""
     headers: tuple[tuple[str, str], ...] = ()
     transport: Transport = Transport()
+    fallback: bytes | None = None
+    """The content to use if the download fails."""
+    max_bytes: int = MAX_DOWNLOAD_BYTES
+    """The limit on the size, before and after decompression."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +74,12 @@ class File:
     """Fragments to append to `content`, or to the existing content if `keep_existing` is set."""
     keep_existing: bool = False
     """Start from the file's existing content, and ignore `content`."""
+    own_parents: bool = False
+    """Give the directories that are created for the file to its owner, and not to root."""
+    once: bool = False
+    """Write the file once per instance, and again only if it is missing or its entry changes."""
+    fingerprint: str = ""
+    """Identifies the entries of a `once` file, even after its remote content has been fetched."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +149,8 @@ class Group:
     password: str | None = None
     system: bool = False
     exists: bool = True
+    members: tuple[str, ...] = ()
+    """Users to add to the group, after all users have been created."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +172,73 @@ class User:
     system: bool = False
     exists: bool = True
     key_urls: tuple[str, ...] = ()
-    """URLs that list additional SSH keys, in the JSON format of GitHub's API."""
+    """URLs that list additional SSH keys, one per line or in the JSON format of GitHub's API."""
+    expires: str | None = None
+    """The date, as YYYY-MM-DD, on which the account is disabled."""
+    inactive_days: int | None = None
+    """The days from the expiry of the password until the account is disabled."""
+    sudo_rules: tuple[str, ...] | None = None
+    """Lines for sudoers, without the user name."""
+    create_groups: bool = True
+    """Create missing groups. If False, a missing group is an error."""
+    keys_only: bool = False
+    """The entry was skipped. Its keys are kept if the account exists, and nothing is created."""
+
+
+@dataclass(frozen=True, slots=True)
+class Password:
+    """A change to the password of an existing or configured user, made once per instance."""
+
+    user: str
+    secret: str | None = field(default=None, repr=False)
+    hashed: bool = False
+    locked: bool = False
+    expired: bool = False
+    """The user must choose a new password at the next login."""
+
+
+class Frequency(StrEnum):
+    """How often a script runs."""
+
+    BOOT = "boot"
+    INSTANCE = "instance"
+    MACHINE = "machine"
+    """Only once, even if the disk is cloned for another instance."""
+
+
+@dataclass(frozen=True, slots=True)
+class Command:
+    """Shell code from one entry of `bootcmd` or `runcmd`. `line` is its line in the config."""
+
+    text: str
+    line: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Script:
+    """A cloud-init script. Provisioning waits for it and reports its result."""
+
+    name: str
+    """`bootcmd`, `runcmd`, or `per-instance` or `per-once` for a MIME part."""
+    frequency: Frequency
+    commands: tuple[Command, ...] = ()
+    """Commands that share one shell."""
+    program: str = ""
+    """A `#!` script, in place of `commands`."""
+    early: bool = False
+    """Run before users are created and files are written, and not after everything else."""
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """The identity that decides whether a once-per-instance action has already been done."""
+
+    id: str = ""
+    """The platform's instance ID, or "" if it has none."""
+    addresses: tuple[str, ...] = ()
+    """Its IP addresses. A config does not count as changed because of them."""
+    adopted: bool = False
+    """A release that ignored such actions provisioned the machine, so it is in use already."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +271,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Filesystem:
-    """A filesystem (ext4, vfat or swap) on a partition or disk."""
+    """A filesystem (ext4, vfat or swap) on a partition or disk. The kind "none" asks for none."""
 
     device: str
     kind: str
@@ -213,6 +305,12 @@ class DesiredState:
     units: tuple[Unit, ...] = ()
     script: str | None = None
     """A `#!` script that runs after everything else is applied."""
+    passwords: tuple[Password, ...] = ()
+    scripts: tuple[Script, ...] = ()
+    default_user: str | None = None
+    """A user who gets the platform's SSH keys, in addition to `core`."""
+    instance: Instance = Instance()
+    """It is set by the machine, not by the config."""
 
 
 class Level(StrEnum):
@@ -230,12 +328,13 @@ class Finding:
     level: Level
     line: int
     text: str
-    """The message. It is collapsed to one line and truncated, because it may quote any value."""
+    """The message. It may quote any value, so it is redacted and cut to one short line."""
 
     def __post_init__(self) -> None:
-        if "\n" in self.text or len(self.text) > 500:
-            text = " ".join(self.text.split())
-            object.__setattr__(self, "text", text if len(text) <= 500 else f"{text[:499]}…")
+        text = redact(self.text[:10_000])
+        if "\n" in text or len(text) > 500:
+            text = " ".join(text.split())
+        object.__setattr__(self, "text", text if len(text) <= 500 else f"{text[:499]}…")
 
     def __str__(self) -> str:
         return f"line {self.line}: {self.level}: {self.text}"
@@ -253,6 +352,8 @@ class ParseResult:
     They are installed even if the config is rejected or fails, so that the user can log in and
     investigate.
     """
+    complete: bool = True
+    """False if a part of a multipart message was rejected, so `desired` lacks its users."""
 
 
 @dataclass(frozen=True, slots=True)

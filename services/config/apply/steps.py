@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from services.config.desired import Filesystem
+from services.config.desired import Filesystem, Script
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +14,14 @@ class Owner:
 
     user: str = ""
     group: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Marker:
+    """A file that records that a step has been done, so that later boots skip it."""
+
+    path: str
+    content: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +36,13 @@ class Write:
     """Append to the existing content. Used for filesystems that are not mounted during planning."""
     exclusive: bool = False
     """Fail if the file exists with different content. Used for the same filesystems as `append`."""
+    resumed: bool = False
+    """With `append`, do nothing if the file ends with the content already."""
+    own_parents: bool = False
+    """Give missing parent directories to `owner`."""
+    validate: tuple[str, ...] = ()
+    """A command that must accept the content on its standard input first."""
+    marker: Marker | None = None
 
     def __str__(self) -> str:
         return f"write {self.path} ({len(self.content)} bytes)"
@@ -86,9 +101,10 @@ class Run:
     critical: bool = True
     secret: bool = False
     """The arguments contain a password hash and must not be logged."""
-    stdin: str = ""
+    stdin: str = field(default="", repr=False)
     undo: tuple[str, ...] = ()
     """The command that reverts this step."""
+    marker: Marker | None = None
 
     def __str__(self) -> str:
         return f"run {self.argv[0] if self.secret else shlex.join(self.argv)}"
@@ -104,4 +120,52 @@ class EnsureFilesystem:
         return f"create {self.filesystem.kind} on {self.filesystem.device}"
 
 
-Step = Write | MakeDirectory | MakeLink | Remove | SetHostname | Run | EnsureFilesystem
+@dataclass(frozen=True, slots=True)
+class RunScript:
+    """A step that runs a cloud-init script as a transient unit, and waits for it."""
+
+    script: Script
+    instance_id: str = ""
+    marker: Marker | None = None
+    """It is written before the script starts, because the script may reboot the machine."""
+
+    def __str__(self) -> str:
+        return f"run {self.script.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Mark:
+    """A step that only writes a marker."""
+
+    marker: Marker
+
+    def __str__(self) -> str:
+        return f"write {self.marker.path}"
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """A step that syncs all earlier changes and then renames `staged` to `path`.
+
+    A rename needs no free space, so it cannot fail on a disk that has filled up in the meantime.
+    """
+
+    staged: str
+    path: str
+
+    def __str__(self) -> str:
+        return f"write {self.path}"
+
+
+Step = (
+    Write
+    | MakeDirectory
+    | MakeLink
+    | Remove
+    | SetHostname
+    | Run
+    | EnsureFilesystem
+    | RunScript
+    | Mark
+    | Commit
+)

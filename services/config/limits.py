@@ -1,0 +1,80 @@
+"""The limits on a config's size, which count totals.
+
+Compression, YAML aliases, MIME parts and referenced configs all let a small text describe a large
+one. A `Budget` is shared by everything that one piece of user data expands to. The first limit that
+is exceeded ends the parsing, so the user sees a single error.
+"""
+
+from __future__ import annotations
+
+from typing import BinaryIO
+
+from services.config.errors import ConfigError
+
+MAX_BYTES = 64 << 20
+"""Cloud user data is at most 256 KiB, but a config from a file or a URL can be larger."""
+MAX_LINES = 1_000_000
+MAX_VALUES = 100_000
+MAX_DEPTH = 100
+MAX_UNKNOWN_KEYS = 1000
+MAX_REFERENCES = 200
+MAX_DOWNLOAD_BYTES = 1 << 30
+"""The size of all remote files together, after decompression."""
+
+
+class LimitError(ConfigError):
+    """A config exceeds a limit. `line` is 1-based."""
+
+    def __init__(self, message: str, line: int = 1) -> None:
+        super().__init__(message)
+        self.line = line
+
+
+class Allowance:
+    """What remains of one limit."""
+
+    def __init__(self, limit: int, problem: str) -> None:
+        self.remaining = limit
+        self._problem = problem
+
+    def spend(self, amount: int = 1, line: int = 1) -> None:
+        """Count `amount` against the limit. Raises LimitError."""
+        self.remaining -= amount
+        if self.remaining < 0:
+            raise LimitError(self._problem, line)
+
+
+class Budget:
+    """The allowances of one piece of user data."""
+
+    def __init__(self) -> None:
+        size = f"{MAX_BYTES >> 20} MiB"
+        self.text = Allowance(
+            MAX_BYTES, f"the config is longer than {size} in total, with its parts and references"
+        )
+        self.content = Allowance(
+            MAX_BYTES,
+            f"the content is larger than {size} in total, after aliases are expanded and gzip is "
+            "decompressed: download large files from a URL",
+        )
+        self.lines = Allowance(MAX_LINES, f"the config has more than {MAX_LINES} lines in total")
+        self.values = Allowance(
+            MAX_VALUES, f"the config has more than {MAX_VALUES} values in total"
+        )
+        self.unknown_keys = Allowance(
+            MAX_UNKNOWN_KEYS,
+            f"the config has more than {MAX_UNKNOWN_KEYS} unknown or duplicate keys",
+        )
+        self.references = Allowance(
+            MAX_REFERENCES, f"the config refers to more than {MAX_REFERENCES} other configs"
+        )
+
+    def spend_text(self, data: bytes, line: int = 1) -> None:
+        """Count a document's bytes and lines, including escaped line breaks. Raises LimitError."""
+        self.text.spend(len(data), line)
+        self.lines.spend(max(data.count(b"\n"), data.count(b"\r")) + data.count(b"\\n"), line)
+
+
+def read_bounded(file: BinaryIO) -> bytes:
+    """Read a config, but only so much of an oversized one that parsing it exceeds the limit."""
+    return file.read(MAX_BYTES + 1)
