@@ -1,0 +1,5 @@
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py", "!conftest.py"])
+
+python_test_utils(name="kit", sources=["testkit*.py", "conftest.py"])
+
+python_tests(name="tests")

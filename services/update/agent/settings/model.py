@@ -1,0 +1,150 @@
+"""The merged settings, and the limits that turn automatic updates or reboots off."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from urllib.parse import urlsplit
+
+from services.lib.errors import StrakeError
+from services.update.agent.windows import Window, Windows
+from services.update.errors import UpdateError
+
+UPDATE_CONF = "/etc/coreos/update.conf"
+
+_CHANNEL = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
+_OMAHA_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
+_OMAHA_PATH = "/v1/update"
+_OFF = frozenset({"disabled", "off", "none", "false"})
+
+
+class SettingsError(UpdateError):
+    """A setting is invalid or disables updates. The message names the key."""
+
+
+class Strategy(StrEnum):
+    """The reboot strategy: those of locksmith, and Zincati's FleetLock."""
+
+    REBOOT = "reboot"
+    BEST_EFFORT = "best-effort"
+    ETCD_LOCK = "etcd-lock"
+    FLEET_LOCK = "fleet-lock"
+    OFF = "off"
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well."""
+
+    cause: str
+    remedy: str = ""
+    stops_updates: bool = False
+
+    @classmethod
+    def of(cls, error: StrakeError, *, stops_updates: bool = False) -> Limit:
+        """Return the limit for a setting that is not understood."""
+        return cls(error.message, error.hint, stops_updates)
+
+    def __str__(self) -> str:
+        what = "updates and reboots" if self.stops_updates else "reboots"
+        note = f"{self.cause}: automatic {what} are off"
+        return f"{note}; {self.remedy}" if self.remedy else note
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The effective update settings.
+
+    Attributes:
+        channel_is_explicit: whether the channel is the owner's choice, and not the image's default.
+        servers: the default repository URL of each channel, used if `server` is empty.
+        strategy: the strategy in force. It is OFF if anything forbids automatic reboots.
+        requested_strategy: the strategy as it was written, which tells where a lock may be held.
+        off_reason: why `strategy` is OFF.
+        updates_off_reason: why the periodic check does not run, or "" if it does.
+        fleet_lock_url: the base URL of the FleetLock server, if that strategy was requested.
+        values: the merged keys of all sources, in uppercase.
+        rate_limit: the highest download rate in bytes per second, or 0 for no limit.
+        wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
+        check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
+        notes: lines for `strakectl status`. Each names a setting and its consequence.
+    """
+
+    channel: str = ""
+    channel_is_explicit: bool = False
+    server: str = ""
+    servers: Mapping[str, str] = field(default_factory=dict)
+    strategy: Strategy = Strategy.BEST_EFFORT
+    requested_strategy: Strategy = Strategy.BEST_EFFORT
+    off_reason: str = ""
+    updates_off_reason: str = ""
+    window: Window | Windows | None = None
+    fleet_lock_url: str = ""
+    values: Mapping[str, str] = field(default_factory=dict, repr=False)
+    user: str = ""
+    password: str = field(default="", repr=False)
+    rate_limit: int = 0
+    wariness: float | None = None
+    check_interval_s: int = 0
+    notes: tuple[str, ...] = ()
+
+    @property
+    def disabled(self) -> bool:
+        """Whether SERVER turns updates off."""
+        return self.server.lower() in _OFF
+
+    def repository_url(self, channel: str = "") -> str:
+        """Return the repository URL of a channel, by default of the configured channel.
+
+        Raises:
+            SettingsError: updates are disabled, or the channel or its URL is missing or invalid.
+        """
+        channel = channel or self.channel
+        server = self.server or self.servers.get(channel, "")
+        if self.disabled:
+            raise SettingsError(
+                f"updates are disabled: SERVER={self.server}",
+                f"remove that line from {UPDATE_CONF}",
+            )
+        check_channel(channel)
+        if not server:
+            known = ", ".join(sorted(self.servers)) or "none"
+            raise SettingsError(
+                f"no server is configured for channel {channel}",
+                f"set SERVER=https://… in {UPDATE_CONF},"
+                f" or use a channel that has a server: {known}",
+            )
+        return checked_server(server)
+
+
+def check_channel(channel: str) -> None:
+    """Raise SettingsError unless `channel` is a valid channel name."""
+    if not _CHANNEL.fullmatch(channel):
+        raise SettingsError(
+            f"GROUP={channel} is not a valid channel name", "set GROUP to alpha, beta or stable"
+        )
+
+
+def checked_server(server: str) -> str:
+    """Validate a repository URL and strip its trailing slash. Raises SettingsError."""
+    if not is_http_url(server):
+        raise SettingsError(f"SERVER={server} is not a valid URL", "set SERVER=https://…")
+    parts = urlsplit(server)
+    if parts.hostname in _OMAHA_HOSTS or parts.path.rstrip("/").endswith(_OMAHA_PATH):
+        raise SettingsError(
+            f"SERVER={server} is a CoreOS (Omaha) update server, which is not supported",
+            f"remove that line from {UPDATE_CONF}, or set it to the URL of a repository",
+        )
+    return server.rstrip("/")
+
+
+def is_http_url(text: str) -> bool:
+    """Return whether `text` is an HTTP or HTTPS URL."""
+    try:
+        parts = urlsplit(text)
+        valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+    return valid and not re.search(r"\s", text)

@@ -1,0 +1,147 @@
+"""The syntax and the keys of update.conf. Each line is KEY=VALUE, and the value may be quoted."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from services.lib import textfile
+from services.update.agent.settings.model import Limit, SettingsError
+
+CHANNEL_SERVER = "SERVER_"
+"""The prefix of the keys that give each channel its default server."""
+RATE_LIMIT = "DOWNLOAD_RATE_LIMIT"
+WINDOW_KEYS = tuple(f"LOCKSMITHD_REBOOT_WINDOW_{name}" for name in ("START", "LENGTH", "ZONE"))
+RELEASE_KEYS = tuple(
+    f"{system}_RELEASE_{name}"
+    for system in ("COREOS", "FLATCAR")
+    for name in ("VERSION", "APPID", "BOARD")
+)
+"""Keys that change what a machine reports to an Omaha server. Users set them to stay on a release."""
+
+_DOWNLOAD_KEYS = (
+    "GROUP",
+    "SERVER",
+    *(f"{CHANNEL_SERVER}{channel}" for channel in ("ALPHA", "BETA", "STABLE")),
+    RATE_LIMIT,
+    *RELEASE_KEYS,
+)
+"""Keys that decide what is downloaded. If one is misspelled, nothing is downloaded unasked."""
+_LOCK_OPTIONS = (
+    "ENDPOINT GROUP DEBUG ETCD_CAFILE ETCD_CERTFILE ETCD_KEYFILE ETCD_USERNAME ETCD_PASSWORD"
+).split()
+KEYS = frozenset(
+    {
+        *_DOWNLOAD_KEYS,
+        "DOWNLOAD_USER",
+        "DOWNLOAD_PASSWORD",
+        "MACHINE_ALIAS",
+        "REBOOT_STRATEGY",
+        "FLEET_LOCK_URL",
+        "LOCKSMITHD_FLEET_LOCK_ID",
+        *WINDOW_KEYS,
+        *(f"LOCKSMITH{program}_{name}" for program in ("D", "CTL") for name in _LOCK_OPTIONS),
+    }
+)
+_OLD_NAMES = {key.removeprefix("LOCKSMITHD_"): key for key in WINDOW_KEYS}
+_ABOUT_UPDATES = re.compile(r"LOCKSMITH|REBOOT|STRATEGY|WINDOW|UPDATE|FLEET_LOCK")
+_ASSIGNMENT = re.compile(r"(?:export\s+)?([^\s=]+)\s*=\s*(.*)")
+_QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s*#.*)?""")
+_RATE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kKmMgG])i?)?(?:B(?:/s)?)?", re.ASCII)
+_MIN_RATE = 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The known keys that one file or drop-in sets, and what could not be understood in it."""
+
+    name: str
+    values: Mapping[str, str]
+    limits: tuple[Limit, ...] = ()
+
+
+def parse(text: str) -> dict[str, str]:
+    """Parse KEY=VALUE lines into a dict with uppercase keys. Other lines are ignored."""
+    found = (_ASSIGNMENT.fullmatch(line) for _, line in _lines(text))
+    return {match[1].upper(): _value(match[2]) for match in found if match}
+
+
+def read(name: str, text: str, *, shared: bool = False) -> Source:
+    """Parse a file that the owner wrote. For `shared`, see `checked`."""
+    source = checked(name, parse(text), shared=shared)
+    malformed = (
+        Limit(f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}", "correct or remove it")
+        for number, line in _lines(text)
+        if not _ASSIGNMENT.fullmatch(line) and (not shared or is_about_updates(line))
+    )
+    return Source(name, source.values, (*malformed, *source.limits))
+
+
+def checked(name: str, values: Mapping[str, str], *, shared: bool = False) -> Source:
+    """Keep the known keys, under their current names, and turn the others into limits.
+
+    A `shared` source, such as a unit's environment, may also hold variables for other purposes.
+    """
+    known = {_OLD_NAMES[key]: value for key, value in values.items() if key in _OLD_NAMES}
+    own_server = f"{CHANNEL_SERVER}{values.get('GROUP', '').upper()}"
+    limits = []
+    for key, value in values.items():
+        if key in KEYS or key == own_server:
+            known[key] = value or known.get(key, "")
+        elif key not in _OLD_NAMES and (not shared or is_about_updates(key)):
+            limits.append(_unknown_key(name, key))
+    return Source(name, known, tuple(limits))
+
+
+def is_about_updates(text: str) -> bool:
+    """Return whether a variable's name, or a line, seems to be meant for updates or reboots."""
+    text = text.upper()
+    return bool(_ABOUT_UPDATES.search(text) or difflib.get_close_matches(text, KEYS, 1, 0.85))
+
+
+def parse_rate(text: str) -> int:
+    """Parse a rate in bytes per second, such as `500K`. Return 0 if it means no limit.
+
+    Raises:
+        SettingsError: the rate is malformed, or too low to finish an update.
+    """
+    match = _RATE.fullmatch(text or "0")
+    if match is None:
+        raise SettingsError(
+            f"{RATE_LIMIT}={text} is not a valid rate", "use bytes per second, such as 500K or 2M"
+        )
+    rate = float(match[1]) * (1 << 10 * " KMG".index((match[2] or " ").upper()))
+    if 0 < rate < _MIN_RATE:
+        raise SettingsError(
+            f"{RATE_LIMIT}={text} is less than 1K", "the unit is bytes per second: add K or M"
+        )
+    return int(rate)
+
+
+def _unknown_key(name: str, key: str) -> Limit:
+    nearest = next(iter(difflib.get_close_matches(key, sorted(KEYS), 1, 0.6)), "")
+    return Limit(
+        f"{name}: the key {key} is unknown",
+        f"did you mean {nearest}?" if nearest else "correct or remove it",
+        stops_updates=nearest in _DOWNLOAD_KEYS,
+    )
+
+
+def _lines(text: str) -> Iterator[tuple[int, str]]:
+    for number, line in enumerate(textfile.normalize(text).split("\n"), 1):
+        if (line := line.strip()) and not line.startswith(("#", ";")):
+            yield number, line
+
+
+def _value(text: str) -> str:
+    """Strip the quotes and any trailing comment from a value."""
+    if quoted := _QUOTED.fullmatch(text):
+        return quoted[2]
+    return re.split(r"\s#", text, maxsplit=1)[0].rstrip()
+
+
+def _excerpt(line: str) -> str:
+    """Quote a malformed line, unless it may be part of a password."""
+    return f" ({line[:60]})" if is_about_updates(line) and "PASS" not in line.upper() else ""
