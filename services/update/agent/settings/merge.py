@@ -221,7 +221,8 @@ def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:
 def _window(values: Mapping[str, str], fragments: Zincati, local: Path) -> Window | Windows | None:
     """Return the reboot window of update.conf or of Zincati. Raises WindowError."""
     start, length, zone = (
-        values.get(key) or values.get(key.removeprefix("LOCKSMITHD_"), "") for key in WINDOW_KEYS
+        values.get(key, "") or values.get(key.removeprefix("LOCKSMITHD_"), "")
+        for key in WINDOW_KEYS
     )
     periodic = fragments.strategy == "periodic" and fragments.windows
     if periodic and (start or length):

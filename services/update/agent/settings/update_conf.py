@@ -19,7 +19,7 @@ RELEASE_KEYS = tuple(
     for system in ("COREOS", "FLATCAR")
     for name in ("VERSION", "APPID", "BOARD")
 )
-"""Keys that change what a machine reports to an Omaha server. Users set them to stay on a release."""
+"""What a machine reports to an Omaha server. Users override it to stay on a release."""
 
 _DOWNLOAD_KEYS = (
     "GROUP",
