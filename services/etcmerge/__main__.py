@@ -1,0 +1,38 @@
+"""The merge at boot. It runs before systemd and the journal, so it logs to the kernel's buffer."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from services.etcmerge import merge
+from services.etcmerge.machine import Machine
+from services.lib.errors import StrakeError
+
+
+def _log(priority: int, message: str) -> None:
+    # The kernel limits the rate for each open file, so every line opens it again.
+    line = f"<{priority}>merge-etc: {message[:900]}\n"
+    if Path("/dev/kmsg").exists():
+        Path("/dev/kmsg").write_text(line, errors="replace")
+    else:
+        sys.stderr.write(line)
+
+
+def main() -> int:
+    machine = Machine()
+    try:
+        with machine.locked():
+            outcome = merge.merge(machine, at_boot=True)
+    except StrakeError as error:
+        _log(3, error.message)
+        return 1
+    for message in outcome.messages:
+        _log(6, message)
+    for note in outcome.notes:
+        _log(4, note)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,261 @@
+"""Rebuilds the CA store from the release's CAs and the administrator's."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from services.etcmerge import legacy, selection
+from services.etcmerge.machine import RUNTIME, Machine
+from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode
+from services.lib import ca_store, files
+from services.lib.ca_store import BUNDLE, SELECTION, SHIPPED, STORE, Certificate, Source
+from services.lib.proc import ProgramError, run
+
+LOCAL = "/usr/local/share/ca-certificates"
+_ANCHORS = (LOCAL, "/etc/pki/ca-trust/source/anchors")
+_BLOCKLISTS = ("/etc/pki/ca-trust/source/blocklist", "/etc/pki/ca-trust/source/blacklist")
+_SUFFIXES = (*ca_store.STORE_SUFFIXES, ".der")
+_HOOKS = "/etc/ca-certificates/update.d"
+_FOR_HOOKS = f"{RUNTIME}/ca-changes"
+_HASH_LINK = re.compile(r"[0-9a-f]{8}\.\d+")
+
+
+@dataclass(slots=True)
+class Report:
+    """The outcome of `update`. `errors` names the files that could not be used."""
+
+    trusted: int = 0
+    added: list[str] = field(default_factory=list)
+    removed: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+
+def is_generated(name: str, entry: Entry) -> bool:
+    """Return whether an entry of the store is a symlink that `update` maintains."""
+    if entry.kind is not Kind.SYMLINK:
+        return False
+    to_source = entry.text.startswith(tuple(f"{top}/" for top in (SHIPPED, *_ANCHORS)))
+    if _HASH_LINK.fullmatch(name):
+        return to_source or "/" not in entry.text.removeprefix(f"{STORE}/")
+    return to_source and name.endswith(".pem")
+
+
+def update(
+    machine: Machine,
+    base: Snapshot,
+    image: Snapshot,
+    *,
+    at_boot: bool = False,
+    all_shipped: bool = False,
+) -> Report:
+    """Bring the selection, the symlinks and the bundle up to date, in this order.
+
+    Args:
+        at_boot: keep the certificates whose file is missing, because it may be on a disk that is
+            not mounted yet.
+        all_shipped: trust the shipped CAs that the selection distrusts, too.
+    """
+    report = Report()
+    store = _read_store(machine)
+    previous = list(ca_store.read_bundle(_content(machine, BUNDLE)))
+    chosen = _select(machine, base, image, store, {source for source, _ in previous})
+    report.warnings += [
+        f"{SELECTION}: {line} names no CA of this release" for line in chosen.unknown
+    ]
+    if not chosen.trusted:
+        report.warnings.append(f"{SELECTION} trusts none of the release's CAs")
+
+    shipped = _parse(machine, _find(machine, [SHIPPED], report), report)
+    own = _parse(machine, [*_find(machine, _ANCHORS, report), *_own_files(machine, store)], report)
+    blocked = _parse(machine, _find(machine, _BLOCKLISTS, report), report)
+    if not all_shipped:
+        distrusted = selection.names(chosen.text) - chosen.trusted
+        blocked += [source for source in shipped if _name(source.path) in distrusted]
+    own += _adopt(machine, previous, base, [*shipped, *own, *blocked], report)
+    if at_boot:
+        own += _unreachable(machine, previous)
+    sources = list(_without([*shipped, *own], _fingerprints(blocked)))
+
+    _write_links(machine, store, sources)
+    _write_bundle(machine, sources, report)
+    before = {certificate.fingerprint: source for source, certificate in previous}
+    after = {c.fingerprint: source.path for source in sources for c in source.certificates}
+    report.trusted = len(after)
+    report.added = [path for key, path in after.items() if key not in before]
+    report.removed = [path for key, path in before.items() if key not in after]
+    _queue_for_hooks(machine, report)
+    machine.stamp("certificates")
+    return report
+
+
+def run_hooks(machine: Machine) -> list[str]:
+    """Pass the changes since the last call to Debian's hooks. Return a message for each failure."""
+    queue = machine.path(_FOR_HOOKS)
+    if not queue.exists():
+        return []
+    failures = []
+    for hook in run(["run-parts", "--test", machine.path(_HOOKS)]).text.splitlines():
+        try:
+            done = run([hook], stdin=queue.read_bytes(), base=os.environ)
+            print(done.text, end="")
+        except ProgramError as error:
+            failures.append(error.message)
+    queue.unlink()
+    return failures
+
+
+def _select(
+    machine: Machine,
+    base: Snapshot,
+    image: Snapshot,
+    store: Mapping[str, Entry],
+    bundled: Collection[str],
+) -> selection.Selection:
+    default = image[SELECTION]
+    path = machine.resolve(SELECTION)
+    local = machine.read(path)
+    # As on CoreOS, deleting or masking a CA's symlink distrusts it. If most are gone, that is
+    # damage. A CA is in the bundle only after its symlink was made, so a power cut deletes none.
+    links = {name: store.get(ca_store.link_name(name)) for name in selection.names(default.text)}
+    masked = {name for name, link in links.items() if link and link.text in ("", "/dev/null")}
+    missing = {name for name, link in links.items() if link is None}
+    deleted = {name for name in missing if f"{SHIPPED}/{name}" in bundled}
+    if 2 * len(deleted) >= len(links):
+        deleted = set()
+    text = (local or default).text
+    chosen = selection.update(
+        text, base.get(SELECTION, default).text, default.text, masked | deleted
+    )
+    if local is None or (local.kind is Kind.FILE and chosen.text != text):
+        machine.put(path, replace(local or default, content=encode(chosen.text)))
+    return chosen
+
+
+def _read_store(machine: Machine) -> dict[str, Entry]:
+    directory = machine.path(STORE)
+    names = sorted(os.listdir(directory)) if directory.is_dir() else []
+    return {name: entry for name in names if (entry := machine.read(f"{STORE}/{name}"))}
+
+
+def _own_files(machine: Machine, store: Mapping[str, Entry]) -> Iterator[str]:
+    for name, entry in store.items():
+        path = f"{STORE}/{name}"
+        if name.endswith(ca_store.STORE_SUFFIXES) and not is_generated(name, entry):
+            is_bundle = machine.resolve(path) == machine.resolve(BUNDLE)
+            if not is_bundle and not name.startswith(".") and _content(machine, path):
+                yield path
+
+
+def _find(machine: Machine, directories: Iterable[str], report: Report) -> Iterator[str]:
+    for directory in directories:
+        top = machine.path(directory)
+        walk = os.walk(top, followlinks=True)
+        found = (
+            f"{parent}/{name}" for parent, _, names in walk for name in names if name[0] != "."
+        )
+        for file in sorted(found):
+            path = directory + file.removeprefix(str(top))
+            if path.lower().endswith(_SUFFIXES):
+                yield path
+            else:
+                report.warnings.append(f"{path} is ignored: its name does not end in .crt or .pem")
+
+
+def _parse(machine: Machine, paths: Iterable[str], report: Report) -> list[Source]:
+    sources = []
+    for path in paths:
+        try:
+            source = ca_store.parse(path, _content(machine, path))
+        except ca_store.CertificateError as error:
+            report.errors.append(error.message)
+            continue
+        if source.certificates:
+            sources.append(source)
+        elif not path.startswith(f"{STORE}/"):  # DH parameters and CRLs are commonly kept there.
+            report.errors.append(f"{path} contains no certificate")
+    return sources
+
+
+def _adopt(
+    machine: Machine,
+    previous: Iterable[tuple[str, Certificate]],
+    base: Snapshot,
+    sources: Iterable[Source],
+    report: Report,
+) -> Iterator[Source]:
+    """Save each certificate that was appended to the bundle by hand in a file of its own."""
+    old = ca_store.read_bundle(base[BUNDLE].content if BUNDLE in base else b"")
+    known = _fingerprints(sources) | {certificate.fingerprint for _, certificate in old}
+    for source, certificate in previous:
+        key = certificate.fingerprint
+        if source or key in known or legacy.shipped_ca(key) or not certificate.is_valid():
+            continue
+        known.add(key)
+        path = f"{LOCAL}/from-bundle-{key[:16]}.crt"
+        machine.put(path, Entry(certificate.pem()))
+        report.warnings.append(f"a certificate that was only in {BUNDLE} is now kept in {path}")
+        yield Source(path, certificate.pem(), (certificate,))
+
+
+def _unreachable(machine: Machine, previous: Iterable[tuple[str, Certificate]]) -> Iterator[Source]:
+    for path, certificate in previous:
+        file = machine.path(path)
+        if not file.exists() and (path.startswith(f"{LOCAL}/") or file.is_symlink()):
+            yield Source(path, certificate.pem(), (certificate,))
+
+
+def _without(sources: Iterable[Source], blocked: Collection[str]) -> Iterator[Source]:
+    for source in sources:
+        allowed = tuple(c for c in source.certificates if c.fingerprint not in blocked)
+        if allowed:
+            yield replace(source, certificates=allowed)
+
+
+def _write_links(machine: Machine, store: Mapping[str, Entry], sources: Iterable[Source]) -> None:
+    generated = {name for name, entry in store.items() if is_generated(name, entry)}
+    taken = store.keys() - generated
+    wanted = ca_store.links(sources, taken)
+    for name, target in wanted.items():
+        if name not in taken and store.get(name) != Entry.symlink(target):
+            machine.put(f"{STORE}/{name}", Entry.symlink(target))
+    for name in sorted(generated - wanted.keys()):
+        machine.put(f"{STORE}/{name}", None)
+    if wanted:
+        machine.attempt(lambda: files.sync_directory(machine.path(STORE)))
+
+
+def _write_bundle(machine: Machine, sources: Iterable[Source], report: Report) -> None:
+    current, content = machine.read(BUNDLE), ca_store.bundle(sources)
+    if current and current.kind is Kind.SYMLINK and _content(machine, BUNDLE):
+        report.errors.append(f"{BUNDLE} is a symlink to {current.text}, so it is not updated")
+    elif current != Entry(content):
+        # Copy the selection to STATE. After a rollback to a release that does not ship the file,
+        # Debian's update-ca-certificates would otherwise drop all public CAs.
+        machine.attempt(lambda: os.utime(machine.path(SELECTION), follow_symlinks=False))
+        machine.put(BUNDLE, Entry(content))
+
+
+def _queue_for_hooks(machine: Machine, report: Report) -> None:
+    if any(machine.path(_HOOKS).glob("*")):
+        with machine.path(_FOR_HOOKS).open("ab") as queue:
+            for sign, paths in (("+", report.added), ("-", report.removed)):
+                for path in dict.fromkeys(filter(None, paths)):
+                    link = path if path.startswith(STORE) else f"{STORE}/{ca_store.link_name(path)}"
+                    queue.write(encode(f"{sign}{link}\n"))
+
+
+def _content(machine: Machine, path: str) -> bytes:
+    file = machine.path(path)
+    return file.read_bytes() if file.is_file() else b""
+
+
+def _name(path: str) -> str:
+    return path.removeprefix(f"{SHIPPED}/")
+
+
+def _fingerprints(sources: Iterable[Source]) -> set[str]:
+    return {certificate.fingerprint for source in sources for certificate in source.certificates}

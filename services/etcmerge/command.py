@@ -1,0 +1,32 @@
+"""The frame of the package's commands: privileges, locking and error output."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+
+from services.etcmerge.machine import Machine
+from services.lib.errors import StrakeError
+
+
+def run_as_root(name: str, machine: Machine, action: Callable[[], int]) -> int:
+    """Call `action` while other merges are locked out, and return the exit status of `name`."""
+    os.umask(0o022)
+    try:
+        if not os.access(machine.path("/etc/shadow"), os.W_OK) and os.geteuid() != 0:
+            raise StrakeError("this command requires root", "run it again", command=f"sudo {name}")
+        with machine.locked():
+            return action()
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+    except BrokenPipeError:
+        pass
+    except OSError as error:
+        print(f"error: {error.filename or name}: {error.strerror}", file=sys.stderr)
+    return 1
+
+
+def printable(text: str) -> str:
+    """Replace the bytes of a file name or file that are not UTF-8."""
+    return text.encode(errors="surrogateescape").decode(errors="replace")

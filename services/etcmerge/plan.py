@@ -1,0 +1,155 @@
+"""Decides what a new release means for each file in /etc, except accounts and the CA store."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Protocol
+
+from services.etcmerge import accounts, lines
+from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode, same_content
+from services.lib import ca_store
+
+GENERATED = frozenset({*accounts.FILES, ca_store.SELECTION, "/etc/ld.so.cache", "/etc/machine-id"})
+"""Files that have their own rules, or that a program generates."""
+
+_TABLES = re.compile(
+    r"/etc/(environment|ethertypes|hosts|networks|nsswitch\.conf|protocols|rpc|services|shells)"
+)
+_BANNERS = frozenset({"/etc/issue", "/etc/issue.net", "/etc/motd"})
+_NOT_LINE_BASED = (".json", ".conflist", ".xml", ".yaml", ".yml", ".pem", ".crt")
+_MASK = Entry.symlink("/dev/null")
+_UNIT_LINK = re.compile(r"/etc/systemd/(system|user)/[^/]+\.(?:wants|requires|upholds)/([^/]+)")
+
+
+class Local(Protocol):
+    """The machine's /etc."""
+
+    def read(self, path: str) -> Entry | None: ...
+
+    def is_deleted(self, path: str) -> bool: ...
+
+
+@dataclass(slots=True)
+class Plan:
+    """The result of `make`.
+
+    Attributes:
+        changes: the new entry of each path that changes. None removes the path.
+        bases: the base of each file that stays behind the image, for the next merge. None means
+            that the file was not derived from the image's.
+        conflicts: the paths among `bases` that the administrator should look at.
+        new_units: the scope ("system" or "user") and name of each unit that the release enables
+            for the first time.
+    """
+
+    changes: dict[str, Entry | None] = field(default_factory=dict)
+    bases: dict[str, Entry | None] = field(default_factory=dict)
+    conflicts: list[str] = field(default_factory=list)
+    new_units: set[tuple[str, str]] = field(default_factory=set)
+
+
+def is_generated(path: str) -> bool:
+    """Return whether `make` leaves this path to others."""
+    return path in GENERATED or path.startswith(f"{ca_store.STORE}/")
+
+
+def units(paths: Collection[str]) -> set[tuple[str, str]]:
+    """Return the scope and name of the units that symlinks at `paths` enable."""
+    return {unit for path in paths if (unit := _unit(path))}
+
+
+def make(
+    base: Snapshot,
+    image: Snapshot,
+    files: Local,
+    older: Mapping[str, Entry | None],
+    departed: Collection[str] = (),
+) -> Plan:
+    """Plan the merge of the local files.
+
+    Args:
+        older: `Plan.bases` of the last merge.
+        departed: the paths that an earlier image had and `base` lacks. If one of them is back in
+            `image` but is missing locally, the administrator deleted it before a rollback.
+    """
+    plan = Plan()
+    for path in sorted({*base, *image, *older}):
+        old, new = older.get(path, base.get(path)), image.get(path)
+        if old == new or is_generated(path):
+            continue
+        local = files.read(path)
+        if old is None and new is not None and _follow_unit(plan, path, base, files):
+            continue
+        if local is None:
+            # A directory that was deleted hides even the files that are added to it later.
+            # `systemctl disable` deletes a .wants directory together with its last symlink.
+            if old is None and path not in departed:
+                plan.changes[path] = new
+        elif local != new:
+            _merge_file(plan, path, old, new, local)
+    return plan
+
+
+def _follow_unit(plan: Plan, path: str, base: Snapshot, files: Local) -> bool:
+    """Handle a new symlink that enables a unit. Return True if the unit must stay disabled."""
+    unit = _unit(path)
+    if unit is None:
+        return False
+    earlier = [other for other in base if _unit(other) == unit]
+    if not earlier:
+        plan.new_units.add(unit)
+        return False
+    if not all(map(files.is_deleted, earlier)):
+        return False
+    if files.read(path) is not None:
+        plan.changes[path] = None
+    return True
+
+
+def _unit(path: str) -> tuple[str, str] | None:
+    match = _UNIT_LINK.fullmatch(path)
+    return (match[1], match[2]) if match else None
+
+
+def _merge_file(plan: Plan, path: str, old: Entry | None, new: Entry | None, local: Entry) -> None:
+    if new is None:
+        if local == old:
+            plan.changes[path] = None
+        else:
+            plan.bases[path] = old
+        return
+    merged = _merge_content(path, old, new, local)
+    if merged is None:
+        plan.bases[path] = old
+        if local != _MASK and path not in _BANNERS and not _only_comments_changed(old, new):
+            plan.conflicts.append(path)
+        return
+    if old is not None and (local.mode, local.uid, local.gid) == (old.mode, old.uid, old.gid):
+        merged = replace(merged, mode=new.mode, uid=new.uid, gid=new.gid)
+    if merged != local:
+        plan.changes[path] = merged
+
+
+def _merge_content(path: str, old: Entry | None, new: Entry, local: Entry) -> Entry | None:
+    if same_content(new, old) or same_content(new, local):
+        return local
+    if same_content(local, old):
+        return replace(local, content=new.content) if local.kind is new.kind else new
+    if path.endswith(_NOT_LINE_BASED) or not all(map(_is_text, filter(None, (old, new, local)))):
+        return None
+    if _TABLES.fullmatch(path):
+        text = lines.merge_table(old.text if old else "", new.text, local.text)
+    else:
+        text = lines.merge(old.text, new.text, local.text) if old else None
+    return None if text is None else replace(local, content=encode(text))
+
+
+def _only_comments_changed(old: Entry | None, new: Entry) -> bool:
+    old = old or Entry(b"")
+    return _is_text(old) and _is_text(new) and lines.same_settings(old.text, new.text)
+
+
+def _is_text(entry: Entry) -> bool:
+    return entry.kind is Kind.FILE and b"\0" not in entry.content

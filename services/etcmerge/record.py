@@ -1,0 +1,101 @@
+"""What a merge stores in /var/lib/strake/etc for the next one, and for the administrator."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from services.etcmerge import snapshot
+from services.etcmerge.accounts import History
+from services.etcmerge.machine import STATE, Machine
+from services.etcmerge.snapshot import Entry, Kind, Snapshot, SnapshotError, encode
+
+IMAGE = "/usr/lib/strake/etc.tar"
+BASE = f"{STATE}/base.tar"
+BACKUP = f"{STATE}/backup"
+NOTES = f"{STATE}/notes"
+"""The notes as lines of text. The login message and `strakectl status` show them."""
+_RECORD = f"{STATE}/record.json"
+
+
+@dataclass(slots=True)
+class Record:
+    """The state that the base alone does not hold. See `plan.make` and `accounts.History`."""
+
+    bases: dict[str, Entry | None] = field(default_factory=dict)
+    conflicts: list[str] = field(default_factory=list)
+    departed: set[str] = field(default_factory=set)
+    history: History = field(default_factory=History)
+    account_notes: dict[str, list[str]] = field(default_factory=dict)
+
+    def notes(self) -> Iterator[str]:
+        """Yield one line for each thing that the administrator should look at."""
+        for path in self.conflicts:
+            yield (
+                f"Your {path} lacks changes of this release that could not be merged. "
+                f"To compare: sudo strakectl etc diff {path}"
+            )
+        for path, notes in self.account_notes.items():
+            yield from (f"{note} To accept this: sudo strakectl etc keep {path}" for note in notes)
+
+
+def load_image(machine: Machine) -> Snapshot:
+    """Return the running image's /etc. Raises SnapshotError."""
+    return snapshot.load(machine.path(IMAGE))
+
+
+def load_base(machine: Machine) -> Snapshot | None:
+    """Return the image's /etc at the last merge, or None if it is not known."""
+    try:
+        return snapshot.load(machine.path(BASE))
+    except SnapshotError:
+        return None
+
+
+def load(machine: Machine) -> Record:
+    """Return the stored record. A damaged one counts as empty, so that it cannot block a merge."""
+    try:
+        data = json.loads(machine.path(_RECORD).read_bytes())
+        return Record(
+            {path: entry and _entry(entry) for path, entry in data["bases"].items()},
+            list(data["conflicts"]),
+            set(data["departed"]),
+            History(set(data["offered"]), set(data["own"])),
+            dict(data["account_notes"]),
+        )
+    except (FileNotFoundError, ValueError, LookupError, TypeError, AttributeError):
+        return Record()
+
+
+def save(machine: Machine, record: Record) -> None:
+    """Store the record and its notes."""
+    data = {
+        "bases": {path: entry and _as_json(entry) for path, entry in record.bases.items()},
+        "conflicts": record.conflicts,
+        "departed": sorted(record.departed),
+        "offered": sorted(record.history.offered),
+        "own": sorted(record.history.own),
+        "account_notes": record.account_notes,
+    }
+    machine.put(_RECORD, Entry(json.dumps(data, indent=1).encode(), mode=0o600))
+    notes = "".join(f"{line}\n" for line in record.notes())
+    machine.put(NOTES, Entry(notes.encode(errors="replace")) if notes else None)
+
+
+def back_up(machine: Machine, path: str) -> None:
+    """Copy the local file or symlink at `path` to `BACKUP`, replacing an earlier copy."""
+    entry = machine.read(path)
+    if entry is not None and entry.kind is not Kind.OTHER:
+        machine.attempt(lambda: machine.path(BACKUP).mkdir(0o700, parents=True, exist_ok=True))
+        machine.put(BACKUP + path, entry)
+
+
+def _as_json(entry: Entry) -> dict[str, object]:
+    owner = {"mode": entry.mode, "uid": entry.uid, "gid": entry.gid}
+    return {"kind": entry.kind.value, "text": entry.text, **owner}
+
+
+def _entry(data: dict[str, Any]) -> Entry:
+    return Entry(encode(data["text"]), Kind(data["kind"]), data["mode"], data["uid"], data["gid"])
