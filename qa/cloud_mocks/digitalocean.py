@@ -45,7 +45,7 @@ def document(instance: Instance) -> dict[str, object]:
             "netmask": "255.255.0.0",
             "gateway": "10.1.0.1",
         },
-        "mac": "52:54:00:12:34:57",
+        "mac": instance.second_mac,
         "type": "private",
     }
     return {

@@ -12,18 +12,6 @@ from qa.cloud_mocks import iso, udf
 from qa.cloud_mocks.instance import Instance
 from qa.cloud_mocks.openstack import files as openstack_files
 
-_PROXMOX_USER = """\
-#cloud-config
-hostname: {hostname}
-manage_etc_hosts: true
-fqdn: {hostname}
-ssh_authorized_keys:
-{keys}chpasswd:
-  expire: False
-users:
-  - default
-package_upgrade: true
-"""
 _PROXMOX_NETWORK = """\
 version: 1
 config:
@@ -87,9 +75,11 @@ def config_drive(instance: Instance) -> Disk:
     return Disk("config-2", openstack_files(instance))
 
 
-def proxmox(instance: Instance) -> Disk:
-    """Return a Proxmox cloud-init drive, with a static IP and with SSH keys in the user data."""
-    keys = "".join(f"  - {key}\n" for key in instance.keys)
+def proxmox(instance: Instance, user: str = "", password: str = "") -> Disk:
+    """Return a Proxmox cloud-init drive, with a static IP and with SSH keys in the user data.
+
+    `user` and `password` are the fields of the Cloud-Init tab. Proxmox stores a hashed password.
+    """
     gateway = f"{instance.private_ipv4.rpartition('.')[0]}.1"
     network = _PROXMOX_NETWORK.format(
         mac=instance.mac, address=instance.private_ipv4, gateway=gateway
@@ -97,10 +87,28 @@ def proxmox(instance: Instance) -> Disk:
     files = {
         "meta-data": b"instance-id: 15a9919cb91024fbd1d70fa07f0efa749cbba03b\n",
         "network-config": network.encode(),
-        "user-data": _PROXMOX_USER.format(hostname=instance.hostname, keys=keys).encode(),
+        "user-data": _proxmox_user_data(instance, user, password).encode(),
         "vendor-data": b"",
     }
     return Disk("cidata", files)
+
+
+def _proxmox_user_data(instance: Instance, user: str, password: str) -> str:
+    lines = [
+        "#cloud-config",
+        f"hostname: {instance.hostname.partition('.')[0]}",
+        "manage_etc_hosts: true",
+        f"fqdn: {instance.hostname}",
+        user and f"user: {user}",
+        "disable_root: False" if user == "root" else "",
+        password and f"password: {password}",
+        "ssh_authorized_keys:" if instance.keys else "",
+        *(f"  - {key}" for key in instance.keys),
+        "chpasswd:\n  expire: False",
+        "" if user == "root" else "users:\n  - default",
+        "package_upgrade: true",
+    ]
+    return "".join(f"{line}\n" for line in lines if line)
 
 
 def no_cloud(instance: Instance) -> Disk:

@@ -43,6 +43,7 @@ def _documents(instance: Instance) -> dict[str, bytes]:
     return {
         "/latest/user-data": instance.user_data,
         "/latest/meta-data/hostname": instance.hostname.encode(),
+        "/latest/meta-data/instance-id": b"i-0123456789abcdef0",
         "/latest/meta-data/local-ipv4": instance.private_ipv4.encode(),
         "/latest/meta-data/public-ipv4": instance.public_ipv4.encode(),
         "/latest/meta-data/ipv6": instance.public_ipv6.encode(),

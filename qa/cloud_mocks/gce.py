@@ -2,12 +2,15 @@
 
 The server responds with 403 unless a request has `Metadata-Flavor: Google` and no
 `X-Forwarded-For`. A directory path without a trailing slash is redirected. `recursive=true` returns
-the whole subtree as JSON.
+the whole subtree as JSON. Every response has an ETag. With `wait_for_change=true`, the server holds
+the request while the ETag is `last_etag`, for at most `timeout_sec` seconds.
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
+from dataclasses import replace
 from urllib.parse import parse_qs
 
 from qa.cloud_mocks.instance import Instance
@@ -28,7 +31,13 @@ def handle(instance: Instance, request: MockRequest) -> MockResponse:
     if request.path != _ROOT or query.get("recursive") != ["true"]:
         return NOT_FOUND
     body = json.dumps(document(instance)).encode()
-    return MockResponse(body, headers={**_FLAVOR, "Content-Type": "application/json"})
+    etag = hashlib.sha256(body).hexdigest()[:16]
+    response = MockResponse(
+        body, headers={**_FLAVOR, "Content-Type": "application/json", "ETag": etag}
+    )
+    if query.get("wait_for_change") == ["true"] and query.get("last_etag", [etag]) == [etag]:
+        return replace(response, hold=float(query.get("timeout_sec", ["3600"])[0]))
+    return response
 
 
 def document(instance: Instance) -> dict[str, object]:
@@ -39,10 +48,14 @@ def document(instance: Instance) -> dict[str, object]:
     }
     interface = {
         "accessConfigs": [{"externalIp": instance.public_ipv4, "type": "ONE_TO_ONE_NAT"}],
+        "forwardedIps": [item for item in instance.forwarded_ips if ":" not in item],
+        "forwardedIpv6s": [item for item in instance.forwarded_ips if ":" in item],
         "ip": instance.private_ipv4,
+        "ipAliases": list(instance.alias_ranges),
         "ipv6s": [instance.public_ipv6],
         "mac": instance.mac,
         "mtu": 1460,
+        "targetInstanceIps": [],
     }
     return {
         "instance": {

@@ -20,3 +20,11 @@ class Instance:
     public_ipv4: str = "192.0.2.3"
     public_ipv6: str = "2001:db8::3"
     mac: str = "52:54:00:12:34:56"
+    second_mac: str = "52:54:00:12:34:57"
+    """The MAC address of the second interface, on the platforms whose mock has one."""
+    second_ipv4: str = ""
+    """If it is set, Azure and OpenStack attach a second interface with this address."""
+    forwarded_ips: tuple[str, ...] = ()
+    """The addresses of Google's passthrough load balancers."""
+    alias_ranges: tuple[str, ...] = ()
+    """Google's alias IP ranges."""

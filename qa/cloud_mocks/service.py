@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -31,6 +32,8 @@ class MockResponse:
     body: bytes = b""
     status: int = 200
     headers: Mapping[str, str] = field(default_factory=dict)
+    hold: float = 0.0
+    """For a long poll: the seconds to wait for the instance to change before responding."""
 
 
 NOT_FOUND = MockResponse(b"Not Found\n", 404)
@@ -59,15 +62,26 @@ _TRANSIENT_REQUESTS = 3
 """The number of initial requests that a transient fault affects."""
 _STATUS = {Fault.UNAVAILABLE: 503, Fault.SERVER_ERROR: 500, Fault.THROTTLED: 429}
 _FLOOD_BYTES = 1 << 20
+_POLL_S = 0.05
 
 
 class MetadataServer(ThreadingHTTPServer):
-    """The metadata service of one instance. It records every request that it receives."""
+    """The metadata service of one instance. It records every request that it receives.
+
+    Assign to `instance` to change the metadata while the machine runs.
+    """
 
     daemon_threads = True
     block_on_close = False
 
-    def __init__(self, cloud: CloudHandler, instance: Instance, fault: Fault, delay: float) -> None:
+    def __init__(
+        self,
+        cloud: CloudHandler,
+        instance: Instance,
+        fault: Fault,
+        delay: float,
+        listener: socket.socket | None = None,
+    ) -> None:
         self.cloud = cloud
         self.instance = instance
         self.fault = fault
@@ -75,6 +89,19 @@ class MetadataServer(ThreadingHTTPServer):
         self.requests: list[MockRequest] = []
         self.stopping = threading.Event()
         super().__init__(("127.0.0.1", 0), _Handler)
+        if listener:
+            self.socket.close()
+            self.socket = listener
+
+    def respond(self, request: MockRequest) -> MockResponse:
+        """Return the cloud's response, after holding the request if the cloud does."""
+        instance = self.instance
+        response = self.cloud(instance, request)
+        deadline = time.monotonic() + response.hold
+        while self.instance == instance and time.monotonic() < deadline:
+            if self.stopping.wait(_POLL_S):
+                break
+        return self.cloud(self.instance, request) if response.hold else response
 
     @property
     def url(self) -> str:
@@ -123,7 +150,7 @@ class _Handler(BaseHTTPRequestHandler):
         elif fault is Fault.ENDLESS:
             self._flood()
         else:
-            response = self.server.cloud(self.server.instance, request)
+            response = self.server.respond(request)
             self._send(response, truncate=early and fault is Fault.TRUNCATED)
 
     def _send(self, response: MockResponse, truncate: bool = False) -> None:
@@ -162,15 +189,17 @@ def serve_metadata(
     instance: Instance | None = None,
     fault: Fault = Fault.NONE,
     delay: float = 0.2,
+    listener: socket.socket | None = None,
 ) -> Iterator[MetadataServer]:
     """Run a cloud's mock metadata service for the duration of the context.
 
-    `delay` is the delay in seconds of the faults `SLOW` and `STUCK`.
+    `delay` is the delay in seconds of the faults `SLOW` and `STUCK`. `listener` replaces the port
+    on the loopback interface with a listening socket, such as one in a test's network namespace.
     """
     instance = instance or Instance()
     if fault is Fault.EMPTY:
         instance = Instance(keys=(), user_data=b"")
-    with MetadataServer(cloud, instance, fault, delay) as service:
+    with MetadataServer(cloud, instance, fault, delay, listener) as service:
         if fault is Fault.UNREACHABLE:
             service.server_close()
             yield service

@@ -1,13 +1,14 @@
-"""Mock of VMware's backdoor interface, through which a guest reads `guestinfo` variables.
+"""Mock of VMware's backdoor interface, through which a guest accesses `guestinfo`.
 
 It follows `backdoor_def.h` and `guest_msg_def.h` of open-vm-tools. An RPC channel carries one
 request and one response, four bytes at a time in CPU registers. When the machine is checkpointed or
-migrated, the hypervisor drops its channels and reports this once.
+migrated, the hypervisor drops its channels and reports this once. A guest can set a
+variable, but can neither delete it nor set it to the empty string.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import MutableMapping
 from dataclasses import dataclass
 
 _MAGIC, _PORT, _MESSAGE = 0x564D5868, 0x5658, 30
@@ -21,7 +22,7 @@ _CHANNEL, _COOKIE = 3, (0x1234ABCD, 0x5678EF01)
 class Hypervisor:
     """A callable that maps the registers before a backdoor call to the registers after it."""
 
-    variables: Mapping[str, str]
+    variables: MutableMapping[str, str]
     migrates_after: int = -1
     """The number of calls after which the machine is migrated to another host."""
     refuses: bool = False
@@ -69,6 +70,12 @@ class Hypervisor:
         return _SUCCESS, 0, 0
 
     def _handle_rpc(self, request: bytes) -> bytes:
+        if request.startswith(b"info-set guestinfo."):
+            name, _, text = request.decode().removeprefix("info-set guestinfo.").partition(" ")
+            if not text:
+                return b"0 Two and exactly two arguments expected"
+            self.variables[name] = text
+            return b"1 "
         name = request.decode().removeprefix("info-get guestinfo.")
         value = self.variables.get(name)
         return b"0 No value found" if value is None else f"1 {value}".encode()

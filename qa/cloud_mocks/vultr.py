@@ -1,4 +1,8 @@
-"""Mock of Vultr's metadata API (vultr.com/metadata). `v1.json` has all but the user data."""
+"""Mock of Vultr's metadata API (vultr.com/metadata). `v1.json` has all but the user data.
+
+The document has the form that cloud-init's Vultr datasource reads. The second interface belongs to
+a VPC, which has no DHCP server and a smaller MTU.
+"""
 
 from __future__ import annotations
 
@@ -21,24 +25,37 @@ def document(instance: Instance) -> dict[str, object]:
     """Return the instance's metadata document."""
     public = {
         "ipv4": {
-            "additional": [],
+            "additional": [{"address": "198.51.100.8", "netmask": "255.255.255.255"}],
             "address": instance.public_ipv4,
             "gateway": "192.0.2.1",
             "netmask": "255.255.255.0",
         },
-        "ipv6": {"additional": [], "address": instance.public_ipv6, "prefix": "64"},
+        "ipv6": {
+            "additional": [],
+            "address": instance.public_ipv6,
+            "network": "2001:db8::",
+            "prefix": "64",
+        },
         "mac": instance.mac,
-        "networktype": "public",
+        "network-type": "public",
     }
     private = {
-        "ipv4": {"address": instance.private_ipv4, "netmask": "255.255.0.0"},
-        "mac": "5a:00:00:00:00:01",
-        "networktype": "private",
+        "ipv4": {
+            "additional": [],
+            "address": instance.private_ipv4,
+            "gateway": "",
+            "netmask": "255.255.240.0",
+        },
+        "ipv6": {"additional": [], "network": "", "prefix": ""},
+        "mac": instance.second_mac,
+        "mtu": 1450,
+        "network-type": "private",
+        "networkid": "net5e0000000001",
     }
     return {
         "hostname": instance.hostname,
         "instanceid": "a747bfz6385e",
         "interfaces": [public, private],
-        "public-keys": "\n".join(instance.keys),
+        "public-keys": list(instance.keys),
         "region": {"regioncode": "EWR"},
     }

@@ -2,4 +2,7 @@ python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
 
 python_test_utils(name="kit", sources=["testkit.py"])
 
-python_tests(name="tests")
+python_tests(
+    name="tests",
+    overrides={"network_keys_test.py": {"dependencies": ["os/rootfs:overlay"]}},
+)

@@ -11,13 +11,14 @@ a datasource fails, `Metadata.complete` is False and `notes` has the reason, so 
 
 `offline` and `online` define the order of the datasources. Each cloud has a provider module, such
 as `ec2`, which `client` runs. `network_config`, `network_data` and `interfaces` parse network
-configuration, and `networkd` renders it.
+configuration into `links`, which `networkd` renders.
 """
 
 from __future__ import annotations
 
 from services.config.sources import offline, online
 from services.config.sources.client import Client
+from services.config.sources.erase import erase_applied_config
 from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.platforms import MACHINE, PLATFORMS, Platform, platform
 from services.config.sources.system import System
@@ -29,6 +30,7 @@ __all__ = [
     "Platform",
     "SourceError",
     "System",
+    "erase_applied_config",
     "is_online",
     "local",
     "network",

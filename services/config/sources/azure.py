@@ -7,7 +7,7 @@ Azure reboots a machine that does not report ready to the wire server after its 
 from __future__ import annotations
 
 import re
-from collections.abc import Generator
+from collections.abc import Callable, Generator, Sequence
 
 from services.config.sources.client import RETRYABLE, Client, Provider, Request
 from services.config.sources.decoding import (
@@ -28,6 +28,8 @@ from services.config.sources.metadata import (
 
 WIRE_SERVER = ("http://168.63.129.16",)
 _INSTANCE = "metadata/instance?api-version=2021-02-01&format=json"
+_LOAD_BALANCER = "metadata/loadbalancer?api-version=2020-10-01&format=json"
+_IMDS = {"Metadata": "true"}
 _RETRYABLE = RETRYABLE | {404, 410}
 """The statuses to retry. 404 and 410 mean that the service does not know the machine yet."""
 _WIRE = {"x-ms-version": "2012-11-30", "x-ms-agent-name": "configure"}
@@ -48,10 +50,13 @@ _READY = """\
 """
 
 
-def provider() -> Provider:
-    """Request the instance document, which contains all metadata."""
+def provider(macs: Callable[[], Sequence[str]] = tuple) -> Provider:
+    """Request the instance document, and the public addresses that it lacks.
+
+    `macs` returns the machine's MAC addresses, starting with that of the primary interface.
+    """
     notes: list[str] = []
-    request = Request(_INSTANCE, headers={"Metadata": "true"}, retryable=_RETRYABLE)
+    request = Request(_INSTANCE, headers=_IMDS, retryable=_RETRYABLE)
     document = parse_json((yield request), notes)
     compute = lookup(document, "compute")
     # The portal breaks long keys into lines.
@@ -59,21 +64,48 @@ def provider() -> Provider:
         "".join(get_str(key, "keyData").split("\n")) for key in get_list(compute, "publicKeys")
     ]
     keys, key_notes = valid_keys(line.replace("\r", "") for line in lines)
-    interface = lookup(document, "network", "interface", 0)
+    interface = _primary(get_list(document, "network", "interface"), macs())
+    addresses = nonempty_addresses(
+        private_ipv4=get_str(interface, "ipv4", "ipAddress", 0, "privateIpAddress"),
+        public_ipv4=get_str(interface, "ipv4", "ipAddress", 0, "publicIpAddress"),
+        private_ipv6=get_str(interface, "ipv6", "ipAddress", 0, "privateIpAddress"),
+    )
+    if addresses and ("public_ipv4" not in addresses or "private_ipv6" in addresses):
+        # Addresses of the Standard SKU are only here. The status is 404 if there are none.
+        balancer = yield Request(_LOAD_BALANCER, headers=_IMDS, is_optional=True)
+        addresses = _public_addresses(parse_json(balancer, notes), addresses) | addresses
     user_data = get_str(compute, "userData")
     return Metadata(
         platform="azure",
+        instance_id=get_str(compute, "vmId"),
         user_data=from_base64(user_data, notes) if user_data else None,
         hostname=valid_hostname(
             get_str(compute, "osProfile", "computerName") or get_str(compute, "name")
         ),
         keys=keys,
-        addresses=nonempty_addresses(
-            private_ipv4=get_str(interface, "ipv4", "ipAddress", 0, "privateIpAddress"),
-            public_ipv4=get_str(interface, "ipv4", "ipAddress", 0, "publicIpAddress"),
-            private_ipv6=get_str(interface, "ipv6", "ipAddress", 0, "privateIpAddress"),
-        ),
+        addresses=addresses,
         notes=(*notes, *key_notes),
+    )
+
+
+def _primary(interfaces: Sequence[object], macs: Sequence[str]) -> object:
+    """Return the primary interface. Azure lists the interfaces in no particular order."""
+    by_mac = {get_str(item, "macAddress").lower(): item for item in interfaces}
+    known = (by_mac.get(mac.replace(":", "")) for mac in macs)
+    return next(filter(None, known), interfaces[0] if interfaces else None)
+
+
+def _public_addresses(document: object, addresses: dict[str, str]) -> dict[str, str]:
+    """Return the public addresses that are mapped to the private ones in `addresses`."""
+    public = {
+        get_str(item, "privateIpAddress").strip("[]"): get_str(item, "frontendIpAddress").strip(
+            "[]"
+        )
+        for item in get_list(document, "loadbalancer", "publicIpAddresses")
+    }
+    return nonempty_addresses(
+        public_ipv4=public.get(addresses.get("private_ipv4", "none")),
+        public_ipv6=public.get(addresses.get("private_ipv6", "none")),
     )
 
 

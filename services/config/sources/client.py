@@ -11,26 +11,32 @@ import socket
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from errno import ENETUNREACH
+from errno import EADDRNOTAVAIL, ENETUNREACH
 from urllib.parse import urlsplit
 
 from services.config.sources.metadata import LIMIT, Metadata, SourceError
+from services.config.sources.system import System
 from services.lib import http_client
 
 RETRYABLE = frozenset({408, 429, 500, 502, 503, 504})
 _NOT_FOUND = 404
 _INITIAL_BACKOFF_S, _MAX_BACKOFF_S = 0.25, 5.0
+_OPTIONAL_TIMEOUT_S = 15.0
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A request to a metadata service. It is retried if the status is in `retryable`."""
+    """A request to a metadata service. It is retried if the status is in `retryable`.
+
+    The metadata is complete without the response to an optional request, which is retried briefly.
+    """
 
     path: str
     method: str = "GET"
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes | None = None
     retryable: frozenset[int] = RETRYABLE
+    is_optional: bool = False
 
 
 Provider = Generator[Request, bytes | None, Metadata]
@@ -56,7 +62,8 @@ class _RetryableError(Exception):
 class Client:
     """A client for one metadata service, which may have several base URLs.
 
-    `total_timeout` limits all requests together, and `timeout` limits one attempt.
+    `total_timeout` limits all requests together, and `timeout` limits one attempt. An IPv6
+    link-local address is tried on each of the interfaces whose indexes `zones` returns.
     """
 
     def __init__(
@@ -67,7 +74,10 @@ class Client:
         timeout: float = 10.0,
         now: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
+        zones: Callable[[], Sequence[int]] = lambda: System().interface_indexes,
     ) -> None:
+        self._zones = zones
+        self._failures = dict.fromkeys(urls, 0)
         self._urls = list(urls)
         self._timeout = timeout
         self._now = now
@@ -82,15 +92,17 @@ class Client:
             SourceError: the service rejected the request, or `total_timeout` expired.
         """
         backoff = _INITIAL_BACKOFF_S
+        deadline, allowed = self._deadline, self._total_timeout
+        if request.is_optional and self._now() + _OPTIONAL_TIMEOUT_S < deadline:
+            deadline, allowed = self._now() + _OPTIONAL_TIMEOUT_S, _OPTIONAL_TIMEOUT_S
         while True:
             try:
                 return self._try(request)
             except _RetryableError as failure:
                 delay = max(backoff, min(failure.retry_after, 12 * _MAX_BACKOFF_S))
-                if self._now() + delay >= self._deadline:
+                if self._now() + delay >= deadline:
                     raise SourceError(
-                        f"{self._urls[0]} did not respond within {self._total_timeout:.0f} s: "
-                        f"{failure}"
+                        f"{self._urls[0]} did not respond within {allowed:.0f} s: " f"{failure}"
                     ) from failure
                 self._sleep(delay)
                 backoff = (
@@ -107,8 +119,10 @@ class Client:
         except OSError as error:
             # Try the service's next URL, which may be the one for IPv6-only machines.
             self._urls.append(self._urls.pop(0))
+            self._failures[url] += 1
             raise _RetryableError(
-                str(error) or type(error).__name__, is_offline=error.errno == ENETUNREACH
+                str(error) or type(error).__name__,
+                is_offline=error.errno in (ENETUNREACH, EADDRNOTAVAIL),
             ) from error
         if reply.status in request.retryable:
             header = reply.headers.get("retry-after", "")
@@ -132,7 +146,13 @@ class Client:
         headers = {"Host": parts.netloc, "Connection": "close", **request.headers}
         data = http_client.encode_request(request.method, f"/{request.path}", headers, request.body)
         deadline = self._now() + self._timeout
-        with socket.create_connection((parts.hostname, port), self._timeout) as connection:
+        host = parts.hostname
+        if host.startswith("fe80:"):
+            zones = self._zones()
+            if not zones:
+                raise OSError(ENETUNREACH, "the machine has no network interface")
+            host += f"%{zones[self._failures[url] % len(zones)]}"
+        with socket.create_connection((host, port), self._timeout) as connection:
             connection.sendall(data)
             return http_client.read_response(connection, LIMIT, lambda: self._now() > deadline)
 
@@ -140,6 +160,7 @@ class Client:
 def run_provider(provider: Provider, client: Client) -> Metadata:
     """Run a provider to completion. A failed request counts as missing data, with a warning."""
     notes: list[str] = []
+    is_complete = True
     response = None
     while True:
         try:
@@ -152,6 +173,9 @@ def run_provider(provider: Provider, client: Client) -> Metadata:
         except SourceError as error:
             response = None
             notes.append(error.message)
-    if not notes:
-        return metadata
-    return replace(metadata, complete=False, notes=(*dict.fromkeys(notes), *metadata.notes))
+            is_complete &= request.is_optional
+    return replace(
+        metadata,
+        complete=metadata.complete and is_complete,
+        notes=(*dict.fromkeys(notes), *metadata.notes),
+    )

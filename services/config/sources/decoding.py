@@ -8,7 +8,7 @@ import json
 
 def as_text(response: bytes | None) -> str:
     """Decode a response body as UTF-8 and strip it."""
-    return (response or b"").decode("utf-8", "replace").strip()
+    return (response or b"").decode("utf-8-sig", "replace").strip()
 
 
 def parse_json(response: bytes | None, notes: list[str]) -> object:
@@ -17,7 +17,7 @@ def parse_json(response: bytes | None, notes: list[str]) -> object:
         return None
     try:
         found: object = json.loads(response)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         notes.append(f"a metadata response is not valid JSON: {error}")
         return None
     return found

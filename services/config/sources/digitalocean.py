@@ -18,14 +18,15 @@ from services.config.sources.decoding import (
     lookup,
     parse_json,
 )
-from services.config.sources.drives import links_to_metadata
+from services.config.sources.link_values import mac_address
+from services.config.sources.links import Link, address, plain_address, route
 from services.config.sources.metadata import (
     Metadata,
     nonempty_addresses,
     valid_hostname,
     valid_keys,
 )
-from services.config.sources.networkd import Link, address, default_route
+from services.config.sources.network_files import links_to_metadata
 
 
 def provider() -> Provider:
@@ -37,6 +38,7 @@ def provider() -> Provider:
     public, private = (lookup(document, "interfaces", kind, 0) for kind in ("public", "private"))
     result = Metadata(
         platform="digitalocean",
+        instance_id=get_str(document, "droplet_id"),
         user_data=user_data or None,
         hostname=valid_hostname(get_str(document, "hostname")),
         keys=keys,
@@ -49,7 +51,7 @@ def provider() -> Provider:
     )
     if document is None or is_true(document, "features", "dhcp_enabled"):
         return result
-    return result.merge(links_to_metadata(lambda: _links(document), [], "network settings"))
+    return result.merge(links_to_metadata(lambda _: _links(document), [], "network settings"))
 
 
 def _links(document: object) -> Iterator[Link]:
@@ -63,7 +65,7 @@ def _links(document: object) -> Iterator[Link]:
             ]
             yield Link(
                 name=f"{kind}{index}",
-                mac=get_str(interface, "mac").lower(),
+                mac=mac_address(get_str(interface, "mac")),
                 addresses=tuple(
                     address(
                         get_str(item, "ip_address"),
@@ -71,6 +73,6 @@ def _links(document: object) -> Iterator[Link]:
                     )
                     for item in configured
                 ),
-                routes=tuple(map(default_route, filter(None, gateways))),
-                nameservers=tuple(get_strings(document, "dns", "nameservers")),
+                routes=tuple(route("default", gateway) for gateway in gateways if gateway),
+                nameservers=tuple(map(plain_address, get_strings(document, "dns", "nameservers"))),
             )

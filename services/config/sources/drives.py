@@ -6,7 +6,7 @@ hand-made ISO images or USB sticks use `cidata`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from services.config.sources import interfaces, network_config, network_data, openstack
 from services.config.sources.decoding import (
@@ -18,13 +18,14 @@ from services.config.sources.decoding import (
     parse_json,
     parse_yaml,
 )
+from services.config.sources.links import Link
 from services.config.sources.metadata import (
     Metadata,
     nonempty_addresses,
     valid_hostname,
     valid_keys,
 )
-from services.config.sources.networkd import Link, assign_macs, files, known_addresses
+from services.config.sources.network_files import links_to_metadata
 from services.config.sources.system import Files
 
 
@@ -41,12 +42,11 @@ def config_drive(read: Files, macs: list[str]) -> Metadata:
     network = parse_json(read(f"{openstack.LATEST}/network_data.json"), notes)
     content_path = get_str(parse_json(metadata, []), "network_config", "content_path")
 
-    def links() -> Iterable[Link]:
+    def links(notes: list[str]) -> Iterable[Link]:
         if network:
-            return network_data.read(network)
-        return interfaces.read(
-            as_text(read(f"openstack/{content_path.strip('/')}")) if content_path else ""
-        )
+            return network_data.read(network, notes)
+        text = as_text(read(f"openstack/{content_path.strip('/')}")) if content_path else ""
+        return interfaces.read(text, notes)
 
     return result.merge(
         Metadata(
@@ -58,18 +58,19 @@ def config_drive(read: Files, macs: list[str]) -> Metadata:
 
 
 def no_cloud(read: Files, macs: list[str]) -> Metadata:
-    """Read a NoCloud drive. Either `user-data` or `meta-data` is sufficient."""
+    """Read a NoCloud drive. Any one of its files is sufficient."""
     notes: list[str] = []
     metadata = parse_yaml(read("meta-data"), notes, "meta-data")
-    keys, key_notes = valid_keys(_keys(metadata))
+    keys, key_notes = valid_keys(public_keys(metadata))
     network = parse_yaml(read("network-config"), notes, "network-config")
     old = get_str(metadata, "network-interfaces")
 
-    def links() -> Iterable[Link]:
-        return network_config.read(network) if network else interfaces.read(old)
+    def links(notes: list[str]) -> Iterable[Link]:
+        return network_config.read(network, notes) if network else interfaces.read(old, notes)
 
     return Metadata(
         platform="nocloud",
+        instance_id=get_str(metadata, "instance-id"),
         user_data=read("user-data") or None,
         vendor_data=read("vendor-data") or None,
         hostname=valid_hostname(
@@ -80,19 +81,14 @@ def no_cloud(read: Files, macs: list[str]) -> Metadata:
     ).merge(links_to_metadata(links, macs, "network-config"))
 
 
-def links_to_metadata(links: Callable[[], Iterable[Link]], macs: list[str], name: str) -> Metadata:
-    """Convert links to networkd files and addresses. If they are invalid, return only a warning."""
-    try:
-        found = tuple(assign_macs(links(), macs))
-        return Metadata(files=files(found), addresses=known_addresses(found))
-    except ValueError as error:
-        return Metadata(notes=(f"{name}: {error}: falling back to DHCP",))
+def public_keys(metadata: object) -> Iterable[str]:
+    """Yield the SSH keys of cloud-init's metadata, under any of the names that it accepts.
 
-
-def _keys(metadata: object) -> Iterable[str]:
-    """Yield the keys of `public-keys`: a string, a list, or a flat or EC2-style mapping."""
-    found = lookup(metadata, "public-keys") or lookup(metadata, "public_keys")
-    entries: list[object] = [found] if isinstance(found, str) else get_list(found)
-    for entry in entries:
-        nested = lookup(entry, "openssh-key")
-        yield from get_strings(nested if nested else entry)
+    A value is a string, a list, or a flat or EC2-style mapping.
+    """
+    for name in ("public-keys", "public_keys", "public-keys-data", "public_keys_data"):
+        found = lookup(metadata, name)
+        entries: list[object] = [found] if isinstance(found, str) else get_list(found)
+        for entry in entries:
+            nested = lookup(entry, "openssh-key")
+            yield from get_strings(nested if nested else entry)

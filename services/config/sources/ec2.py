@@ -43,6 +43,7 @@ def provider() -> Provider:
     hostname = as_text((yield from get(f"{_DATA}/hostname")))
     return Metadata(
         platform="ec2",
+        instance_id=as_text((yield from get(f"{_DATA}/instance-id"))),
         user_data=user_data or None,
         hostname=valid_hostname(hostname),
         keys=usable_keys,

@@ -7,6 +7,7 @@ used unless the instance blocks them. No keys are used if OS Login is enabled.
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -14,6 +15,7 @@ from datetime import UTC, datetime
 from services.config.sources.client import Provider, Request
 from services.config.sources.decoding import (
     from_base64,
+    get_list,
     get_str,
     get_strings,
     is_true,
@@ -29,6 +31,9 @@ from services.config.sources.metadata import (
 
 _ALL = "computeMetadata/v1/?recursive=true&alt=json"
 _HEADERS = {"Metadata-Flavor": "Google"}
+ALIASES = "ipAliases"
+_ROUTED = (ALIASES, "forwardedIps", "forwardedIpv6s", "targetInstanceIps")
+"""The lists of an interface with addresses that Google delivers to it without translation."""
 _TEMPORARY = re.compile(r"(.*\S)\s+google-ssh(?:\s+(.*))?")
 
 
@@ -36,13 +41,20 @@ def provider() -> Provider:
     """Request all metadata recursively."""
     notes: list[str] = []
     document = parse_json((yield Request(_ALL, headers=_HEADERS)), notes)
+    if document is None and not notes:
+        notes.append("the metadata service returned no metadata")
     interface = lookup(document, "instance", "networkInterfaces", 0)
     keys, key_notes = valid_keys(_keys(document, notes))
+    local_routes = dict(_local_routes(document, notes))
     return Metadata(
         platform="gce",
+        instance_id=get_str(document, "instance", "id"),
         user_data=_user_data(lookup(document, "instance", "attributes"), notes),
         hostname=valid_hostname(get_str(document, "instance", "hostname")),
         keys=keys,
+        local_routes=local_routes,
+        # A response that is missing or damaged does not mean that all keys have been removed.
+        complete=lookup(document, "instance") is not None,
         addresses=nonempty_addresses(
             private_ipv4=get_str(interface, "ip"),
             public_ipv4=get_str(interface, "accessConfigs", 0, "externalIp"),
@@ -50,6 +62,16 @@ def provider() -> Provider:
         ),
         notes=(*notes, *key_notes),
     )
+
+
+def _local_routes(document: object, notes: list[str]) -> Iterator[tuple[str, str]]:
+    for interface in get_list(document, "instance", "networkInterfaces"):
+        for name in _ROUTED:
+            for text in get_strings(interface, name):
+                try:
+                    yield str(ipaddress.ip_network(text.strip(), strict=False)), name
+                except ValueError as error:
+                    notes.append(f"an item of {name} is ignored: {error}")
 
 
 def _user_data(attributes: object, notes: list[str]) -> bytes | None:

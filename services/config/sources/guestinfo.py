@@ -12,14 +12,21 @@ from collections.abc import Callable, Iterable, Iterator
 from services.config import encodings
 from services.config.sources import network_config
 from services.config.sources.decoding import from_base64, get_str, is_true, lookup, parse_yaml
-from services.config.sources.drives import links_to_metadata
+from services.config.sources.drives import public_keys
+from services.config.sources.link_values import domain, mac_address
+from services.config.sources.links import Link, Route, address, plain_address, route
 from services.config.sources.metadata import Metadata, valid_hostname, valid_keys
-from services.config.sources.networkd import Link, Route, address
+from services.config.sources.network_files import links_to_metadata
 
 Variable = Callable[[str], str]
 """Returns the value of a variable, or "" if it is unset. The name omits `guestinfo.`."""
 
-_USER_DATA = ("ignition.config.data", "coreos.config.data", "userdata")
+USER_DATA = ("ignition.config.data", "coreos.config.data", "userdata")
+ERASED = b'{"ignition":{"version":"3.0.0"}}'
+"""What replaces an applied config, because a guest can neither delete nor empty a variable."""
+ERASED_BASE64 = "eyJpZ25pdGlvbiI6eyJ2ZXJzaW9uIjoiMy4wLjAifX0="
+_REDACTED = "---"
+"""The value by which cloud-init and its tools mean that a variable is unset."""
 _MAX_ENTRIES = 64
 """The maximum number of interfaces, addresses, routes or DNS servers. Indexes start at 0."""
 
@@ -27,26 +34,31 @@ _MAX_ENTRIES = 64
 def read(variable: Variable, macs: list[str]) -> Metadata:
     """Read the metadata from the variables. `online` downloads `coreos.config.url` later."""
     notes: list[str] = []
-    user_data = next(filter(None, (_decoded(variable, name, notes) for name in _USER_DATA)), None)
-    metadata = parse_yaml(_decoded(variable, "metadata", notes), notes, "guestinfo.metadata")
-    keys, key_notes = valid_keys(
-        (get_str(metadata, "public-keys-data") or variable("public-keys")).splitlines()
-    )
+    user_data = next(filter(None, (decoded(variable, name, notes) for name in USER_DATA)), None)
+    metadata = parse_yaml(decoded(variable, "metadata", notes), notes, "guestinfo.metadata")
+    keys, key_notes = valid_keys((*public_keys(metadata), *variable("public-keys").splitlines()))
+    for key in ("redact", "cleanup-guestinfo"):
+        if lookup(metadata, key):
+            notes.append(
+                f"guestinfo.metadata: {key} is ignored: a cloud-config is read on every boot, and"
+                " only an Ignition or Butane config is erased"
+            )
     name = (
         get_str(metadata, "local-hostname") or get_str(metadata, "hostname") or variable("hostname")
     )
 
-    def links() -> Iterable[Link]:
+    def links(network_notes: list[str]) -> Iterable[Link]:
         network = lookup(metadata, "network")
         if isinstance(network, str):
-            decoded = _decode_value(network, get_str(metadata, "network.encoding"), notes)
-            network = parse_yaml(decoded, notes, "network of guestinfo.metadata")
-        return network_config.read(network) if network else _links(variable)
+            text = _decode_value(network, get_str(metadata, "network.encoding"), network_notes)
+            network = parse_yaml(text, network_notes, "network of guestinfo.metadata")
+        return network_config.read(network, network_notes) if network else _links(variable)
 
     return Metadata(
         platform="vmware",
+        instance_id=get_str(metadata, "instance-id") or variable("instance-id"),
         user_data=user_data,
-        vendor_data=_decoded(variable, "vendordata", notes),
+        vendor_data=decoded(variable, "vendordata", notes),
         hostname=valid_hostname(name),
         keys=keys,
         addresses=dict(_addresses_by_role(variable)),
@@ -59,9 +71,14 @@ def url(variable: Variable) -> str:
     return variable("ignition.config.url") or variable("coreos.config.url")
 
 
-def _decoded(variable: Variable, name: str, notes: list[str]) -> bytes | None:
+def decoded(variable: Variable, name: str, notes: list[str]) -> bytes | None:
+    """Return the decoded value of a variable, or None if it is unset."""
     value = variable(name)
-    return _decode_value(value, variable(f"{name}.encoding"), notes) if value else None
+    if value == ERASED_BASE64:  # the power may have failed before its encoding was set
+        return ERASED
+    if value.strip() in ("", _REDACTED):
+        return None
+    return _decode_value(value, variable(f"{name}.encoding"), notes)
 
 
 def _decode_value(value: str, encoding: str, notes: list[str]) -> bytes:
@@ -108,26 +125,25 @@ def _interfaces(variable: Variable) -> Iterator[str]:
 
 def _links(variable: Variable) -> Iterator[Link]:
     """Yield the links from CoreOS's variables, such as `interface.0.ip.0.address`."""
-    servers = tuple(_indexed(variable, "dns.server.#"))
-    domains = tuple(_indexed(variable, "dns.domain.#"))
+    servers = tuple(map(plain_address, _indexed(variable, "dns.server.#")))
+    domains = tuple(map(domain, _indexed(variable, "dns.domain.#")))
     for index, interface in enumerate(_interfaces(variable)):
         name, mac, dhcp = (variable(f"{interface}.{key}") for key in ("name", "mac", "dhcp"))
         addresses = tuple(address(item) for item in _indexed(variable, f"{interface}.ip.#.address"))
         dynamic = is_true(dhcp)
         yield Link(
             name=name or f"eth{index}",
-            mac=mac.lower(),
+            mac=mac_address(mac) if mac else "",
             dhcp4=dynamic,
             dhcp6=dynamic,
             addresses=addresses,
             routes=tuple(_routes(variable, interface)),
-            nameservers=servers if addresses else (),
+            nameservers=servers,
             domains=domains,
         )
 
 
 def _routes(variable: Variable, interface: str) -> Iterator[Route]:
     targets = _indexed(variable, f"{interface}.route.#.destination")
-    gateways = _indexed(variable, f"{interface}.route.#.gateway")
-    for target, gateway in zip(targets, gateways, strict=False):
-        yield Route(address(target), gateway)
+    for index, target in enumerate(targets):
+        yield route(target, variable(f"{interface}.route.{index}.gateway"))

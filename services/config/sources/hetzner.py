@@ -8,13 +8,13 @@ from __future__ import annotations
 from services.config.sources import network_config
 from services.config.sources.client import Provider, Request
 from services.config.sources.decoding import get_str, get_strings, lookup, parse_yaml
-from services.config.sources.drives import links_to_metadata
 from services.config.sources.metadata import (
     Metadata,
     nonempty_addresses,
     valid_hostname,
     valid_keys,
 )
+from services.config.sources.network_files import links_to_metadata
 
 _METADATA = "hetzner/v1/metadata"
 
@@ -34,6 +34,7 @@ def provider() -> Provider:
     )
     return Metadata(
         platform="hetzner",
+        instance_id=get_str(document, "instance-id"),
         user_data=user_data or None,
         hostname=valid_hostname(get_str(document, "hostname")),
         keys=keys,
@@ -41,6 +42,8 @@ def provider() -> Provider:
         notes=(*notes, *key_notes),
     ).merge(
         links_to_metadata(
-            lambda: network_config.read(lookup(document, "network-config")), [], "network-config"
+            lambda notes: network_config.read(lookup(document, "network-config"), notes),
+            [],
+            "network-config",
         )
     )

@@ -9,63 +9,78 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
-from services.config.sources.networkd import Link, Route, address, default_route
+from services.config.sources import link_values
+from services.config.sources.link_values import Entry
+from services.config.sources.links import Link, add_global_dns, address, plain_address, route
 
-_ROUTE = re.compile(r"route add -net (\S+) netmask (\S+) gw (\S+)")
+_ROUTE = re.compile(
+    r"(?:route add -net (\S+)(?: netmask (\S+))? gw|ip (?:-6 )?route add (\S+) via) (\S+)"
+    r"(?: dev \S+)?(?: \|\| true)?"
+)
+_HOOKS = ("up", "post-up")
+_UNNEEDED = ("auto", "allow-hotplug", "down", "pre-down", "post-down", "network")
+"""Keywords with nothing to do: all interfaces are brought up, and their routes end with them."""
 
 
-def read(text: str) -> tuple[Link, ...]:
-    """Return one link per interface name. Raises ValueError."""
+def read(text: str, notes: list[str]) -> tuple[Link, ...]:
+    """Return one link per interface name, with a note for each other line. Raises ValueError."""
     links: dict[str, Link] = {}
     for name, method, options in _stanzas(text):
-        links[name] = _with_stanza(links.get(name, Link(name)), method, options)
+        link = links.setdefault(name.partition(":")[0], Link(name.partition(":")[0]))
+        entry = Entry({key: value for key, value in options if key not in _HOOKS}, name, notes)
+        _add_stanza(link, method, entry)
+        for command in (value for key, value in options if key in _HOOKS):
+            if match := _ROUTE.fullmatch(command):
+                link.routes += (route(match[1] or match[3], match[4], mask=match[2] or ""),)
+            else:
+                notes.append(f"{name}: the command {command!r} is ignored: it adds no route")
+        entry.finish()
     general = links.pop("lo")
-    return tuple(
-        replace(link, nameservers=general.nameservers, domains=general.domains)
-        if link.addresses and not link.nameservers
-        else link
-        for link in links.values()
-    )
+    without_dns = [link for link in links.values() if not link.nameservers]
+    add_global_dns(without_dns, general.nameservers, general.domains)
+    return tuple(links.values())
 
 
 def _stanzas(text: str) -> Iterator[tuple[str, str, list[tuple[str, str]]]]:
     """Yield the name, the address family and method, and the options of each `iface` stanza."""
     options: list[tuple[str, str]] = []
-    current = ("lo", "")
+    current = ("lo", "inet loopback")
     for line in text.splitlines():
-        key, _, value = line.strip().partition(" ")
-        if key == "iface":
+        key, *words = line.split() or ["#"]
+        if key == "iface" and words:
             yield *current, options
-            name, _, method = value.strip().partition(" ")
-            current, options = (name, method), []
-        elif key and not key.startswith("#"):
-            options.append((key.replace("_", "-"), value.strip()))
+            current, options = (words[0], " ".join(words[1:])), []
+        elif not key.startswith("#") and key not in _UNNEEDED:
+            options.append((key.replace("_", "-"), " ".join(words)))
     yield *current, options
 
 
-def _with_stanza(link: Link, method: str, options: list[tuple[str, str]]) -> Link:
-    """Return `link` with the settings of one stanza added."""
-    values = dict(options)
-    addresses, routes = link.addresses, [*link.routes]
-    if "static" in method:
-        addresses = (*addresses, address(values.get("address", ""), values.get("netmask", "")))
-        if gateway := values.get("gateway"):
-            routes.append(default_route(gateway))
-    for target, mask, gateway in (
-        match.groups() for _, value in options if (match := _ROUTE.search(value))
-    ):
-        routes.append(Route(address(target, mask), gateway))
-    return replace(
-        link,
-        mac=values.get("hwaddress", link.mac).split(" ")[-1].lower(),
-        dhcp4=link.dhcp4 or method == "inet dhcp",
-        dhcp6=link.dhcp6 or method == "inet6 dhcp",
-        accept_ra=link.accept_ra and method != "inet6 static",
-        addresses=addresses,
-        routes=tuple(routes),
-        nameservers=(*link.nameservers, *values.get("dns-nameservers", "").split()),
-        domains=(*link.domains, *values.get("dns-search", "").split()),
-        mtu=values.get("mtu", link.mtu),
+def _add_stanza(link: Link, method: str, entry: Entry) -> None:
+    if method in ("inet static", "inet6 static"):
+        mask = entry.text("netmask")
+        item = entry.require("address", lambda text: address(text, mask))
+        link.addresses += (item,)
+        if options := entry.options({"broadcast": ("Address.Broadcast", plain_address)}):
+            link.address_options[item] = options
+        if entry.text("gateway"):
+            metric = entry.get("metric", link_values.metric)
+            link.routes += (route("default", entry.require("gateway", plain_address), metric),)
+    elif method == "inet dhcp":
+        link.dhcp4 = True
+    elif method in ("inet6 dhcp", "inet6 auto"):
+        link.dhcp6 |= method == "inet6 dhcp"
+        link.accept_ra = True
+    elif method.endswith(" manual"):
+        link.is_manual = True
+    elif not method.endswith(" loopback"):
+        entry.skip(f"the method {method!r} is not supported")
+        return
+    if entry.text("hwaddress"):
+        link.mac = entry.require(
+            "hwaddress", lambda text: link_values.mac_address(text.split()[-1])
+        )
+    link.options |= entry.options({"mtu": ("Link.MTUBytes", link_values.mtu)})
+    link.add_dns(
+        entry.words("dns-nameservers", plain_address), entry.words("dns-search", link_values.domain)
     )

@@ -34,12 +34,16 @@ class Metadata:
     vendor_data: bytes | None = None
     """The vendor's config. It is applied first, so the user data overrides it."""
     hostname: str = ""
+    instance_id: str = ""
+    """The platform's ID of this instance. A clone of the disk gets another one."""
     keys: tuple[str, ...] = ()
     """SSH keys for `core`."""
     addresses: Mapping[str, str] = field(default_factory=dict)
     """`private_ipv4`, `public_ipv4`, `private_ipv6`, `public_ipv6`."""
     files: tuple[File, ...] = ()
-    """networkd files for platforms without DHCP. They last until the next reboot."""
+    """Settings of the network and of the time service. They last until the next reboot."""
+    local_routes: Mapping[str, str] = field(default_factory=dict)
+    """The networks whose packets the platform delivers to the machine, each with the reason."""
     first_boot_only: bool = False
     """The platform provides the user data only on the first boot, so the caller must save it."""
     complete: bool = True
@@ -50,24 +54,32 @@ class Metadata:
     def merge(self, other: Metadata | None) -> Metadata:
         """Merge with `other`.
 
-        Keys and notes are combined; for other fields, `self` has priority.
+        Keys and notes are combined; for other fields, `self` has priority. All network files come
+        from one datasource.
         """
         if other is None:
             return self
         has_user_data = self.user_data is not None
+        taken = {_directory(file) for file in self.files}
         return replace(
             self,
             platform=self.platform or other.platform,
             user_data=self.user_data if has_user_data else other.user_data,
             first_boot_only=self.first_boot_only if has_user_data else other.first_boot_only,
             vendor_data=other.vendor_data if self.vendor_data is None else self.vendor_data,
+            instance_id=self.instance_id or other.instance_id,
             hostname=self.hostname or other.hostname,
             keys=tuple(dict.fromkeys((*self.keys, *other.keys))),
             addresses={**other.addresses, **self.addresses},
-            files=self.files or other.files,
+            files=(*self.files, *(file for file in other.files if _directory(file) not in taken)),
+            local_routes={**other.local_routes, **self.local_routes},
             complete=self.complete and other.complete,
             notes=tuple(dict.fromkeys((*self.notes, *other.notes))),
         )
+
+
+def _directory(file: File) -> str:
+    return file.path.rpartition("/")[0]
 
 
 def valid_keys(lines: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:

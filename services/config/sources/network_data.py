@@ -4,53 +4,97 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from services.config.sources.decoding import get_list, get_str, get_strings, lookup
-from services.config.sources.networkd import Link, Route, address, default_route
+from services.config.sources import link_parameters, link_values
+from services.config.sources.link_values import Entry, mac_address
+from services.config.sources.links import Link, add_global_dns, address, plain_address, route
+from services.config.sources.network_v1 import read_route
+
+_STATIC = ("ipv4", "ipv6", "static", "static6")
+_DHCP6 = ("ipv6_dhcp", "ipv6_dhcpv6-stateful", "ipv6_dhcpv6-stateless")
 
 
-def read(document: object) -> tuple[Link, ...]:
-    """Return the links of a network_data.json document. Raises ValueError."""
-    servers = tuple(_servers(document))
-    return tuple(_link(document, link, servers) for link in get_list(document, "links"))
+def read(document: object, notes: list[str]) -> tuple[Link, ...]:
+    """Return the links of the document, and add a note for each setting that has no effect.
+
+    Raises:
+        ValueError: a link or one of its addresses is invalid.
+    """
+    root = Entry(document, "", notes)
+    links = {entry.require("id", str): _link(entry) for entry in root.children("links")}
+    for network in root.children("networks"):
+        if link := links.get(network.text("link")):
+            _add_network(link, network)
+        else:
+            network.skip(f"there is no link {network.text('link')!r}")
+    servers = tuple(_dns_servers(root))
+    # OpenStack's DHCP server announces the same DNS servers.
+    add_global_dns([link for link in links.values() if link.addresses], servers, ())
+    _name_virtual_links(links)
+    root.finish()
+    return tuple(links.values())
 
 
-def _link(document: object, link: object, servers: tuple[str, ...]) -> Link:
-    name = get_str(link, "id")
-    networks = [item for item in get_list(document, "networks") if get_str(item, "link") == name]
-    kinds = {get_str(item, "type") for item in networks}
-    static = [item for item in networks if get_str(item, "ip_address")]
-    kind = get_str(link, "type")
-    link_servers = tuple(server for item in networks for server in _servers(item))
-    return Link(
-        name=name,
-        mac=get_str(link, "vlan_mac_address") or get_str(link, "ethernet_mac_address").lower(),
-        kind=kind if kind in ("vlan", "bond") else "",
-        members=(get_str(link, "vlan_link"),)
-        if kind == "vlan"
-        else tuple(get_strings(link, "bond_links")),
-        vlan_id=get_str(link, "vlan_id"),
-        bond_mode=get_str(link, "bond_mode"),
-        dhcp4="ipv4_dhcp" in kinds,
-        dhcp6=bool(kinds & {"ipv6_dhcp", "ipv6_dhcpv6-stateful", "ipv6_dhcpv6-stateless"}),
-        accept_ra="ipv6" not in kinds,
-        addresses=tuple(
-            address(get_str(item, "ip_address"), get_str(item, "netmask")) for item in static
-        ),
-        routes=tuple(route for item in static for route in _routes(item)),
-        nameservers=tuple(dict.fromkeys((*link_servers, *servers))) if static else (),
-        mtu=get_str(link, "mtu"),
-    )
+def _link(entry: Entry) -> Link:
+    """Read a link. All types but `bond` and `vlan` only say how the host attaches the port."""
+    kind = entry.text("type")
+    link = Link(entry.text("id"), kind=kind if kind in ("bond", "vlan") else "")
+    for key in ("ethernet_mac_address", "vlan_mac_address"):
+        if entry.text(key):
+            link.mac = entry.require(key, mac_address)
+    link.options |= entry.options({"mtu": ("Link.MTUBytes", link_values.mtu)})
+    entry.accept("vif_id")
+    if link.kind == "vlan":
+        link.members = (entry.require("vlan_link", str),)
+        link.device_options["VLAN.Id"] = entry.require("vlan_id", link_values.vlan_id)
+    elif link.kind == "bond":
+        link.members = entry.words("bond_links", str)
+        link_parameters.read(link, entry)
+    return link
 
 
-def _servers(document: object) -> Iterator[str]:
-    services = get_list(document, "services")
-    yield from (get_str(item, "address") for item in services if get_str(item, "type") == "dns")
+def _add_network(link: Link, network: Entry) -> None:
+    kind = network.text("type")
+    if kind not in (*_STATIC, *_DHCP6, "ipv4_dhcp", "ipv6_slaac"):
+        network.skip(f"the type {kind!r} is not supported")
+        return
+    network.accept("id", "network_id")
+    link.dhcp4 |= kind == "ipv4_dhcp"
+    link.dhcp6 |= kind in _DHCP6
+    if kind in (*_DHCP6, "ipv6_slaac"):
+        link.accept_ra = True
+    elif kind in ("ipv6", "static6") and link.accept_ra is None:
+        link.accept_ra = False
+    mask = network.text("netmask")
+    if kind in _STATIC or network.text("ip_address"):
+        link.addresses += (network.require("ip_address", lambda text: address(text, mask)),)
+    if network.text("gateway"):
+        link.routes += (route("default", network.require("gateway", plain_address)),)
+    for entry in network.children("routes"):
+        link.add_dns(_dns_servers(entry))
+        if found := read_route(entry):
+            link.routes += (found,)
+    link.add_dns(_dns_servers(network))
 
 
-def _routes(network: object) -> Iterator[Route]:
-    if gateway := get_str(network, "gateway"):
-        yield default_route(gateway)
-    for route in get_list(network, "routes"):
-        target = address(get_str(route, "network"), get_str(route, "netmask"))
-        if lookup(route, "gateway"):
-            yield Route(target, get_str(route, "gateway"))
+def _dns_servers(owner: Entry) -> Iterator[str]:
+    for service in owner.children("services"):
+        if service.text("type") == "dns":
+            yield from service.words("address", plain_address)
+        else:
+            service.skip(f"the type {service.text('type')!r} is not supported")
+
+
+def _name_virtual_links(links: dict[str, Link]) -> None:
+    """Rename the bonds and VLANs whose ID, often a UUID, is not a valid interface name."""
+    taken = set(links)
+    for link in links.values():
+        try:
+            link_values.interface_name(link.name)
+        except ValueError:
+            if link.kind:
+                first = int(link.device_options.get("VLAN.Id", 0))
+                names = (f"{link.kind}{first + index}" for index in range(len(taken) + 1))
+                link.name = next(name for name in names if name not in taken)
+                taken.add(link.name)
+    for link in links.values():
+        link.members = tuple(links[name].name if name in links else name for name in link.members)

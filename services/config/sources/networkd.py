@@ -1,4 +1,4 @@
-"""Renders a platform's static network configuration as systemd-networkd files.
+"""Renders a platform's network configuration as systemd-networkd files.
 
 The files last until the next reboot. They sort after the user's files and before the image's
 default, which handles every interface that needs only DHCP or router advertisements.
@@ -6,152 +6,175 @@ default, which handles every interface that needs only DHCP or router advertisem
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
 
 from services.config.desired import File
+from services.config.sources.link_values import glob, interface_name
+from services.config.sources.links import MAX_NAME_LENGTH, Link, Options, Route
 
-_PATH_PREFIX = "/run/systemd/network/zy-"
-_ETH_NAME = re.compile(r"eth(\d+)")
+DIRECTORY = "/run/systemd/network"
+CONTAINER_PREFIXES = ("veth", "cni", "docker", "podman", "br-", "flannel", "cali", "tunl", "vxlan")
+"""The names that yy-container.network leaves unmanaged. Their files must sort before it."""
+
 _MEMBERSHIP = {"vlan": "VLAN", "bond": "Bond", "bridge": "Bridge"}
-DEFAULT_DESTINATIONS = ("0.0.0.0/0", "::/0")
+_DHCP = {(True, True): "yes", (True, False): "ipv4", (False, True): "ipv6", (False, False): "no"}
+_DEFAULT_NAMING = {
+    "Link.NamePolicy": "keep kernel database onboard slot path",
+    "Link.AlternativeNamesPolicy": "database onboard slot path mac",
+}
+"""The naming of 99-default.link, which no longer applies to an interface with a .link file."""
+
+Settings = list[tuple[str, str]]
+"""Pairs of `Section.Key` and a value. A key may be repeated."""
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
-    """A static route to the network `target`."""
-
-    target: str
-    gateway: str
-    metric: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Link:
-    """A physical or virtual network interface. Other links refer to it by `name`."""
-
-    name: str
-    mac: str = ""
-    """The MAC address that identifies a physical interface.
-
-    If empty, the name is matched instead.
-    """
-    name_pattern: str = ""
-    """A glob for the interface names to match, if it differs from `name`."""
-    kind: str = ""
-    """`vlan`, `bond` or `bridge`, or empty for a physical interface."""
-    members: tuple[str, ...] = ()
-    """The names of the underlying links."""
-    vlan_id: str = ""
-    bond_mode: str = ""
-    dhcp4: bool = False
-    dhcp6: bool = False
-    accept_ra: bool = True
-    """Whether to accept IPv6 router advertisements."""
-    addresses: tuple[str, ...] = ()
-    """Static addresses in CIDR notation."""
-    routes: tuple[Route, ...] = ()
-    nameservers: tuple[str, ...] = ()
-    domains: tuple[str, ...] = ()
-    mtu: str = ""
-
-    @property
-    def uses_default(self) -> bool:
-        """Whether the image's default DHCP configuration is sufficient for this link."""
-        return not (self.kind or self.addresses or self.routes or self.nameservers)
-
-
-def address(text: str, mask: str = "") -> str:
-    """Return an address in CIDR notation. `mask` is an optional prefix length or netmask.
+def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
+    """Return the files of the links for which the default configuration is not sufficient.
 
     Raises:
-        ValueError: the address or mask is invalid.
+        ValueError: a link has an invalid name, or is a member of several bonds or bridges.
     """
-    host, _, length = text.strip().partition("/")
-    length = length or mask.strip()
-    if not length.isdecimal():
-        bits = int(ipaddress.ip_address(length)) if length else -1
-        length = str(bits.bit_count()) if length else str(ipaddress.ip_address(host).max_prefixlen)
-    return str(ipaddress.ip_interface(f"{host}/{length}"))
-
-
-def default_route(gateway: str, metric: str = "") -> Route:
-    """Return the default route through `gateway`. Raises ValueError."""
-    ip = ipaddress.ip_address(gateway.strip())
-    return Route(DEFAULT_DESTINATIONS[ip.version == 6], str(ip), metric)
-
-
-def assign_macs(links: Iterable[Link], macs: Sequence[str]) -> Iterator[Link]:
-    """Give each `ethN` link without a MAC address that of the machine's Nth interface."""
-    for link in links:
-        match = _ETH_NAME.fullmatch(link.name)
-        if match and not link.mac and not link.kind and int(match[1]) < len(macs):
-            yield replace(link, mac=macs[int(match[1])])
-        else:
-            yield link
-
-
-def files(links: Sequence[Link]) -> tuple[File, ...]:
-    """Return the .network and .netdev files, or none if the default configuration is sufficient."""
-    if all(link.uses_default for link in links):
-        return ()
     result = []
+    says_nothing = not any(link.has_addresses or link.is_manual for link in links)
     for link in links:
-        name = re.sub(r"[^\w.-]", "_", link.name)
-        if link.kind:
-            result.append(File(f"{_PATH_PREFIX}{name}.netdev", _device(link).encode()))
         uppers = [upper for upper in links if link.name in upper.members]
-        result.append(File(f"{_PATH_PREFIX}{name}.network", _network(link, uppers).encode()))
+        if sum(upper.kind != "vlan" for upper in uppers) > 1:
+            raise ValueError(f"{link.name!r} is a member of more than one bond or bridge")
+        name = re.sub(r"[^\w.-]", "_", link.name, flags=re.ASCII)[:64]
+        is_container_name = (link.name_pattern or link.name).startswith(CONTAINER_PREFIXES)
+        path = f"{DIRECTORY}/{'yx' if is_container_name else 'zy'}-{name}"
+        if link.kind:
+            result.append(File(f"{path}.netdev", _text(_netdev(link))))
+        elif link.device_options and (link.mac or link.driver) and not link.name_pattern:
+            result.append(File(f"{DIRECTORY}/90-platform-{name}.link", _text(_hardware(link))))
+        elif ignored := _hardware_changes(link):
+            notes.append(
+                f"{link.name}: {ignored} ignored: match the interface by macaddress or driver only"
+            )
+        # A config that gives no interface an address leaves the addresses to DHCP.
+        uses_dhcp = link.dhcp4 or (says_nothing and not uppers and not link.kind)
+        if uppers or not uses_dhcp or _has_settings(link):
+            groups = _network(link, uppers, notes, dhcp4=uses_dhcp)
+            result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)
 
 
-def known_addresses(links: Iterable[Link]) -> dict[str, str]:
-    """Return the first static address for each address variable, such as `private_ipv4`."""
-    result: dict[str, str] = {}
-    for link in links:
-        for text in link.addresses:
-            item = ipaddress.ip_interface(text).ip
-            kind = "private" if item.is_private else "public"
-            result.setdefault(f"{kind}_ipv{item.version}", str(item))
-    return result
+def _has_settings(link: Link) -> bool:
+    """Return whether the link needs anything that the image's default does not provide."""
+    static = link.addresses or link.routes or link.rules or link.nameservers or link.domains
+    return bool(link.kind or static or link.options or link.accept_ra is False)
 
 
-def _device(link: Link) -> str:
-    lines = ["[NetDev]", f"Name={link.name}", f"Kind={link.kind}"]
-    if link.mac:
-        lines.append(f"MACAddress={link.mac}")
-    if link.kind == "vlan":
-        lines += ["", "[VLAN]", f"Id={link.vlan_id}"]
-    elif link.kind == "bond":
-        # Without link monitoring, a bond never fails over from a dead interface.
-        lines += ["", "[Bond]", f"Mode={link.bond_mode or 'balance-rr'}", "MIIMonitorSec=0.1"]
-    return "\n".join((*lines, ""))
+def _hardware_changes(link: Link) -> str:
+    """Describe the settings that udev would have to apply to a physical interface, if any."""
+    options = dict(link.device_options)
+    if options.get("Link.Name") == (link.name_pattern or link.name):
+        del options["Link.Name"]
+    names = ["set-name" if key == "Link.Name" else key.partition(".")[2] for key in options]
+    return f"{', '.join(names)} {'is' if len(names) == 1 else 'are'}" if names else ""
 
 
-def _network(link: Link, uppers: Iterable[Link]) -> str:
+def _device_name(link: Link) -> str:
+    return interface_name(link.name[:MAX_NAME_LENGTH])
+
+
+def _match(link: Link) -> Settings:
+    if link.kind:
+        return [("Match.Name", _device_name(link))]
     # Virtual links inherit an interface's MAC address, but not its permanent MAC address.
-    by_mac = link.mac and not link.kind
-    match_rule = (
-        f"PermanentMACAddress={link.mac}" if by_mac else f"Name={link.name_pattern or link.name}"
-    )
-    lines = ["[Match]", match_rule]
-    if link.mtu:
-        lines += ["", "[Link]", f"MTUBytes={link.mtu}"]
-    dhcp = {(True, True): "yes", (True, False): "ipv4", (False, True): "ipv6"}
-    lines += ["", "[Network]", f"DHCP={dhcp.get((link.dhcp4, link.dhcp6), 'no')}"]
-    if not link.accept_ra:
-        lines.append("IPv6AcceptRA=no")
-    lines += [f"{_MEMBERSHIP[upper.kind]}={upper.name}" for upper in uppers]
-    lines += [f"Address={item}" for item in link.addresses]
-    lines += [f"DNS={item}" for item in link.nameservers]
-    if link.domains:
-        lines.append(f"Domains={' '.join(link.domains)}")
-    for route in link.routes:
+    rules = {
+        "Match.PermanentMACAddress": link.mac,
+        "Match.Name": link.name_pattern,
+        "Match.Driver": link.driver,
+    }
+    return [item for item in rules.items() if item[1]] or [("Match.Name", glob(link.name))]
+
+
+def _hardware(link: Link) -> Settings:
+    naming = {} if "Link.Name" in link.device_options else _DEFAULT_NAMING
+    return [*_match(link), *naming.items(), *link.device_options.items()]
+
+
+def _netdev(link: Link) -> Settings:
+    options = {"NetDev.Name": _device_name(link), "NetDev.Kind": link.kind}
+    if link.mac:
+        options["NetDev.MACAddress"] = link.mac
+    if link.kind == "bond" and "Bond.ARPIntervalSec" not in link.device_options:
+        # Without link monitoring, a bond never fails over from a dead interface.
+        options["Bond.MIIMonitorSec"] = "100ms"
+    return list((options | link.device_options).items())
+
+
+def _network(
+    link: Link, uppers: Sequence[Link], notes: list[str], *, dhcp4: bool
+) -> Iterator[Settings]:
+    """Yield the settings of a .network file, with one group for each address, route and rule."""
+    options = {key: value for key, value in link.options.items() if key.startswith("Link.")}
+    master = next((upper for upper in uppers if upper.kind != "vlan"), None)
+    if master and master.kind == "bond" and link.has_addresses:
+        notes.append(f"{link.name}: its addresses are ignored: it is a member of {master.name}")
+        link, dhcp4 = Link(link.name, link.mac, link.name_pattern, link.driver, link.kind), False
+    options["Network.DHCP"] = _DHCP[dhcp4, link.dhcp6]
+    if (accept_ra := _accepts_ra(link)) is not None:
+        options["Network.IPv6AcceptRA"] = "yes" if accept_ra else "no"
+    if dhcp4:  # as in zz-default.network
+        options["Network.KeepConfiguration"] = "dynamic-on-stop"
+        options["DHCPv4.UseDomains"] = "yes"
+        options["DHCPv4.UseMTU"] = "no" if "Link.MTUBytes" in options else "yes"
+    elif not link.has_addresses:
+        options.setdefault("Link.RequiredForOnline", "no")
+    if link.kind == "bridge":  # a bridge for guests has no carrier until one is attached
+        options["Network.ConfigureWithoutCarrier"] = "yes"
+    options |= link.options | (master.member_options.get(link.name, {}) if master else {})
+    yield [
+        *_match(link),
+        *sorted(options.items(), key=lambda item: not item[0].startswith("Link.")),
+        *((f"Network.{_MEMBERSHIP[upper.kind]}", _device_name(upper)) for upper in uppers),
+        *(("Network.Address", item) for item in link.addresses if item not in link.address_options),
+        *(("Network.DNS", item) for item in link.nameservers),
+        *([("Network.Domains", " ".join(link.domains))] if link.domains else ()),
+    ]
+    for item, settings in link.address_options.items():
+        yield [("Address.Address", item), *settings.items()]
+    yield from (list(_route(route).items()) for route in link.routes)
+    yield from (list(rule.items()) for rule in link.rules)
+
+
+def _accepts_ra(link: Link) -> bool | None:
+    """Return whether to accept router advertisements, or None for networkd's default.
+
+    Unless the config says otherwise, a complete static IPv6 configuration replaces them.
+    """
+    if link.accept_ra is not None:
+        return link.accept_ra
+    has_address = any(":" in item for item in link.addresses)
+    has_router = any(route.target == "::/0" for route in link.routes)
+    return False if has_address and has_router and not link.dhcp6 else None
+
+
+def _route(route: Route) -> Options:
+    options = {"Route.Destination": route.target}
+    if route.gateway:
         # On some clouds, the gateway is outside the machine's subnet.
-        lines += ["", "[Route]", f"Destination={route.target}", f"Gateway={route.gateway}"]
-        lines.append("GatewayOnLink=yes")
-        if route.metric:
-            lines.append(f"Metric={route.metric}")
-    return "\n".join((*lines, ""))
+        options |= {"Route.Gateway": route.gateway, "Route.GatewayOnLink": "yes"}
+    elif ":" not in route.target and route.options.get("Route.Type", "unicast") == "unicast":
+        options["Route.Scope"] = "link"
+    if route.metric:
+        options["Route.Metric"] = route.metric
+    options |= route.options
+    if not route.gateway:  # the kernel rejects the flag without a gateway
+        options.pop("Route.GatewayOnLink", None)
+    return options
+
+
+def _text(*groups: Iterable[tuple[str, str]]) -> bytes:
+    """Render groups of settings. Each group has sections of its own."""
+    blocks = []
+    for group in groups:
+        sections: dict[str, list[str]] = {}
+        for name, value in group:
+            section, _, key = name.partition(".")
+            sections.setdefault(section, [f"[{section}]\n"]).append(f"{key}={value}\n")
+        blocks += ["".join(lines) for lines in sections.values()]
+    return "\n".join(blocks).encode()

@@ -10,21 +10,22 @@ from qa.cloud_mocks import Instance, digitalocean
 from services.config.sources import digitalocean as source
 from services.config.sources import interfaces, network_config, network_data
 from services.config.sources.decoding import parse_yaml
-from services.config.sources.drives import links_to_metadata
-from services.config.sources.networkd import Link, Route, address, assign_macs, files
+from services.config.sources.links import Link, Route, address, assign_macs
+from services.config.sources.network_files import links_to_metadata
+from services.config.sources.networkd import files
 
 
 def texts(links: tuple[Link, ...]) -> dict[str, str]:
     found = {}
-    for file in files(links):
+    for file in files(links, []):
         assert isinstance(file.content, bytes)
-        found[file.path.rpartition("/zy-")[2]] = file.content.decode()
+        found[file.path.rpartition("/")[2].removeprefix("zy-")] = file.content.decode()
     return found
 
 
 def settings(text: str) -> tuple[Link, ...]:
     notes: list[str] = []
-    found = network_config.read(parse_yaml(text.encode(), notes, "network-config"))
+    found = network_config.read(parse_yaml(text.encode(), notes, "network-config"), notes)
     assert notes == []
     return found
 
@@ -49,8 +50,8 @@ def test_address_and_netmask_formats(text: str, mask: str, expected: str) -> Non
 
 def test_dhcp_interfaces_use_the_default_config() -> None:
     assert settings("version: 1\nconfig:\n- {type: physical, name: eth0, subnets: [{type: dhcp}]}")
-    assert files(settings("version: 2\nethernets:\n  all: {match: {name: e*}, dhcp4: true}")) == ()
-    assert files(network_data.read({"links": [{"id": "a", "type": "vif"}], "networks": []})) == ()
+    assert not texts(settings("version: 2\nethernets:\n  all: {match: {name: e*}, dhcp4: true}"))
+    assert not texts(network_data.read({"links": [{"id": "a", "type": "vif"}], "networks": []}, []))
 
 
 def test_openstack_with_static_addresses() -> None:
@@ -78,7 +79,7 @@ def test_openstack_with_static_addresses() -> None:
         ],
         "services": [{"type": "dns", "address": "198.18.0.53"}, {"type": "ntp", "address": "x"}],
     }
-    assert texts(network_data.read(found)) == {
+    assert texts(network_data.read(found, [])) == {
         "tap1.network": """\
 [Match]
 PermanentMACAddress=fa:16:3e:dd:50:9a
@@ -122,7 +123,7 @@ def test_bare_metal_with_bond_and_vlan() -> None:
         ],
         "networks": [{"link": "vlan9", "type": "ipv4", "ip_address": "10.0.0.2", "netmask": "24"}],
     }
-    rendered = texts(network_data.read(found))
+    rendered = texts(network_data.read(found, []))
     assert "Bond=bond0" in rendered["p0.network"]
     assert "Bond=bond0" in rendered["p1.network"]
     assert "Name=bond0\nKind=bond\n" in rendered["bond0.netdev"]
@@ -162,7 +163,6 @@ PermanentMACAddress=52:54:00:12:34:00
 
 [Network]
 DHCP=no
-IPv6AcceptRA=no
 VLAN=v5
 Address=192.0.2.10/24
 Address=2001:db8::a/64
@@ -239,7 +239,7 @@ iface eth1 inet static
 
 def test_debian_files_of_proxmox() -> None:
     macs = ["52:54:00:12:34:00", "52:54:00:12:34:01"]
-    first, second = assign_macs(interfaces.read(PROXMOX), macs)
+    first, second = assign_macs(interfaces.read(PROXMOX, []), macs)
     assert (first.mac, second.mac) == tuple(macs)
     assert first.addresses == ("192.0.2.10/24",)
     assert first.nameservers == ("192.0.2.53", "192.0.2.54")
@@ -247,7 +247,7 @@ def test_debian_files_of_proxmox() -> None:
 
 
 def test_debian_files_of_rackspace() -> None:
-    first, second = interfaces.read(RACKSPACE)
+    first, second = interfaces.read(RACKSPACE, [])
     assert first.mac == "bc:76:4e:00:00:01"
     assert first.addresses == ("192.0.2.10/24", "2001:db8::a/64")
     assert first.routes == (Route("0.0.0.0/0", "192.0.2.1"), Route("::/0", "fe80::def"))
@@ -263,7 +263,7 @@ def test_debian_files_of_rackspace() -> None:
     ],
 )
 def test_invalid_config_is_reported_and_falls_back_to_dhcp(text: str) -> None:
-    found = links_to_metadata(lambda: settings(text), [], "network-config")
+    found = links_to_metadata(lambda _: settings(text), [], "network-config")
     assert found.files == ()
     assert found.notes[0].startswith("network-config: ")
     assert found.notes[0].endswith("falling back to DHCP")

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 
+from services.config.apply.record import APPLIED
+from services.config.desired import File
 from services.config.sources import drives, guestinfo, locations, ovf, volume_labels
 from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.platforms import Platform
 from services.config.sources.system import Drive, Files, System
+
+_TIME_SERVERS = "/run/systemd/timesyncd.conf.d/10-platform.conf"
 
 
 def collect(current: Platform, system: System) -> Metadata:
@@ -23,13 +28,19 @@ def collect(current: Platform, system: System) -> Metadata:
     ]
     if current.name == "vmware":
         sources.insert(1, partial(_guestinfo, system))
-    result = Metadata(current.name)
+    result = Metadata(current.name, files=_time_files(current))
     for source in sources:
         try:
             result = result.merge(source())
         except SourceError as error:
             result = result.merge(Metadata(complete=False, notes=(error.message,)))
     return result
+
+
+def _time_files(current: Platform) -> tuple[File, ...]:
+    """Return the platform's NTP servers as a fallback: those of the user or of DHCP come first."""
+    text = f"[Time]\nFallbackNTP={' '.join(current.time_servers)}\n"
+    return (File(_TIME_SERVERS, text.encode()),) if current.time_servers else ()
 
 
 def _unique_by_label(drives: Iterable[Drive]) -> Iterable[Drive]:
@@ -59,7 +70,12 @@ def _guestinfo(system: System) -> Metadata | None:
     if variable is None:
         return None
     metadata = guestinfo.read(variable, system.macs)
-    return metadata.merge(_properties(system, variable("ovfEnv").encode()))
+    metadata = metadata.merge(_properties(system, variable("ovfEnv").encode()))
+    if metadata.user_data == guestinfo.ERASED and system.read(str(APPLIED)) is None:
+        # STATE has been wiped. Applying the placeholder would use up the first boot.
+        note = "the config has been erased from guestinfo: set it again"
+        return replace(metadata, user_data=None, notes=(*metadata.notes, note))
+    return metadata
 
 
 def _properties(system: System, environment: bytes | None) -> Metadata:
@@ -71,6 +87,6 @@ def _properties(system: System, environment: bytes | None) -> Metadata:
 
 def _files(system: System, read: Files) -> Metadata | None:
     """Read NoCloud files from a location other than a drive. Return None if there are none."""
-    if not (read("user-data") or read("meta-data")):
+    if not (read("user-data") or read("meta-data") or read("network-config")):
         return None
     return drives.no_cloud(read, system.macs)

@@ -15,6 +15,7 @@ from services.config.sources.testkit import MAC, FakeSystem
 GIVEN = Instance()
 FW_CFG = "/sys/firmware/qemu_fw_cfg/by_name/opt"
 VMWARE = {"sys_vendor": "VMware, Inc.", "product_name": "VMware7,1"}
+LIKE_EC2 = "ec2e1916-9099-7caf-fd21-012345abcdef"
 AZURE = {"chassis_asset_tag": "7783-7084-3265-9085-8269-3286-77"}
 
 
@@ -28,7 +29,9 @@ def collect(machine: FakeSystem) -> Metadata:
     ("firmware", "name"),
     [
         ({"sys_vendor": "Amazon EC2", "product_name": "m7i.large"}, "ec2"),
-        ({"sys_vendor": "Xen", "product_uuid": "EC2E1916-9099-7CAF-FD21-012345ABCDEF"}, "ec2"),
+        ({"sys_vendor": "QEMU", "product_uuid": LIKE_EC2}, "machine"),
+        ({"product_uuid": LIKE_EC2, **AZURE}, "azure"),
+        ({"product_uuid": LIKE_EC2, "product_name": "Google Compute Engine"}, "gce"),
         ({"sys_vendor": "Google", "product_name": "Google Compute Engine"}, "gce"),
         ({"sys_vendor": "Microsoft Corporation", **AZURE}, "azure"),
         ({"sys_vendor": "Microsoft Corporation", "product_name": "Virtual Machine"}, "machine"),
@@ -66,7 +69,8 @@ def test_drive_provides_keys_hostname_and_user_data(
     assert result.keys == GIVEN.keys
     assert result.user_data == GIVEN.user_data
     assert result.hostname == GIVEN.hostname
-    assert (result.files, result.notes) == ((), ())
+    assert result.instance_id
+    assert result.notes == ()
 
 
 def test_proxmox_provides_a_static_address(tmp_path: Path) -> None:

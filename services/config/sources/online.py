@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from services.config import limits
 from services.config.desired import Remote
 from services.config.errors import ConfigError
 from services.config.sources import (
@@ -26,7 +27,6 @@ from services.config.sources.platforms import Platform
 from services.config.sources.system import System
 
 _PROVIDERS = {
-    "azure": azure.provider,
     "digitalocean": digitalocean.provider,
     "ec2": ec2.provider,
     "gce": gce.provider,
@@ -42,15 +42,19 @@ def collect(current: Platform, system: System, client: Client) -> Metadata:
     The metadata service is queried first, because it has the SSH keys, but config URLs take
     precedence. Addresses that no datasource provides are read from the network interfaces.
     """
-    from_service = query_service(current.name, client) if _has_service(current, system) else None
+    from_service = (
+        query_service(current.name, client, system) if _has_service(current, system) else None
+    )
     result = Metadata(current.name)
     for url, is_seed in _config_urls(current, system):
         result = result.merge(_seed(url, system) if is_seed else _file(url))
     return result.merge(from_service).merge(Metadata(addresses=system.addresses()))
 
 
-def query_service(name: str, client: Client) -> Metadata:
+def query_service(name: str, client: Client, system: System) -> Metadata:
     """Query the metadata service of the platform `name`."""
+    if name == "azure":
+        return run_provider(azure.provider(system.macs_by_priority), client)
     if name not in _PROVIDERS:
         raise ValueError(f"{name} has no metadata service")
     return run_provider(_PROVIDERS[name](), client)
@@ -109,4 +113,4 @@ def _download(url: str) -> bytes:
     # Imported lazily: urllib and ssl are large, and metadata services do not need them.
     from services.config import fetching
 
-    return fetching.fetch(Remote(url))
+    return fetching.fetch(Remote(url, max_bytes=limits.MAX_BYTES))

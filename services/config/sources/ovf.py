@@ -7,6 +7,7 @@ boot.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from xml.etree import ElementTree
 
@@ -14,6 +15,8 @@ from services.config.sources.decoding import from_base64
 from services.config.sources.metadata import Metadata, valid_hostname, valid_keys
 
 FILE = "ovf-env.xml"
+_ATTRIBUTE = re.compile(r"""\s+(?:[\w.-]+:)?([\w.-]+)\s*=\s*("[^"]*"|'[^']*')""")
+_PROPERTY = re.compile(rf"<(?:[\w.-]+:)?Property(?:{_ATTRIBUTE.pattern})+")
 
 
 def properties(environment: bytes | None, notes: list[str]) -> dict[str, str]:
@@ -40,6 +43,20 @@ def variable(properties: Mapping[str, str]) -> Callable[[str], str]:
         return prefixed or properties.get(aliases.get(name, name), "")
 
     return value
+
+
+def with_properties(environment: str, values: Mapping[str, str]) -> str:
+    """Return the environment with new values for those of the properties that it has."""
+
+    def replaced(element: re.Match[str]) -> str:
+        attributes = {match[1]: match for match in _ATTRIBUTE.finditer(element[0])}
+        key, value = attributes.get("key"), attributes.get("value")
+        if not key or not value or key[2][1:-1] not in values:
+            return element[0]
+        start, end = value.span(2)
+        return f'{element[0][:start]}"{values[key[2][1:-1]]}"{element[0][end:]}'
+
+    return _PROPERTY.sub(replaced, environment)
 
 
 def azure(environment: bytes | None) -> Metadata:

@@ -18,24 +18,28 @@ class Platform:
     """A cloud or hypervisor.
 
     `dmi_prefixes` are pairs of a DMI field and a lowercase prefix of its value. One must match.
-    `metadata_urls` are alternative base URLs of the metadata service.
+    `metadata_urls` are alternative base URLs of the metadata service. `time_servers` are NTP
+    servers that need no route to the internet.
     """
 
     name: str
     dmi_prefixes: tuple[tuple[str, str], ...] = ()
     metadata_urls: tuple[str, ...] = ()
+    time_servers: tuple[str, ...] = ()
 
 
 PLATFORMS = (
     Platform(
         "ec2",
-        (("sys_vendor", "amazon ec2"), ("product_uuid", "ec2")),
+        (("sys_vendor", "amazon ec2"),),
         (_LINK_LOCAL, "http://[fd00:ec2::254]"),
+        ("169.254.169.123", "fd00:ec2::123"),
     ),
     Platform(
         "gce",
         (("product_name", "google compute engine"), ("product_serial", "googlecloud-")),
-        (_LINK_LOCAL,),
+        (_LINK_LOCAL, "http://[fd20:ce::254]"),
+        ("169.254.169.254", "fd20:ce::254"),
     ),
     Platform("azure", (("chassis_asset_tag", "7783-7084-3265-9085-8269-3286-77"),), (_LINK_LOCAL,)),
     Platform("digitalocean", (("sys_vendor", "digitalocean"),), (_LINK_LOCAL,)),
@@ -53,7 +57,7 @@ PLATFORMS = (
             ("chassis_asset_tag", "samsung cloud platform"),
             ("chassis_asset_tag", "sap ccloud vm"),
         ),
-        (_LINK_LOCAL,),
+        (_LINK_LOCAL, "http://[fe80::a9fe:a9fe]"),
     ),
     Platform("vmware", (("sys_vendor", "vmware"),)),
 )

@@ -67,6 +67,7 @@ def test_metadata_is_complete_despite_transient_faults(name: str, fault: Fault) 
     assert metadata.user_data == GIVEN.user_data
     assert GIVEN.hostname.startswith(metadata.hostname)
     assert metadata.hostname
+    assert metadata.instance_id
     assert metadata.addresses["private_ipv4"] == GIVEN.private_ipv4
     assert metadata.addresses["public_ipv4"] == GIVEN.public_ipv4
 

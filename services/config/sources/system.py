@@ -125,6 +125,20 @@ class System:
         port = vmware_rpc.port()
         return vmware_rpc.variables(port) if port else None
 
+    def set_guestinfo(self, name: str, value: str) -> None:
+        """Set a variable of VMware's guestinfo. Raises SourceError."""
+        from services.config.sources import vmware_rpc
+
+        port = vmware_rpc.port()
+        if port is None:
+            raise SourceError("VMware's guest interface is not available")
+        vmware_rpc.set_variable(port, name, value)
+
+    def is_masked(self, unit: str) -> bool:
+        """Return whether the owner has masked a systemd unit."""
+        path = f"{self._root}/etc/systemd/system/{unit}"
+        return os.path.islink(path) and os.readlink(path) == os.devnull
+
     @cached_property
     def drives(self) -> tuple[Drive, ...]:
         """All ISO 9660, UDF and FAT filesystems, and all host-shared directories."""
@@ -150,9 +164,29 @@ class System:
         return sorted(names, key=lambda name: int(self.value(f"{_NET}/{name}/ifindex") or 0))
 
     @property
+    def interface_indexes(self) -> list[int]:
+        """The ifindex of each of `interfaces`."""
+        return [int(self.value(f"{_NET}/{name}/ifindex") or 0) for name in self.interfaces]
+
+    @property
     def macs(self) -> list[str]:
-        """The MAC addresses of `interfaces`, in the same order."""
-        return [self.value(f"{_NET}/{name}/address") for name in self.interfaces]
+        """The MAC addresses of `interfaces`, in the same order.
+
+        An accelerated interface of Azure is left out: it has the address of its synthetic one.
+        """
+        return list(dict.fromkeys(map(self._mac, self.interfaces)))
+
+    def macs_by_priority(self) -> list[str]:
+        """Return `macs`, starting with the interface of the preferred IPv4 default route."""
+        rows = (line.split() for line in self.value("/proc/net/route").splitlines()[1:])
+        defaults = sorted((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000")
+        return list(dict.fromkeys((*(self._mac(name) for _, name in defaults), *self.macs)))
+
+    def _mac(self, name: str) -> str:
+        """Return an interface's own MAC address, which a bond replaces with that of the bond."""
+        return self.value(f"{_NET}/{name}/bonding_slave/perm_hwaddr") or self.value(
+            f"{_NET}/{name}/address"
+        )
 
     def addresses(self) -> dict[str, str]:
         """Return `private_ipv4` and `public_ipv4`, if an interface currently has them."""

@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from qa.cloud_mocks.drives import Disk
+from qa.cloud_mocks.vmware import Hypervisor
+from services.config.sources import vmware_rpc
 from services.config.sources.system import Drive, System
 
 MAC = "52:54:00:12:34:56"
@@ -24,7 +26,7 @@ class FakeSystem(System):
         variables: Mapping[str, str] | None = None,
     ) -> None:
         self._base = base
-        self._variables = variables
+        self.variables = None if variables is None else dict(variables)
         self._disks = dict(disks or {})
         super().__init__(str(base / "root"), self._fake_mount)
         fields = {f"/sys/class/dmi/id/{name}": text for name, text in (firmware or {}).items()}
@@ -38,8 +40,13 @@ class FakeSystem(System):
 
     def guestinfo(self) -> Callable[[str], str] | None:
         """Return a lookup function for the fake guestinfo variables, if there are any."""
-        variables = self._variables
+        variables = self.variables
         return None if variables is None else lambda name: variables.get(name, "")
+
+    def set_guestinfo(self, name: str, value: str) -> None:
+        """Set a variable through the mock of the hypervisor."""
+        assert self.variables is not None
+        vmware_rpc.set_variable(Hypervisor(self.variables), name, value)
 
     def addresses(self) -> dict[str, str]:
         """Return no addresses, because the fake interfaces exist only as files."""

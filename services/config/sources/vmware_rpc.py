@@ -81,6 +81,16 @@ def variables(call: Call) -> Callable[[str], str]:
     return value
 
 
+def set_variable(call: Call, name: str, value: str) -> None:
+    """Set a `guestinfo` variable to a value that is not empty. Raises SourceError."""
+    response = send_rpc(call, f"info-set guestinfo.{name} {value}".encode())
+    status, _, reason = response.rstrip(b"\0").partition(b" ")
+    if status != b"1":
+        raise SourceError(
+            f"VMware refused to set guestinfo.{name}: {reason.decode(errors='replace')}"
+        )
+
+
 def send_rpc(call: Call, message: bytes) -> bytes:
     """Send an RPC message to the hypervisor and return the response.
 
@@ -99,7 +109,7 @@ def send_rpc(call: Call, message: bytes) -> bytes:
                     _exchange(call, (_CLOSE, 0), channel)
         except InterruptedError:  # the VM was checkpointed or migrated
             continue
-    raise SourceError("VMware interrupted every attempt to read a guestinfo variable")
+    raise SourceError("VMware interrupted every attempt to access a guestinfo variable")
 
 
 def _exchange(call: Call, request: tuple[int, int], channel: tuple[int, int, int]) -> list[int]:
