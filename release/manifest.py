@@ -16,7 +16,8 @@ the channel, because a promotion republishes the same bytes.
 
 The `kind` of an artifact is a short word. Updates rely on two kinds, which must each occur exactly
 once: `slot` (the root file system with its dm-verity hash tree) and `uki` (the signed unified
-kernel image).
+kernel image). Any number of artifacts may be of the kind `sysext`: a system extension, whose file
+name ends in `<version>-<extension>.raw`.
 
 To publish a release, call:
 
@@ -55,6 +56,7 @@ class Kind(enum.StrEnum):
 
     SLOT = "slot"
     UKI = "uki"
+    SYSEXT = "sysext"
 
 
 @dataclass(frozen=True, slots=True, order=True)

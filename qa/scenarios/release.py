@@ -1,20 +1,21 @@
 """Derive a second release from a built one in seconds, without rebuilding.
 
-The derived release has the same file system but a different dm-verity salt, and therefore a
-different root hash and partition UUID. Its UKI is patched in place with strings of the same length.
-Patching invalidates the UKI's signature, which matters only under Secure Boot.
+The derived release has a different dm-verity salt, and therefore a different root hash and
+partition UUID. Its UKI, its os-release file and the level of its extensions are patched in place,
+with strings of the same length. Patching invalidates the UKI's signature, which matters only under
+Secure Boot.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
-import os
-import shutil
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from uuid import UUID
 
+from qa.scenarios.extension import with_level
 from services.lib.disk import verity
 from services.lib.version import Version, parse_version
 
@@ -23,7 +24,7 @@ _TREE_UUID = UUID("6f1a3c2e-8d57-5b5c-a2f6-0d3d1d0f7a11")
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """A root slot image and the UKI that boots it."""
+    """A root slot image, the UKI that boots it, and its system extensions by name."""
 
     version: Version
     slot: Path
@@ -31,6 +32,7 @@ class Release:
     root_hash: str
     salt: str
     erofs_bytes: int
+    extensions: Mapping[str, Path] = field(default_factory=dict)
 
     @property
     def partition(self) -> UUID:
@@ -38,8 +40,8 @@ class Release:
         return UUID(self.root_hash[:32])
 
     @classmethod
-    def load(cls, directory: Path) -> Release:
-        """Load the release from a build's output directory."""
+    def load(cls, directory: Path, extensions: Mapping[str, Path] | None = None) -> Release:
+        """Load the release from a build's output directory, and add built extensions to it."""
         slot_info = json.loads((directory / "slot.json").read_text(encoding="utf-8"))
         uki_info = json.loads((directory / "uki.json").read_text(encoding="utf-8"))
         return cls(
@@ -49,26 +51,32 @@ class Release:
             root_hash=slot_info["root_hash"],
             salt=slot_info["salt"],
             erofs_bytes=slot_info["erofs_bytes"],
+            extensions=extensions or {},
         )
 
     def derive(self, directory: Path, version: Version | None = None) -> Release:
-        """Derive a release with the same files, and write its slot image to `directory`.
+        """Derive a release with the same files, and write its images to `directory`.
+
+        A version with another BUILD has another SYSEXT_LEVEL, and gets its own extensions.
 
         Raises:
             ValueError: `version` differs in length from this release's version.
         """
         version = version or self.version
         slot = directory / f"{version}.slot"
-        shutil.copyfile(self.slot, slot)
-        os.truncate(slot, self.erofs_bytes)
+        with self.slot.open("rb") as source:
+            slot.write_bytes(_relabelled(source.read(self.erofs_bytes), self.version, version))
         salt = hashlib.shake_256(f"{self.salt} {version}".encode()).digest(len(self.salt) // 2)
         tree = verity.append(slot, salt, _TREE_UUID)
         uki = retarget_uki(self.uki, self, tree.root_hash, tree.salt)
         if version != self.version:
             uki = _patched(uki, str(self.version), str(version))
-        return replace(
-            self, version=version, slot=slot, uki=uki, root_hash=tree.root_hash, salt=tree.salt
-        )
+        extensions = dict(self.extensions)
+        if version.build != self.version.build:
+            for name, image in self.extensions.items():
+                extensions[name] = directory / f"{version}-{name}.raw"
+                with_level(image, extensions[name], self.version.build, version.build)
+        return Release(version, slot, uki, tree.root_hash, tree.salt, self.erofs_bytes, extensions)
 
 
 def adjacent_versions(version: Version) -> tuple[Version, Version | None]:
@@ -96,6 +104,18 @@ def retarget_uki(uki: bytes, old: Release, root_hash: str, salt: str) -> bytes:
     for before, after in replacements:
         uki = _patched(uki, before, after)
     return uki
+
+
+def _relabelled(erofs: bytes, old: Version, new: Version) -> bytes:
+    """Return a root file system with another version in its os-release file.
+
+    LZ4 stores the version once, as a literal. VERSION_ID, SYSEXT_LEVEL and the other fields refer
+    to it, and so change with it.
+    """
+    before, after = (f'VERSION="{version}'.encode() for version in (old, new))
+    if len(before) != len(after):
+        raise ValueError(f"{new} differs in length from {old}")
+    return erofs.replace(before, after)
 
 
 def _patched(uki: bytes, before: str, after: str) -> bytes:

@@ -10,7 +10,7 @@ from pathlib import Path
 from qa.scenarios.release import Release
 from release.delta.sandboxed import generate_delta
 from release.keys import KeyDirectory
-from release.manifest import Manifest, Policy, describe_file
+from release.manifest import Kind, Manifest, Policy, describe_file
 from release.manifest import Release as Published
 from release.repository import Repository, add
 from release.repository.deltas import DeltaGenerator
@@ -20,7 +20,9 @@ CHANNEL = "alpha"
 
 
 def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path) -> Repository:
-    """Publish the releases' root slots and UKIs, and deltas between them, in a new repository.
+    """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
+
+    A later call with the same directory adds releases to that repository.
 
     Raises:
         ReleaseError: the keys cannot sign for the channel.
@@ -34,8 +36,11 @@ def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path) ->
         slot, kernel = folder / f"{name}.root", folder / f"{name}.efi"
         shutil.copyfile(release.slot, slot)
         kernel.write_bytes(release.uki)
-        artifacts = (describe_file(slot, "slot"), describe_file(kernel, "uki"))
-        (folder / MANIFEST).write_bytes(Manifest(release.version, artifacts).encode())
+        artifacts = [describe_file(slot, Kind.SLOT), describe_file(kernel, Kind.UKI)]
+        for extension, image in release.extensions.items():
+            copy = shutil.copyfile(image, folder / f"{name}-{extension}.raw")
+            artifacts.append(describe_file(copy, Kind.SYSEXT))
+        (folder / MANIFEST).write_bytes(Manifest(release.version, tuple(artifacts)).encode())
         add(
             repository,
             Published(release.version, folder, allow_hardlink=True),
