@@ -11,10 +11,12 @@ IMAGE_SERVICES = (
     "services/config",
     "services/etcd/ctl",
     "services/etcd/server",
+    "services/etcmerge",
     "services/fleet/agent",
     "services/fleet/ctl",
     "services/update/agent",
     "services/update/ctl",
+    "services/update/extensions",
 )
 """The Python packages that every brand's image ships, together with their imports."""
 

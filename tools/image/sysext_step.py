@@ -16,7 +16,7 @@ any library of the OS image, so its SYSEXT_LEVEL ties it to the release that it 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from uuid import UUID
@@ -74,7 +74,9 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
     if name in step.inputs:
         source = step.inputs[name]
-        apply.overlay(tree, from_directory(source / "overlay", "overlay"))
+        overlay = list(from_directory(source / "overlay", "overlay"))
+        divert(tree, overlay, name)
+        apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
             apply.apply_tree_config(tree, config.parse(textfile.read(links), f"{name}/tree.toml"))
     brand = load_brand(step.inputs["brand"])
@@ -93,6 +95,17 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
         )
     check_merged(tree, {path: entry.node for path, entry in present.items()}, name)
     return tree
+
+
+def divert(tree: dict[str, Node], overlay: Iterable[Node], name: str) -> None:
+    """Move each program in /usr/bin that the overlay replaces to /usr/libexec/<name>.
+
+    The overlay's file can then be a wrapper of the package's program.
+    """
+    for node in overlay:
+        folder, _, program = node.path.rpartition("/")
+        if folder == "usr/bin" and node.path in tree:
+            apply.overlay(tree, [replace(tree[node.path], path=f"usr/libexec/{name}/{program}")])
 
 
 def release_file(name: str, system: str, level: int) -> Node:

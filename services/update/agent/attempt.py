@@ -5,8 +5,9 @@ from __future__ import annotations
 import datetime
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -22,6 +23,8 @@ from services.update.agent.preview import Preview, compare
 from services.update.agent.request import UpdateRequest
 from services.update.agent.status import Operation
 from services.update.errors import NotOfferedError
+from services.update.extensions import follow
+from services.update.extensions.host import Host
 
 WORK = Path("/var/lib/strake/update")
 _MACHINE_ID = Path("/etc/machine-id")
@@ -52,42 +55,54 @@ class Repository:
     now: datetime.datetime | None = None
 
 
-def attempt(machine: Machine, request: UpdateRequest, repository: Repository) -> Outcome:
+def attempt(
+    machine: Machine, request: UpdateRequest, repository: Repository, extensions: Host | None = None
+) -> Outcome:
     """Stage the release that this machine should run, so that it boots next.
 
-    If the staged release has been withdrawn since it was installed, it is cancelled.
+    A staged release is cancelled if it has since been withdrawn, or if an extension that was added
+    since would not load under it.
+
+    Args:
+        extensions: the host whose system extensions follow the update, or None to ignore them.
 
     Raises:
         StrakeError: nothing was installed.
     """
-    with _check_channel(machine, request, repository) as check:
+    with _check_channel(machine, request, repository, extensions, adopt=True) as check:
         if check.cancel_staged:
             cancel_staged(machine)
+        if check.held is not None:
+            raise check.held
         offer = check.choice.offer
         if offer is None:
             outcome = Outcome(check.next_boot_version, check.choice.why)
         else:
-            job = _Job(machine, check.session, request, offer, repository.work)
-            outcome = job.install(check.choice)
+            outcome = _Job(machine, check, request, offer, repository.work).install(check.choice)
         clear(repository.work)
+        if check.extensions is not None:
+            check.extensions.tidy(machine.previous)
         return outcome
 
 
-def preview(machine: Machine, request: UpdateRequest, repository: Repository) -> Preview:
+def preview(
+    machine: Machine, request: UpdateRequest, repository: Repository, extensions: Host | None = None
+) -> Preview:
     """Describe what `attempt` would do, without changing the machine.
 
     Raises:
         StrakeError: the repository fails verification, or does not have the requested release.
     """
-    with _check_channel(machine, request, repository) as check:
+    with _check_channel(machine, request, repository, extensions, adopt=False) as check:
+        if check.held is not None:
+            return Preview(None, check.held.message, held=check.held.hint)
         session, offer, why = check.session, check.choice.offer, check.choice.why
         version = offer.version if offer else check.next_boot_version
         if version is None:
             return Preview(None, why)
         size, exact = 0, True
         if offer is not None:
-            job = _Job(machine, session, request, offer, repository.work)
-            size, exact = job.size()
+            size, exact = _Job(machine, check, request, offer, repository.work).size()
         try:
             packages = compare(session, request.channel, machine.version, version)
         except StrakeError as error:
@@ -101,49 +116,77 @@ class _CheckResult:
 
     Attributes:
         next_boot_version: the staged release, unless it is to be cancelled.
-        cancel_staged: whether the staged release must be cancelled, because it was withdrawn or
-            because the running version was requested.
+        cancel_staged: whether the staged release must be cancelled, because it was withdrawn,
+            it is held back, or the running version was requested.
+        held: the reason why the chosen release cannot be installed, if an extension holds it back.
     """
 
     session: trust.Session
     choice: ReleaseChoice
     next_boot_version: Version | None
     cancel_staged: bool
+    extensions: follow.Follower | None
+    held: follow.HeldError | None
 
 
 @contextmanager
 def _check_channel(
-    machine: Machine, request: UpdateRequest, repository: Repository
+    machine: Machine,
+    request: UpdateRequest,
+    repository: Repository,
+    host: Host | None,
+    *,
+    adopt: bool,
 ) -> Iterator[_CheckResult]:
     """Refresh the metadata and choose a release. The TUF session stays open inside the block."""
     state, requested = request.state, request.version
     request.report(Operation.CHECKING_FOR_UPDATE)
     root = repository.root.read_bytes()
-    now = repository.now or datetime.datetime.now(datetime.UTC)
-    with trust.session(repository.work / "trust", root, repository.source, now) as session:
+    with ExitStack() as stack:
+        survey = stack.enter_context(follow.surveyed(host, adopt=adopt)) if host else None
+        now = repository.now or datetime.datetime.now(datetime.UTC)
+        cache = repository.work / "trust"
+        session = stack.enter_context(trust.session(cache, root, repository.source, now))
+        extensions = follow.Follower(survey, session, request.channel) if survey else None
+
+        def obstacle(version: Version) -> follow.HeldError | None:
+            return extensions.obstacle(version) if extensions else None
+
         offered = session.channel(request.channel, machine.version, requested or state.pin)
         next_boot_version = machine.next_boot_version
         cancel = next_boot_version is not None and (
             requested == machine.version
             or (
                 next_boot_version > machine.version
-                and any(o.version == next_boot_version for o in offered.withdrawn)
+                and (
+                    any(o.version == next_boot_version for o in offered.withdrawn)
+                    or obstacle(next_boot_version) is not None
+                )
             )
         )
         next_boot_version = None if cancel else next_boot_version
         criteria = ReleaseCriteria(
-            machine.version, _machine_id(), state.pin, requested, state.failed, next_boot_version
+            machine.version,
+            _machine_id(),
+            state.pin,
+            requested,
+            state.failed,
+            next_boot_version,
+            request.settings.wariness,
         )
-        yield _CheckResult(session, choose(offered, criteria), next_boot_version, cancel)
+        choice = choose(offered, criteria)
+        held = obstacle(choice.offer.version) if choice.offer else None
+        yield _CheckResult(session, choice, next_boot_version, cancel, extensions, held)
 
 
-def roll_back(machine: Machine) -> Outcome:
+def roll_back(machine: Machine, extensions: Host | None = None) -> Outcome:
     """Make the release in the inactive slot boot next. This needs no network access.
 
     Raises:
         NotOfferedError: the inactive slot does not contain a complete release.
         NotMarkedGoodError: the running release is not marked good yet. If its health checks fail,
             the machine rolls back automatically.
+        HeldError: that release's build of an enabled extension is not on this machine.
     """
     disk = machine.read_disk_state()
     entry = disk.entry(disk.inactive.partition)
@@ -154,9 +197,13 @@ def roll_back(machine: Machine) -> Outcome:
             command="strakectl update --to VERSION",
         )
     previous = slots.Release(entry.version, entry.partition, entry.stem)
+    slots.next_step(disk, previous)  # raises if the running release is not marked good
+    warnings = follow.prepare_rollback(extensions, entry.version) if extensions else []
     while (step := slots.next_step(machine.read_disk_state(), previous)) is not None:
         machine.apply(step, Path(os.devnull), _no_write)
-    return Outcome(entry.version, f"{entry.version} is in the inactive slot")
+    return Outcome(
+        entry.version, "; ".join([f"{entry.version} is in the inactive slot", *warnings])
+    )
 
 
 class _Job:
@@ -165,7 +212,7 @@ class _Job:
     def __init__(
         self,
         machine: Machine,
-        session: trust.Session,
+        check: _CheckResult,
         request: UpdateRequest,
         offer: Offer,
         work: Path,
@@ -173,13 +220,15 @@ class _Job:
         self._machine = machine
         self._offer = offer
         self._report = request.report
+        self._extensions = check.extensions
         self._downloader = Downloader(
-            machine, session, request.channel, offer, work, self._report_progress
+            machine, check.session, request.channel, offer, work, self._report_progress
         )
 
     def size(self) -> tuple[int, bool]:
         """Return the download size in bytes, and whether it is exact or an upper bound."""
-        return self._downloader.size()
+        size, exact = self._downloader.size()
+        return size + (self._extensions.size(self._offer.version) if self._extensions else 0), exact
 
     def install(self, choice: ReleaseChoice) -> Outcome:
         """Install the release. An interrupted attempt is resumed from the state of the disk."""
@@ -193,16 +242,23 @@ class _Job:
             self._offer.uki.size,
             self._offer.slot.size,
         )
+        extensions = self._extensions
+        if extensions and slots.next_step(self._machine.read_disk_state(), release):
+            extensions.download(version, partial(self._report_progress, Operation.DOWNLOADING))
         while (step := slots.next_step(self._machine.read_disk_state(), release)) is not None:
             if isinstance(step, slots.DestructiveStep):
                 downloader.fetch_slot(verity)
+            elif extensions:
+                extensions.hand_over(version)
             if isinstance(step, slots.InstallUki):
                 self._report_progress(Operation.FINALIZING)
             self._machine.apply(
                 step, downloader.kernel, lambda device: downloader.write(verity, device)
             )
         self._report_progress(Operation.UPDATED_NEED_REBOOT)
-        return Outcome(version, choice.why, downloader.fetched)
+        return Outcome(
+            version, choice.why, downloader.fetched + (extensions.fetched if extensions else 0)
+        )
 
     def _report_progress(self, operation: Operation, progress: float = 0.0) -> None:
         size = self._offer.slot.size + self._offer.uki.size

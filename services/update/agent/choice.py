@@ -21,6 +21,8 @@ class ReleaseCriteria:
         requested: a version that the user requested explicitly. It overrides the pin.
         failed: versions that failed to boot on this machine or were rolled back.
         next_boot_version: the version in the inactive slot, if it boots next.
+        wariness: Zincati's `rollout_wariness`, from 0 (first) to 1 (last). It replaces the
+            machine's own place in a phased rollout.
     """
 
     running: Version
@@ -29,6 +31,7 @@ class ReleaseCriteria:
     requested: Version | None = None
     failed: Collection[Version] = ()
     next_boot_version: Version | None = None
+    wariness: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +67,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     for offer in newer:
         if offer.version in criteria.failed:
             why = f"{offer.version} previously failed on this machine: waiting for a newer release"
-        elif not in_rollout(criteria.machine_id, offer):
+        elif not in_rollout(criteria.machine_id, offer, criteria.wariness):
             why = (
                 f"{offer.version} is rolled out to {offer.rollout}% of machines,"
                 " which do not include this machine yet"
@@ -74,8 +77,10 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     return ReleaseChoice(None, why)
 
 
-def in_rollout(machine_id: str, offer: Offer) -> bool:
+def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> bool:
     """Return whether a phased rollout includes a machine. The order differs per release."""
+    if wariness is not None:
+        return offer.rollout > 0 and offer.rollout / 100 >= wariness
     digest = hashlib.sha256(f"{machine_id} {offer.version}".encode()).digest()
     return int.from_bytes(digest[:4], "big") * 100 < offer.rollout << 32
 

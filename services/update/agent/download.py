@@ -24,13 +24,8 @@ from services.update.agent.status import Operation
 from services.update.agent.write_behind import OffsetWriter
 from services.update.delta import blocks, hashtree, uki
 from services.update.delta.hashtree import VerityParams
-from services.update.errors import IntegrityError, NoSpaceError, UpdateError
-
-RESERVED_BYTES = 64 << 20
-"""Bytes to keep free in `/var`, so that an update cannot starve a database there.
-
-The temporary files for rebuilding the UKI and compiling bytecode are smaller than this.
-"""
+from services.update.errors import IntegrityError, UpdateError
+from services.update.space import require_space
 
 _KERNEL, _DELTA, _BLOCKS = "kernel.efi", "difference", "blocks"
 
@@ -178,18 +173,22 @@ class Downloader:
         def progress(done: int, total: int) -> None:
             self._report(Operation.DOWNLOADING, done / total)
 
+        def download(fetch: blocks.Fetch, local: blocks.BlockSources) -> blocks.Plan:
+            plan = blocks.plan(verity, fetch, local, device)
+            self._check_free_space(plan.bytes)
+            blocks.download_missing(plan, fetch, local, progress)
+            return plan
+
         with self._block_sources() as local:
             try:
-                plan = blocks.plan(verity, part, local, device)
-            except trust.RangeNotSupportedError:
+                return download(part, local)
+            except trust.RangeNotSupportedError:  # possibly after some ranges were served
                 self._download_full_slot(target, local.fetched)
-                plan = blocks.plan(verity, _range_reader(local.fetched), local, device)
-            self._check_free_space(plan.bytes)
-            blocks.download_missing(plan, part, local, progress)
-        return plan
+                return download(_range_reader(local.fetched), local)
 
     def _download_full_slot(self, target: trust.Target, file: BinaryIO) -> None:
         """Download the entire slot image, for a server that does not support range requests."""
+        file.truncate(0)
         self._check_free_space(target.size)
         file.seek(0)
         for chunk in self._counted(self._session.stream(target)):
@@ -228,15 +227,7 @@ class Downloader:
             yield chunk
 
     def _check_free_space(self, size: int) -> None:
-        stats = os.statvfs(self._work)
-        free = stats.f_bavail * stats.f_frsize
-        needed = size + RESERVED_BYTES
-        if needed > free:
-            raise NoSpaceError(
-                f"{self._offer.version} needs {needed} bytes, {self._work} has {free}",
-                "check what uses the space",
-                command="sudo du -xh /var | sort -h | tail",
-            )
+        require_space(self._work, size, str(self._offer.version))
 
 
 def clear(work: Path) -> None:

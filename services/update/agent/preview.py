@@ -47,6 +47,7 @@ class Preview:
         size: the download size in bytes. It is an upper bound unless `exact` is set.
         packages: the package changes, or None if a package list is unavailable.
         unknown: the reason why `packages` is None.
+        held: if an extension holds a release back, what to do about it. `why` names it.
     """
 
     version: Version | None
@@ -55,6 +56,7 @@ class Preview:
     exact: bool = True
     packages: tuple[PackageChange, ...] | None = None
     unknown: str = ""
+    held: str = ""
 
     def as_json(self) -> dict[str, object]:
         """Return the output of `--dry-run --json`. Every update requires a reboot."""
@@ -67,6 +69,7 @@ class Preview:
             "restart": self.version is not None,
             "packages": listed,
             "unknown": self.unknown or None,
+            "held": self.held or None,
         }
 
 

@@ -82,6 +82,7 @@ def test_json_output() -> None:
         "restart": False,
         "packages": None,
         "unknown": None,
+        "held": None,
     }
     found = Preview(TWO, "newest", 5, packages=(PackageChange("new", "", "2"),)).as_json()
     assert json.loads(json.dumps(found))["packages"] == [

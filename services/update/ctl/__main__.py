@@ -1,4 +1,4 @@
-"""The update commands of `strakectl`: update, rollback, pin, unpin, history and status."""
+"""Commands of `strakectl`: update, rollback, pin, unpin, history, status and extension."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Any
 
 from services.lib.errors import StrakeError
@@ -13,7 +14,7 @@ from services.update.agent import status
 from services.update.agent.engine import utc_now
 from services.update.agent.service import CONTROL
 from services.update.agent.status import Operation
-from services.update.ctl import preview, show
+from services.update.ctl import extension, preview, show
 from services.update.ctl.call import LegacyStatus, call, connect
 
 
@@ -43,6 +44,7 @@ def parser() -> argparse.ArgumentParser:
     command("history", "list past updates and their results")
     state = command("status", "show the running version, any staged update and the last error")
     state.add_argument("--json", action="store_true", help="print the status as JSON")
+    extension.add_arguments(command("extension", "list, enable and disable system extensions"))
     return result
 
 
@@ -68,6 +70,10 @@ def run(args: argparse.Namespace) -> None:
             print(f"pinned; install it now with: sudo strakectl update --to {args.version}")
         case "unpin":
             _call_agent("Unpin")
+        case "extension":
+            with closing(_ProgressLine()) as line:
+                text = extension.run(args, line.show)
+            print(text)
 
 
 def _update(args: argparse.Namespace) -> None:
@@ -89,12 +95,8 @@ def _update(args: argparse.Namespace) -> None:
 
 def _call_agent(method: str, signature: str = "", *body: object) -> tuple[Any, ...]:
     """Call a method of the agent, and show its progress on the terminal."""
-    line = _ProgressLine()
-    with connect() as connection:
-        try:
-            return call(connection, CONTROL, method, signature, body, line)
-        finally:
-            line.clear()
+    with connect() as connection, closing(_ProgressLine()) as line:
+        return call(connection, CONTROL, method, signature, body, line)
 
 
 class _ProgressLine:
@@ -105,11 +107,16 @@ class _ProgressLine:
 
     def __call__(self, status: LegacyStatus) -> None:
         _, progress, operation, version, _ = status
-        if operation == Operation.DOWNLOADING and sys.stderr.isatty():
-            self._shown = True
-            print(f"\r{version}: {progress:4.0%}", end="", file=sys.stderr, flush=True)
+        if operation == Operation.DOWNLOADING:
+            self.show(version, progress)
 
-    def clear(self) -> None:
+    def show(self, what: str, progress: float) -> None:
+        """Show the progress of a download, from 0 to 1."""
+        if sys.stderr.isatty():
+            self._shown = True
+            print(f"\r{what}: {progress:4.0%}", end="", file=sys.stderr, flush=True)
+
+    def close(self) -> None:
         """Erase the progress line."""
         if self._shown:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)

@@ -12,6 +12,8 @@ _MAX_LISTED = 4
 
 def as_text(preview: Mapping[str, Any]) -> str:
     """Format the new version, the download size and the package changes as text."""
+    if preview.get("held"):
+        return f"{preview['why']}\nhint: {preview['held']}"
     if not preview["version"]:
         return str(preview["why"])
     return "\n".join(_lines(preview))

@@ -129,7 +129,7 @@ def download_missing(plan: Plan, fetch: Fetch, local: BlockSources, progress: Pr
     progress(done, total)
     for first, count in plan.missing:
         at = first
-        for block in _blocks(fetch(first * BLOCK, count * BLOCK)):
+        for block in whole_blocks(fetch(first * BLOCK, count * BLOCK)):
             leaf = plan.leaves[at * DIGEST : (at + 1) * DIGEST]
             if plan.verity.digest(block) != leaf:
                 raise IntegrityError(
@@ -172,7 +172,8 @@ def _digests(slot: BinaryIO, verity: VerityParams, blocks: int) -> Iterator[byte
         yield from verity.digests(data[: len(data) // BLOCK * BLOCK])
 
 
-def _blocks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def whole_blocks(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Regroup chunks of any size into blocks. An incomplete last block is dropped."""
     rest = b""
     for chunk in chunks:
         rest += chunk

@@ -1,0 +1,127 @@
+"""Make systemd load the enabled extensions now, and switch between podman and Docker Engine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from services.update.extensions.follow import SELECT_UNIT
+from services.update.extensions.host import DOCKER, RUN, SYSEXT, ExtensionError, Host
+from services.update.extensions.store import Store
+from services.update.extensions.survey import Survey
+
+_CHECK = "/usr/lib/strake/check-extensions"
+_SERVICE, _SOCKET = "docker.service", "docker.socket"
+_SETUP = (("sysusers.d", ("systemd-sysusers",)), ("tmpfiles.d", ("systemd-tmpfiles", "--create")))
+"""Directories in /usr/lib whose files take effect at boot, and the programs that apply them."""
+
+
+def activate(host: Host, *, replaced: bool = False) -> None:
+    """Merge the downloaded extensions and unmerge the disabled ones. `replaced` forces a merge.
+
+    Raises:
+        StrakeError: systemd failed, or did not load a downloaded extension.
+    """
+    survey, store = Survey.take(host), Store(host)
+    own = [image for image in survey.own if image.kind is SYSEXT]
+    ready = {name for name in survey.managed if store.has(survey.running, name)}
+    lacking = {name for name in ready if not host.is_loaded(name)}
+    surplus = host.merged() - survey.managed - {image.name for image in own}
+    keeps_engine = DOCKER in survey.managed or any(
+        image.release and image.release.name == DOCKER for image in own
+    )
+    with ExitStack() as stack:
+        stack.callback(host.run, _CHECK, check=False)
+        if DOCKER in lacking and not host.path("/usr/sbin/dockerd").exists():
+            stack.enter_context(_switching_to_engine(host))
+        elif not keeps_engine and (host.is_loaded(DOCKER) or _is_flagged(host)):
+            stack.enter_context(_switching_to_podman(host))
+        host.run("systemctl", "restart", SELECT_UNIT)
+        if lacking or surplus or replaced:
+            _merge(host)
+    for name in sorted(ready):
+        if not host.is_loaded(name):
+            raise ExtensionError(
+                f"the extension {name} is enabled and downloaded, but systemd did not load it",
+                "check the log",
+                command="journalctl -b -u systemd-sysext",
+            )
+
+
+def _merge(host: Host) -> None:
+    before = [set(host.path(f"/usr/lib/{name}").glob("*.conf")) for name, _ in _SETUP]
+    # A failure shows as an extension that is not loaded, which the caller reports.
+    host.run("systemctl", "reload-or-restart", "systemd-sysext.service", check=False)
+    host.run("systemctl", "daemon-reload")
+    for (name, program), old in zip(_SETUP, before, strict=True):
+        if new := set(host.path(f"/usr/lib/{name}").glob("*.conf")) - old:
+            host.run(*program, *sorted(path.name for path in new), check=False)
+
+
+@contextmanager
+def _switching_to_engine(host: Host) -> Iterator[None]:
+    """Stop podman's stand-ins for Docker's units, and afterwards start the real ones."""
+    failed = _property(host, _SERVICE, "ActiveState") == "failed"
+    stopped = _stop(host, _SERVICE, _SOCKET, "docker-socket.service")
+    yield
+    if not host.is_loaded(DOCKER):
+        return
+    waiting = [_SERVICE, *_never_started(host)] if failed else []
+    host.run("systemctl", "start", _SOCKET, check=False)
+    host.run("systemctl", "restart", "--no-block", "docker-restart.service", check=False)
+    _start(host, [*stopped, *waiting])
+
+
+@contextmanager
+def _switching_to_podman(host: Host) -> Iterator[None]:
+    """Stop Docker Engine, and afterwards give its socket and its users back to podman."""
+    stopped = _stop(host, _SERVICE, "containerd.service")
+    yield
+    # The extension upholds the socket, and a client may have started the service again.
+    _stop(host, _SERVICE, _SOCKET, "containerd.service")
+    socket = host.path("/run/docker.sock")
+    socket.unlink(missing_ok=True)
+    socket.symlink_to("/run/podman/podman.sock")
+    _start(host, stopped)
+
+
+def _stop(host: Host, *units: str) -> list[str]:
+    """Stop the units that are active. Return docker.service and its users, if it was among them.
+
+    Stopping an inactive unit would cancel the start job that waits for this program at boot.
+    """
+    active = [unit for unit in units if _property(host, unit, "ActiveState") == "active"]
+    users = [unit for unit in _users(host) if _property(host, unit, "ActiveState") == "active"]
+    if active:
+        host.run("systemctl", "stop", *active)
+    return [_SERVICE, *users] if _SERVICE in active else []
+
+
+def _start(host: Host, units: list[str]) -> None:
+    if units:
+        host.run("systemctl", "start", "--no-block", "--", *units, check=False)
+
+
+def _users(host: Host) -> list[str]:
+    return [
+        *_property(host, _SERVICE, "RequiredBy").split(),
+        *_property(host, _SERVICE, "BoundBy").split(),
+    ]
+
+
+def _never_started(host: Host) -> list[str]:
+    """Return the units that the boot wanted, but left out because docker.service failed."""
+    return [
+        unit
+        for unit in _users(host)
+        if _property(host, unit, "WantedBy")
+        and _property(host, unit, "InactiveExitTimestampMonotonic") == "0"
+    ]
+
+
+def _is_flagged(host: Host) -> bool:
+    return host.path(f"{RUN}/enabled/{DOCKER}").exists()
+
+
+def _property(host: Host, unit: str, name: str) -> str:
+    return host.run("systemctl", "show", "--value", f"--property={name}", "--", unit, check=False)

@@ -1,0 +1,71 @@
+"""Take over published builds that were copied into systemd's directories by hand.
+
+Such an extension becomes enabled. Its image moves into the store, as the build of the running
+release or of the release in the other slot. Between any two steps, a release that does not know
+the store still finds the image that it had.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+
+from services.lib import files
+from services.lib.version import Version
+from services.update.extensions import lists
+from services.update.extensions.images import Image
+from services.update.extensions.store import Store
+from services.update.extensions.survey import Survey, copied_extension
+
+
+def adopt(survey: Survey, other: Version | None) -> Iterator[str]:
+    """Adopt the survey's copies, and yield a message for each. Raises OSError.
+
+    Args:
+        other: the release in the other slot, if it is known.
+    """
+    host, running = survey.host, survey.running
+    store = Store(host)
+    for image in sorted(survey.copies, key=_level, reverse=True):
+        name = copied_extension(host, image)
+        if name not in survey.managed:
+            continue
+        if name not in lists.load(host).enabled:
+            lists.add(host, name, lists.ADOPTED)
+        versions = _releases(_level(image), survey, other)
+        for version in versions:
+            if not store.has(version, name):
+                store.put(image.content, version, name)
+        _replace(store, image, name, other if other in versions else None)
+        yield f"adopted {image.path} as the extension {name} of {' and '.join(map(str, versions))}"
+    if other is not None:
+        store.link_fallbacks(survey.managed, running, other)
+
+
+def _releases(level: int, survey: Survey, other: Version | None) -> list[Version]:
+    """Return the releases that load a build of a level, or else the first release of that level."""
+    found = [other] if other is not None and other.build == level else []
+    if str(level) == survey.system.get("SYSEXT_LEVEL"):
+        found.append(survey.running)
+    return found or [Version(level, 0, 0)]
+
+
+def _replace(store: Store, image: Image, name: str, fallback: Version | None) -> None:
+    """Remove the copy, and leave a fallback link to the build of `fallback` in its place."""
+    link, path = store.fallback_link(name), image.path
+    if not os.path.lexists(path) or store.owns(path):
+        return
+    if fallback is not None:
+        # Two names for one image would make systemd merge it twice. /etc is another file system.
+        with suppress(OSError):
+            if not os.path.lexists(link):
+                path = path.rename(link)
+        store.link_fallback(name, fallback)
+    if not store.owns(path):
+        path.unlink()
+        files.sync_directory(path.parent)
+
+
+def _level(image: Image) -> int:
+    return int(image.release.fields["SYSEXT_LEVEL"]) if image.release else 0

@@ -1,0 +1,57 @@
+"""The work of the boot that needs Python: after a change of the lists, and after an update."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+
+from services.lib.errors import StrakeError
+from services.lib.version import Version
+from services.update.agent import status
+from services.update.extensions.adopt import adopt
+from services.update.extensions.host import RUN, Host
+from services.update.extensions.matching import os_release_of
+from services.update.extensions.store import Store
+from services.update.extensions.survey import Survey
+
+
+def prepare(host: Host) -> frozenset[str]:
+    """Adopt copied images, delete disabled builds, and return the extensions to select.
+
+    In the trial boot of a newer release, also note which of the owner's extensions it does not
+    load. The agent that installed it may not have checked that.
+
+    Raises:
+        StrakeError: a list cannot be read. Nothing was changed.
+    """
+    store, run = Store(host), host.path(RUN)
+    run.mkdir(parents=True, exist_ok=True)
+    survey = Survey.take(host)
+    other = _other_release(host, survey.running)
+    try:
+        with store.locked():
+            survey = Survey.take(host)
+            store.note_selects(survey.running)
+            for message in adopt(survey, other) if survey.copies else ():
+                print(message, file=sys.stderr)
+                (run / "adopted").touch()
+            store.retain_names(survey.managed)
+    except OSError as error:
+        print(f"<3>the extensions cannot be rearranged: {error}", file=sys.stderr)
+    for note in survey.lists.notes:
+        print(f"<4>{note}", file=sys.stderr)
+    lost = ""
+    if host.on_trial() and other is not None and other < survey.running:
+        for loss in survey.losses(os_release_of(other, survey.system), survey.system):
+            lost += f"Extension {loss.image.path} does not load under this release: {loss.why}\n"
+    (run / "lost").write_text(lost)
+    return survey.managed
+
+
+def _other_release(host: Host, running: Version) -> Version | None:
+    """Return the release in the other slot according to the history. /boot is not mounted yet."""
+    with suppress(StrakeError):
+        for entry in status.load(host.path(str(status.STATE))).history[-1:]:
+            if running in (entry.version, entry.previous):
+                return entry.previous if entry.version == running else entry.version
+    return None

@@ -1,0 +1,188 @@
+"""Download the extensions that a release publishes, and verify them against the TUF metadata."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from services.lib import trust
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import target_path
+from services.lib.version import Version
+from services.update.delta import image_blocks
+from services.update.delta.blocks import Fetch
+from services.update.errors import IntegrityError, NotOfferedError
+from services.update.extensions.store import Store
+from services.update.space import require_space
+
+_KIND = "sysext"
+_MAX_SOURCES = 2
+"""The number of local builds in which blocks are looked up. Each costs about 7 MB of memory."""
+_SYNC_BYTES = 8 << 20
+"""Written data is synced in steps of this size, because dirty pages count as the agent's memory."""
+
+
+class Fetcher:
+    """The downloader of extensions. The caller holds the store's lock.
+
+    Attributes:
+        fetched: the number of bytes downloaded so far.
+    """
+
+    def __init__(self, store: Store, session: trust.Session, channel: str) -> None:
+        self.fetched = 0
+        self._store = store
+        self._session = session
+        self._channel = channel
+        self._published: dict[Version, dict[str, trust.Target]] = {}
+
+    def published(self, version: Version) -> dict[str, trust.Target]:
+        """Return the extensions of a release, by name.
+
+        Raises:
+            NotOfferedError: no channel of the repository has the release.
+            StrakeError: the metadata or the manifest cannot be downloaded or verified.
+        """
+        if version not in self._published:
+            self._published[version] = dict(self._extensions(self._channel_with(version), version))
+        return self._published[version]
+
+    def size(self, version: Version, name: str) -> int:
+        """Return the number of bytes that `fetch` would download for a published extension."""
+        target, before = self.published(version)[name], self.fetched
+        if self._identical(name, target) is not None:
+            return 0
+        with suppress(trust.RangeNotSupportedError, IntegrityError):
+            with self._sources(version, name) as sources:
+                plan = image_blocks.plan(self._ranges(target), target.size, sources)
+            return self.fetched - before + plan.bytes
+        return target.size
+
+    def fetch(
+        self, version: Version, name: str, progress: Callable[[float], None] = lambda _: None
+    ) -> bool:
+        """Make the store hold the published build of an extension. Return whether it changed.
+
+        Raises:
+            NoSpaceError: /var has no room for it.
+            StrakeError: the download or its verification failed. The next call resumes it.
+        """
+        store, target = self._store, self.published(version)[name]
+        same = self._identical(name, target, version)
+        changed = same != store.file(version, name)
+        if same is None:
+            store.create(version)
+            part = store.file(version, name, "raw.part")
+            self._download(version, name, part, progress)
+            store.commit(part, version, name)
+        elif changed:
+            store.put(same, version, name)
+        store.note(version, name, "sha256", f"{target.sha256}\n")
+        return changed
+
+    def _channel_with(self, version: Version) -> str:
+        """Return a channel that has a release. After a change of channel, it is another one."""
+        for channel in dict.fromkeys((self._channel, *self._session.channel_names())):
+            with suppress(trust.NotFoundError, trust.TestKeyError):
+                if self._session.channel(channel).offer(version) is not None:
+                    return channel
+        raise NotOfferedError(
+            f"the repository does not offer {version}, so its extensions cannot be downloaded",
+            "update to a release that it offers",
+            command="sudo strakectl update",
+        )
+
+    def _extensions(self, channel: str, version: Version) -> Iterator[tuple[str, trust.Target]]:
+        targets = {each.path: each for each in self._session.files(channel, version)}
+        path = target_path(channel, version, MANIFEST)
+        manifest = self._session.find(path)
+        if manifest is None:
+            raise IntegrityError(f"the repository metadata does not list {path}")
+        try:
+            for artifact in json.loads(self._session.read(manifest))["artifacts"]:
+                if artifact["kind"] == _KIND:
+                    name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(".raw")
+                    yield name, targets[target_path(channel, version, artifact["name"])]
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise IntegrityError(f"{path} is not a valid manifest: {error}") from error
+
+    def _identical(
+        self, name: str, target: trust.Target, first: Version | None = None
+    ) -> Path | None:
+        """Return a local build that has the signed digest, preferably that of release `first`."""
+        versions = sorted(self._store.versions(name), key=lambda each: each != first)
+        paths = (self._store.file(each, name) for each in versions)
+        return next((path for path in paths if trust.matches_target(path, target)), None)
+
+    def _download(
+        self, version: Version, name: str, part: Path, progress: Callable[[float], None]
+    ) -> None:
+        target = self.published(version)[name]
+        allocated = part.stat().st_blocks * 512 if part.exists() else 0
+        require_space(
+            part.parent, max(0, target.size - allocated), f"the extension {name} of {version}"
+        )
+        with suppress(trust.RangeNotSupportedError, IntegrityError):
+            self._download_blocks(version, name, part, progress)
+            if trust.matches_target(part, target):
+                return
+        try:
+            with part.open("wb") as file:
+                step = _pacer(file, lambda: progress(file.tell() / target.size))
+                for chunk in self._counted(self._session.stream(target)):
+                    file.write(chunk)
+                    step(len(chunk))
+        except BaseException:
+            part.unlink(missing_ok=True)
+            raise
+
+    def _download_blocks(
+        self, version: Version, name: str, part: Path, progress: Callable[[float], None]
+    ) -> None:
+        """Build the image from local blocks, and download only the others."""
+        target = self.published(version)[name]
+        ranges, resumed = self._ranges(target), part.exists()
+        with self._sources(version, name) as sources:
+            plan = image_blocks.plan(ranges, target.size, sources)
+            total, before = max(1, plan.bytes), self.fetched
+            with part.open("r+b" if resumed else "w+b") as file:
+                file.truncate(target.size)
+                step = _pacer(file, lambda: progress((self.fetched - before) / total))
+                image_blocks.write(plan, ranges, file, step)
+
+    @contextmanager
+    def _sources(self, version: Version, name: str) -> Iterator[list[BinaryIO]]:
+        """Open the newest local builds of an extension, and any interrupted download."""
+        store = self._store
+        paths = [store.file(each, name) for each in store.versions(name)[-_MAX_SOURCES:]]
+        paths.append(store.file(version, name, "raw.part"))
+        with ExitStack() as stack:
+            yield [stack.enter_context(path.open("rb")) for path in paths if path.exists()]
+
+    def _ranges(self, target: trust.Target) -> Fetch:
+        return lambda start, length: self._counted(self._session.part(target, start, length))
+
+    def _counted(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        for chunk in chunks:
+            self.fetched += len(chunk)
+            yield chunk
+
+
+def _pacer(file: BinaryIO, report: Callable[[], None]) -> Callable[[int], None]:
+    """Return a callback for written bytes, which reports progress and syncs at intervals."""
+    unsynced = 0
+
+    def step(size: int) -> None:
+        nonlocal unsynced
+        unsynced += size
+        if unsynced >= _SYNC_BYTES:
+            unsynced = 0
+            file.flush()
+            os.fdatasync(file.fileno())
+        report()
+
+    return step

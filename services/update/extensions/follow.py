@@ -1,0 +1,171 @@
+"""The update agent's part: an update carries the extensions along, or does not happen."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+
+from services.lib import trust
+from services.lib.errors import StrakeError
+from services.lib.version import Version
+from services.update.extensions.fetch import Fetcher
+from services.update.extensions.host import ExtensionError, Host
+from services.update.extensions.matching import os_release_of
+from services.update.extensions.store import Store
+from services.update.extensions.survey import Loss, Survey, copied_extension
+
+SELECT_UNIT = "strake-extensions-select.service"
+
+
+class HeldError(ExtensionError):
+    """A release is not installed, because an extension would stop loading."""
+
+
+@contextmanager
+def surveyed(host: Host, *, adopt: bool) -> Iterator[Survey]:
+    """Lock the store and yield a survey. With `adopt`, copied images are adopted first."""
+    if adopt and Survey.take(host).copies:
+        with suppress(StrakeError):  # Copies count as enabled even if they stay where they are.
+            host.run("systemctl", "restart", SELECT_UNIT)
+    with Store(host).locked():
+        yield Survey.take(host)
+
+
+class Follower:
+    """The extensions' side of one update attempt. The caller holds the store's lock."""
+
+    def __init__(self, survey: Survey, session: trust.Session, channel: str) -> None:
+        self._survey = survey
+        self._store = Store(survey.host)
+        self._fetcher = Fetcher(self._store, session, channel)
+
+    @property
+    def fetched(self) -> int:
+        """The number of bytes downloaded so far."""
+        return self._fetcher.fetched
+
+    def obstacle(self, version: Version) -> HeldError | None:
+        """Return the error that holds a release back, or None if it would load every extension."""
+        dropped = [
+            name
+            for name in _in_use(self._survey)
+            if not self._store.has(version, name) and name not in self._fetcher.published(version)
+        ]
+        losses = _losses(self._survey, version)
+        reasons = [f"it does not publish the extension {name}" for name in dropped]
+        reasons += [_describe(loss) for loss in losses]
+        advice = [
+            f"give up {name} with `sudo strakectl extension disable {name}`" for name in dropped
+        ]
+        advice += [
+            f"add a build of {loss.image.name} with {loss.needs} beside it, or remove it"
+            for loss in losses
+        ]
+        if not reasons:
+            return None
+        return HeldError(
+            f"{version} is held back: {'; '.join(reasons)}",
+            f"{'; '.join(advice)}; then update again",
+            command="sudo strakectl update",
+        )
+
+    def size(self, version: Version) -> int:
+        """Return the number of bytes that `download` would download."""
+        return sum(self._fetcher.size(version, name) for name in self._to_download(version))
+
+    def download(self, version: Version, progress: Callable[[float], None]) -> None:
+        """Download a release's builds of the enabled extensions. Nothing is deleted."""
+        for name in self._to_download(version):
+            self._fetcher.fetch(version, name, progress)
+        for name in self._survey.managed:
+            if not self._store.has(version, name):
+                self._store.note(version, name, "absent")
+
+    def hand_over(self, version: Version) -> None:
+        """Let the release in the other slot find its extensions, before it is made bootable."""
+        if self._survey.managed:
+            self._store.note_selects(self._survey.running)
+        self._store.link_fallbacks(self._survey.managed, self._survey.running, version)
+
+    def tidy(self, other: Version | None) -> None:
+        """Keep only the builds for the two slots, and try to download those that are missing.
+
+        An adopted build of the running release is replaced by the published one for the next boot.
+        """
+        store, running = self._store, self._survey.running
+        with _logged("old extensions were not deleted"):
+            store.retain_versions((running, other))
+        for name in sorted(self._survey.managed):
+            wanted = [] if store.has(running, name, "sha256") else [running]
+            wanted += [other] if other is not None and not store.has(other, name) else []
+            for version in (each for each in wanted if not store.has(each, name, "absent")):
+                with _logged(f"the extension {name} of {version} was not downloaded"):
+                    if name in self._fetcher.published(version):
+                        self._fetcher.fetch(version, name)
+        if other is not None:
+            with _logged(f"the extensions of {other} were not linked"):
+                self.hand_over(other)
+
+    def _to_download(self, version: Version) -> list[str]:
+        store = self._store
+        return [
+            name
+            for name in sorted(self._survey.managed)
+            if not (store.has(version, name) and store.has(version, name, "sha256"))
+            and name in self._fetcher.published(version)
+        ]
+
+
+def prepare_rollback(host: Host, version: Version) -> list[str]:
+    """Let the release in the other slot find its extensions, without the network.
+
+    Return a warning for each of the owner's extensions that it will not load. Only a build that one
+    command can provide stands in the way of a rollback.
+
+    Raises:
+        HeldError: the release's build of an enabled extension is not on this machine.
+    """
+    try:
+        with surveyed(host, adopt=True) as survey:
+            store = Store(host)
+            for name in _in_use(survey):
+                if not store.has(version, name):
+                    raise HeldError(
+                        f"{version} would lack the extension {name}: its build is not downloaded",
+                        f"download it with `sudo strakectl extension enable {name}`, or give it up",
+                        command=f"sudo strakectl extension disable {name}",
+                    )
+            store.link_fallbacks(survey.managed, survey.running, version)
+            return [_describe(loss) for loss in _losses(survey, version)]
+    except HeldError:
+        raise
+    except (StrakeError, OSError) as error:
+        return [f"the extensions were not checked: {error}"]
+
+
+@contextmanager
+def _logged(what: str) -> Iterator[None]:
+    """Log an error that must not fail the attempt. The next check tries again."""
+    try:
+        yield
+    except (StrakeError, OSError) as error:
+        print(f"{what}: {error}", flush=True)
+
+
+def _in_use(survey: Survey) -> list[str]:
+    """Return the enabled extensions that the running release has, and could therefore lose."""
+    host = survey.host
+    copied = {copied_extension(host, image) for image in survey.copies}
+    return [
+        name
+        for name in sorted(survey.managed)
+        if name in copied or Store(host).has(survey.running, name) or host.is_loaded(name)
+    ]
+
+
+def _losses(survey: Survey, version: Version) -> list[Loss]:
+    return list(survey.losses(survey.system, os_release_of(version, survey.system)))
+
+
+def _describe(loss: Loss) -> str:
+    return f"the extension {loss.image.name} ({loss.image.path}) would stop loading: {loss.why}"

@@ -1,0 +1,117 @@
+"""The files and programs through which extensions are managed on a machine."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib import proc, textfile
+from services.lib.version import Version, parse_version
+from services.update.errors import UpdateError
+
+RUN = "/run/strake/extensions"
+"""The flags of this boot, which the shell scripts in /usr/lib/strake read."""
+DOCKER = "docker"
+
+_VERSION = "strake.version="
+
+
+class ExtensionError(UpdateError):
+    """An extension cannot be enabled, downloaded or loaded, or it holds an update back."""
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """A class of extension, with systemd's search path in order of precedence."""
+
+    name: str
+    hierarchy: str
+    release_directory: str
+    directories: tuple[str, ...]
+
+
+SYSEXT = Kind(
+    "sysext",
+    "/usr",
+    "usr/lib/extension-release.d",
+    ("/etc/extensions", "/run/extensions", "/var/lib/extensions"),
+)
+CONFEXT = Kind(
+    "confext",
+    "/etc",
+    "etc/extension-release.d",
+    ("/run/confexts", "/var/lib/confexts", "/usr/local/lib/confexts"),
+)
+"""/usr/lib/confexts is left out, because its content comes and goes with the release."""
+
+
+def _run(*argv: str, check: bool = True) -> str:
+    return proc.run(argv, check=check).text.strip()
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """A machine whose files are below `root`.
+
+    Attributes:
+        run: runs a program and returns its output. It raises StrakeError unless `check` is false.
+    """
+
+    root: Path = Path("/")
+    run: Callable[..., str] = _run
+
+    def path(self, name: str) -> Path:
+        """Return the location of a file of the machine."""
+        return self.root / name.lstrip("/")
+
+    def text(self, name: str) -> str:
+        """Return the content of a file that a program wrote, or "" if it cannot be read."""
+        try:
+            return self.path(name).read_text("utf-8", "replace")
+        except OSError:
+            return ""
+
+    def os_release(self) -> Mapping[str, str]:
+        """Return the fields of the running release's os-release file."""
+        return assignments(self.text("/etc/os-release") or self.text("/usr/lib/os-release"))
+
+    def running(self) -> Version:
+        """Return the version on the kernel command line or, in a container, in os-release."""
+        words = [word for word in self.text("/proc/cmdline").split() if word.startswith(_VERSION)]
+        own = assignments(self.text("/usr/lib/os-release")).get("VERSION_ID", "")
+        return parse_version(words[-1].removeprefix(_VERSION) if words else own)
+
+    def merged(self, kind: Kind = SYSEXT) -> frozenset[str]:
+        """Return the names of the images that systemd has merged."""
+        marker = f".systemd-{kind.name}/{'extensions' if kind is SYSEXT else 'confexts'}"
+        tops = (kind.hierarchy, "/opt") if kind is SYSEXT else (kind.hierarchy,)
+        return frozenset(name for top in tops for name in self.text(f"{top}/{marker}").splitlines())
+
+    def is_loaded(self, name: str) -> bool:
+        """Return whether a system extension is merged, under its own or another file name."""
+        release_file = self.path(f"{SYSEXT.release_directory}/extension-release.{name}")
+        return name in self.merged() or release_file.exists()
+
+    def merges_at_boot(self, kind: Kind) -> bool:
+        """Return whether the service that merges this kind of extension is enabled."""
+        link = f"/etc/systemd/system/sysinit.target.wants/systemd-{kind.name}.service"
+        return self.path(link).is_symlink()
+
+    def on_trial(self) -> bool:
+        """Return whether the boot loader counted this boot, so that a failure rolls back."""
+        return any(self.path("/sys/firmware/efi/efivars").glob("LoaderBootCountPath-*"))
+
+
+def assignments(text: str) -> dict[str, str]:
+    """Parse a file in the format of os-release(5). Invalid lines are ignored, as systemd does."""
+    values = {}
+    for line in textfile.normalize(text).split("\n"):
+        key, found, value = line.partition("=")
+        if found and not key.lstrip().startswith(("#", ";")):
+            try:
+                values[key.strip()] = " ".join(shlex.split(value))
+            except ValueError:
+                values[key.strip()] = value.strip()
+    return values

@@ -1,0 +1,174 @@
+"""Enable and disable extensions, and download the enabled ones outside of an update."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import dataclass
+
+from services.lib import trust
+from services.lib.errors import StrakeError
+from services.lib.version import Version
+from services.update.errors import NotOfferedError
+from services.update.extensions import lists
+from services.update.extensions.activate import activate
+from services.update.extensions.fetch import Fetcher
+from services.update.extensions.follow import surveyed
+from services.update.extensions.host import SYSEXT, ExtensionError, Host
+from services.update.extensions.store import Store
+from services.update.extensions.survey import Survey, copied_extension
+
+Connect = Callable[[], AbstractContextManager[tuple[trust.Session, str]]]
+"""Opens a session with the machine's repository, and yields it with the followed channel."""
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """The result of `enable` or `disable`. `notes` are warnings for the user."""
+
+    name: str
+    changed: bool
+    fetched: int = 0
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class OtherSlot:
+    """The release in the other slot, if there is one, and whether it boots next."""
+
+    version: Version | None = None
+    staged: bool = False
+
+
+def enable(
+    host: Host,
+    name: str,
+    connect: Connect,
+    other_slot: Callable[[], OtherSlot],
+    progress: Callable[[float], None] = lambda _: None,
+) -> Change:
+    """Download an extension for the releases in both slots, enable it and load it.
+
+    Raises:
+        StrakeError: it is not available for the running or the staged release, and nothing was
+            enabled. Or it is enabled, but systemd did not load it.
+    """
+    name, store = lists.canonical(name), Store(host)
+    if name in lists.BUILT_IN - lists.published(host):
+        return Change(name, False, notes=(f"{name} is part of the OS, and needs no extension",))
+    notes, fetched, replaced = [], 0, False
+    with surveyed(host, adopt=True) as survey, ExitStack() as stack:
+        _refuse_own(survey, name, "remove it first")
+        changed = name not in survey.managed or not host.is_loaded(name)
+        other, running = other_slot(), survey.running
+        try:
+            fetcher = Fetcher(store, *stack.enter_context(connect()))
+            _require_published(fetcher, running, name)
+            if other.version is not None and other.staged:
+                _require_published(fetcher, other.version, name, staged=True)
+            replaced = fetcher.fetch(running, name, progress)
+            notes += _fetch_other(fetcher, other, name, progress)
+            fetched = fetcher.fetched
+        except StrakeError as error:
+            if name not in survey.managed or not store.has(running, name):
+                raise
+            notes.append(f"using the build that is on this machine: {error.message}")
+        lists.add(host, name)
+        if other.version is not None:
+            store.link_fallbacks({name}, running, other.version)
+    activate(host, replaced=replaced)
+    return Change(name, changed or replaced, fetched, tuple(notes))
+
+
+def disable(host: Host, name: str) -> Change:
+    """Disable an extension, unload it and delete its builds. Its data stays.
+
+    Raises:
+        StrakeError: there is no such published extension, or systemd did not unload it.
+    """
+    name = lists.canonical(name)
+    with surveyed(host, adopt=True) as survey:
+        changed = name in survey.managed or name in survey.lists.enabled
+        if not changed:
+            _refuse_own(survey, name, "remove it, and run `sudo systemctl restart systemd-sysext`")
+            if name not in lists.published(host) | survey.lists.disabled:
+                raise ExtensionError(
+                    f"there is no extension {name}",
+                    "see the names",
+                    command="strakectl extension list",
+                )
+        lists.remove(host, name)
+    activate(host)
+    if name in survey.managed and host.is_loaded(name):
+        raise ExtensionError(
+            f"the extension {name} is disabled, but systemd did not unload it",
+            "reboot, or check the log",
+            command="journalctl -b -u systemd-sysext",
+        )
+    return Change(name, changed)
+
+
+def sync(host: Host, connect: Connect) -> None:
+    """Download the running release's builds of the enabled extensions, and load what is there.
+
+    Raises:
+        StrakeError: an enabled extension is not loaded.
+    """
+    store, replaced, errors = Store(host), False, []
+    with surveyed(host, adopt=True) as survey, ExitStack() as stack:
+        running, fetcher = survey.running, None
+        for name in sorted(survey.managed):
+            verified = store.has(running, name) and store.has(running, name, "sha256")
+            if verified or store.has(running, name, "absent"):
+                continue
+            try:
+                fetcher = fetcher or Fetcher(store, *stack.enter_context(connect()))
+                if name not in fetcher.published(running) and not store.versions(name):
+                    store.note(running, name, "absent")
+                    continue
+                _require_published(fetcher, running, name)
+                replaced |= fetcher.fetch(running, name)
+            except StrakeError as error:
+                errors.append((name, error))
+    activate(host, replaced=replaced)
+    for name, failure in errors:
+        if not host.is_loaded(name):
+            raise failure
+
+
+def _refuse_own(survey: Survey, name: str, advice: str) -> None:
+    for image in survey.own:
+        if image.kind is SYSEXT and image.name == name != copied_extension(survey.host, image):
+            raise ExtensionError(f"{image.path} is not a published extension", advice)
+
+
+def _require_published(
+    fetcher: Fetcher, version: Version, name: str, *, staged: bool = False
+) -> None:
+    published = fetcher.published(version)
+    if name not in published and staged:
+        raise NotOfferedError(
+            f"{version} boots next, and does not publish the extension {name}",
+            "cancel that first",
+            command="sudo update_engine_client -reset_status",
+        )
+    if name not in published:
+        raise NotOfferedError(
+            f"{version} does not publish an extension {name}",
+            f"it publishes: {', '.join(sorted(published)) or 'none'}",
+        )
+
+
+def _fetch_other(
+    fetcher: Fetcher, other: OtherSlot, name: str, progress: Callable[[float], None]
+) -> list[str]:
+    """Download the build for the other slot. Unless it is staged, a failure is only a warning."""
+    try:
+        if other.version is not None:
+            _require_published(fetcher, other.version, name)
+            fetcher.fetch(other.version, name, progress)
+    except StrakeError as error:
+        if other.staged:
+            raise
+        return [f"a rollback to {other.version} would lack {name}: {error.message}"]
+    return []

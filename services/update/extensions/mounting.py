@@ -1,0 +1,109 @@
+"""Read the extension-release file of a directory or a disk image, as systemd finds it."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from uuid import UUID
+
+from services.lib.disk import gpt
+from services.update.extensions.host import SYSEXT, Host, Kind, assignments
+
+_PREFIX = "extension-release."
+_FALSE = frozenset({b"0", b"no", b"n", b"false", b"f", b"off"})
+_CAP_SYS_ADMIN = 21
+_PARTITIONS = {
+    UUID("8484680c-9521-48c6-9c11-b0720656f69e"): "usr",
+    UUID("4f68bce3-e8cd-4db1-96e7-fbcaf984b709"): "",
+    UUID("0fc63daf-8483-4772-8e79-3d69d8477de4"): "",
+}
+"""The partition types of /usr, root and generic data (UAPI.2), and where each is mounted."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseFile:
+    """An extension-release file. `fields` is empty if the image has none that systemd accepts.
+
+    Attributes:
+        name: the suffix of its file name.
+        any_name: whether its xattr lets the image have any file name.
+    """
+
+    name: str = ""
+    fields: dict[str, str] = field(default_factory=dict)
+    any_name: bool = False
+
+
+def read_directory(directory: Path, image_name: str) -> ReleaseFile:
+    """Find the image's file in an extension-release.d directory. Raises OSError.
+
+    That is the file with the image's name. Failing that, it is the only file that has the name
+    without a `_VERSION` suffix or that allows any name.
+    """
+    found = {
+        path.name.removeprefix(_PREFIX): path
+        for path in directory.glob(f"{_PREFIX}*")
+        if path.is_file()
+    }
+    base = re.split(r"[_+]", image_name)[0]
+    names = [name for name, path in found.items() if name == base or _allows_any_name(path)]
+    if image_name in found:
+        names = [image_name]
+    if len(names) != 1:
+        return ReleaseFile()
+    path = found[names[0]]
+    fields = assignments(path.read_text("utf-8", "replace"))
+    return ReleaseFile(names[0], fields, _allows_any_name(path))
+
+
+def read_image(host: Host, image: Path, image_name: str, kind: Kind) -> ReleaseFile:
+    """Mount a disk image read-only and read its file. Raises StrakeError or OSError."""
+    offset, mounted_at = _file_system(image, kind)
+    with ExitStack() as stack:
+        # mount(8) would refuse to set up a second loop device for an image that is merged.
+        attach = ("losetup", "--find", "--show", "--read-only", f"--offset={offset}", str(image))
+        device = host.run(*attach)
+        stack.callback(host.run, "losetup", "--detach", device, check=False)
+        top = tempfile.mkdtemp(prefix="extension-", dir=host.path("/run"))
+        stack.callback(os.rmdir, top)
+        host.run("mount", "-o", "ro,nodev,noexec,nosuid", device, top)
+        stack.callback(host.run, "umount", top)
+        return read_directory(
+            top / Path(kind.release_directory).relative_to(mounted_at), image_name
+        )
+
+
+def may_mount(host: Host) -> bool:
+    """Return whether this process has the capability to mount file systems."""
+    found = re.search(r"^CapEff:\s*([0-9a-f]+)", host.text("/proc/self/status"), re.MULTILINE)
+    return found is not None and bool(int(found[1], 16) >> _CAP_SYS_ADMIN & 1)
+
+
+def _file_system(image: Path, kind: Kind) -> tuple[int, str]:
+    """Return the offset of the file system that holds the release file, and its mount point."""
+    with image.open("rb") as file:
+        for scale in (1, 4096 // gpt.SECTOR):
+
+            def read_at(size: int, offset: int, scale: int = scale) -> bytes:
+                return os.pread(file.fileno(), size, offset * scale)
+
+            try:
+                partitions = gpt.TableCopy.read(read_at, 1).partitions.values()
+            except gpt.GptError:
+                continue
+            for type_, mounted_at in _PARTITIONS.items():
+                for partition in partitions:
+                    if partition.type == type_ and (kind is SYSEXT or not mounted_at):
+                        return partition.offset * scale, mounted_at
+    return 0, ""
+
+
+def _allows_any_name(path: Path) -> bool:
+    try:
+        return os.getxattr(path, "user.extension-release.strict").lower() in _FALSE
+    except OSError:
+        return False
