@@ -2,7 +2,4 @@ python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
 
 python_test_utils(name="kit", sources=["testkit.py"])
 
-python_tests(
-    name="tests",
-    overrides={"scripts_test.py": {"dependencies": ["os/rootfs:overlay"]}},
-)
+python_tests(name="tests")
