@@ -54,7 +54,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
             ),
             "Development": (
                 ("doctor", "doctor", "Check that this host can build and boot the image."),
-                ("run", "run", "Run etcd, etcdctl, etcdutl or fleetctl from source."),
+                ("run", "run", "Run etcd, fleetctl and other programs from source."),
                 ("bench", "bench", "Run benchmarks."),
                 ("torture", "torture", "Run fault-injection tests against a service."),
                 ("completion", "completion", "Print a shell completion script."),

@@ -27,5 +27,8 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "etcdutl": Program("services.etcd.utl.__main__", "Inspect and restore etcd data offline."),
         "etcdctl": Program("services.etcd.ctl.__main__", "The command-line client for etcd."),
         "fleetctl": Program("services.fleet.ctl.__main__", "The command-line client for fleet."),
+        "locksmithctl": Program(
+            "services.update.locksmith.ctl.__main__", "Manage the reboot lock."
+        ),
     }
 )

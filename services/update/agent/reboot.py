@@ -1,163 +1,250 @@
 """Reboot into a staged update, according to the reboot strategy and the reboot window.
 
 `schedule` is called while an update is staged. It creates a transient systemd timer that starts
-`update-reboot.service` shortly or when the reboot window opens, so no process has to wait. That
-service runs `main`, which re-reads the settings, acquires the reboot lock, warns logged-in users,
-runs the drain hooks and reboots.
+`update-reboot.service` shortly or in the reboot window, so no process has to wait. That service
+runs `main`, which takes the reboot lock, warns logged-in users, drains the machine and reboots.
+Each condition is checked again after each wait. While the lock or the quorum stands in the way, `main`
+exits and systemd runs it again.
 """
 
 from __future__ import annotations
 
+import contextlib
 import datetime
-import json
-import os
+import socket
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
 
 from services.lib.errors import StrakeError
 from services.lib.proc import run
-from services.update.agent import hooks, settings, status
-from services.update.agent.engine import boot_id, utc_now
+from services.update.agent import hooks, reboot_notice, settings, status
+from services.update.agent.engine import INTERVAL, boot_id, utc_now
+from services.update.agent.reboot_notice import NOTICE
+from services.update.agent.reboot_report import Report as Report
+from services.update.agent.reboot_timing import Timing, position
 from services.update.agent.settings import Settings, Strategy
+from services.update.agent.status import Operation, State
+from services.update.locksmith import claim, departure, discovery, host, locks, notices
+from services.update.locksmith.errors import WaitError
+from services.update.locksmith.fleet_units import DRAIN_TIMEOUT_S
+from services.update.locksmith.release import RETRY
 
 SERVICE = "update-reboot.service"
 _TIMER = "update-reboot.timer"
-NOTICE = datetime.timedelta(minutes=5)
-"""Time that logged-in users get to finish their work."""
 
 GRACE = datetime.timedelta(seconds=10)
 """Minimum delay before the reboot, so that the client receives the result of the update."""
 
-BLOCKED_REASON = Path("/run/strake/update-held")
-"""File with the reason why the last reboot was blocked, for `strakectl status`."""
+REQUESTED = Path("/run/strake/reboot-requested")
+"""Exists after `locksmithctl send-need-reboot`, which asks for a reboot without an update."""
+
+_RECHECK_S = 5
+_WRITING = (Operation.DOWNLOADING, Operation.VERIFYING, Operation.FINALIZING)
 
 
-class Lock(Protocol):
-    """A reboot lock, which keeps the machines of a cluster from rebooting at the same time."""
+@dataclass(frozen=True, slots=True)
+class Need:
+    """A reason to reboot: the staged `version`, which is empty for a requested reboot."""
 
-    def acquire(self) -> None:
-        """Acquire the lock before a reboot. This is idempotent.
-
-        Raises:
-            UpdateError: the lock is taken, or its state cannot be determined.
-        """
-
-    def release(self) -> None:
-        """Release the lock once the machine is healthy again. Safe to call if it is not held."""
+    version: str
+    since: datetime.datetime
 
 
-class LocalLock:
-    """A no-op lock, for a machine that does not coordinate its reboots."""
-
-    def acquire(self) -> None:
-        """Succeed immediately."""
-
-    def release(self) -> None:
-        """Do nothing."""
-
-
-LOCK: Lock = LocalLock()
+def need(state: State) -> Need | None:
+    """Return the reason to reboot, if there is one."""
+    if version := status.resting_status(state, boot_id()).version:
+        return Need(version, state.history[-1].time)
+    with contextlib.suppress(FileNotFoundError):
+        return Need("", datetime.datetime.fromtimestamp(REQUESTED.stat().st_mtime, datetime.UTC))
+    return None
 
 
-def next_reboot(config: Settings, now: datetime.datetime) -> datetime.datetime | None:
-    """Return when to reboot into a staged update, or None if automatic reboots are off."""
+def next_reboot(
+    config: Settings, now: datetime.datetime, since: datetime.datetime | None = None
+) -> datetime.datetime | None:
+    """Return when to begin a reboot that is needed since `since`, or None if reboots are off."""
     if config.strategy is Strategy.OFF:
         return None
-    return config.window.next_open(now) if config.window else now
+    return _timing(config, since).start(config.window, now)
 
 
-def schedule() -> None:
+def report(config: Settings, state: State, now: datetime.datetime) -> Report:
+    """Describe the pending reboot and the reboot lock, for `strakectl status`."""
+    pending = need(state)
+    at = None
+    if pending is not None and not (pending.version and state.reboot_is_futile):
+        at = next_reboot(config, now, pending.since)
+    window = ""
+    if at is not None and at > now and config.window is not None:
+        opens = config.window.period(at).start == at
+        relation = (
+            "when the reboot window opens" if opens else "at this machine's time in the window"
+        )
+        window = f"{relation}: {config.window}"
+    return Report(
+        pending is not None,
+        at,
+        window,
+        notices.load(notices.POSTPONED) if at else None,
+        notices.load(notices.HOLDING),
+        (*hooks.skipped(hooks.DRAIN, "drain hook"), *hooks.skipped(hooks.HEALTH, "health check")),
+    )
+
+
+def schedule(delay: datetime.timedelta = GRACE) -> None:
     """Schedule the reboot according to the settings, replacing any earlier schedule.
 
     Raises:
         StrakeError: the timer cannot be created, or the settings cannot be read.
     """
-    now = utc_now()
-    when = next_reboot(settings.load(), now)
+    now, config = utc_now(), settings.load()
+    try:
+        pending = need(status.load())
+    except status.StateError:
+        pending = None
+    at = next_reboot(config, now + delay, pending.since if pending else None)
     run(["systemctl", "stop", _TIMER], check=False)
-    if when is None:
-        print("an update is staged, but automatic reboots are off: REBOOT_STRATEGY=off")
-    else:
-        at = max(when, now + GRACE)
-        print(f"reboot scheduled for {at:%Y-%m-%d %H:%M} UTC", flush=True)
-        calendar = f"--on-calendar={at:%Y-%m-%d %H:%M:%S} UTC"
-        precise = "--timer-property=AccuracySec=1s"
-        run(["systemd-run", "--quiet", f"--unit={SERVICE}", precise, calendar])
+    if at is None:
+        print(f"a reboot is needed, but {_off(config)}")
+        return
+    print(f"reboot scheduled for {at:%Y-%m-%d %H:%M} UTC", flush=True)
+    # A relative time cannot be in the past when a slow machine has created the timer.
+    when = f"--on-calendar={at:%Y-%m-%d %H:%M:%S} UTC"
+    if at - now <= max(delay, datetime.timedelta(minutes=1)):
+        when = f"--on-active={(at - now).total_seconds():.0f}s"
+    run(["systemd-run", "--quiet", f"--unit={SERVICE}", "--timer-property=AccuracySec=1s", when])
 
 
-def notice(version: str) -> str:
-    """Return the warning for logged-in users."""
-    minutes = int(NOTICE.total_seconds()) // 60
-    return (
-        f"This machine will reboot in {minutes} minutes to update to version {version}.\n"
-        f"To postpone the reboot: sudo systemctl stop {SERVICE.removesuffix('.service')}"
-    )
-
-
-def terminals(sessions: str) -> list[str]:
-    """Return the terminals of logged-in users, from the output of `loginctl --json=short`."""
-    return sorted({entry["tty"] for entry in json.loads(sessions) if entry.get("tty")})
-
-
-def broadcast(text: str, names: Iterable[str], devices: Path = Path("/dev")) -> None:
-    """Write a message to terminals, like wall(1). Missing or blocked terminals are skipped."""
-    data = "".join(f"\r\n{line}" for line in ["\a", *text.splitlines(), ""]).encode()
-    for name in names:
-        try:
-            handle = os.open(devices / name, os.O_WRONLY | os.O_NOCTTY | os.O_NONBLOCK)
-        except OSError:
-            continue
-        try:
-            os.write(handle, data)
-        except OSError:
-            pass
-        finally:
-            os.close(handle)
+def request() -> bool:
+    """Ask for a reboot as if an update were staged. Return False if automatic reboots are off."""
+    if settings.load().strategy is Strategy.OFF:
+        return False
+    if not REQUESTED.exists():
+        REQUESTED.touch()
+    run(["systemctl", "start", SERVICE])
+    return True
 
 
 def perform_reboot(
     config: Settings, version: str, sleep: Callable[[float], None] = time.sleep
 ) -> None:
-    """Warn logged-in users, run the drain hooks and reboot.
+    """Take the lock, warn logged-in users, drain the machine and reboot.
 
     Raises:
-        UpdateError: the reboot lock or a drain hook blocked the reboot.
+        WaitError: the reboot has to wait, and no drain hook has run.
+        StrakeError: the reboot was blocked or failed.
     """
-    lock = LOCK if config.strategy is Strategy.BEST_EFFORT else LocalLock()
-    lock.acquire()
-    try:
-        found = terminals(run(["loginctl", "list-sessions", "--json=short"]).text)
-        if found:
-            print(f"warning users on {', '.join(found)}", flush=True)
-            broadcast(notice(version), [*found, "console"])
-            sleep(NOTICE.total_seconds())
-        hooks.drain()
-        run(["systemctl", "reboot"])
-    except StrakeError:
-        lock.release()
-        raise
+    has_hooks = any(hooks.hooks(hooks.DRAIN))
+    if not has_hooks:  # A hook may be what ends an inhibitor.
+        departure.check_inhibitors(WaitError)
+    terminals = reboot_notice.logged_in()
+    _check_notice_fits(config, terminals)
+    _check_again(config, version)
+    etcd = discovery.discover(config.values)
+    lock = locks.choose(config, etcd)
+    with departure.departing(lock, etcd, host.running(), version, boot_id()) as leaving:
+        notices.clear(notices.POSTPONED)
+        if terminals:
+            print(f"warning users on {', '.join(terminals)}", flush=True)
+            reboot_notice.broadcast(reboot_notice.text(version), [*terminals, "console"])
+            for _ in range(int(NOTICE.total_seconds()) // _RECHECK_S):
+                sleep(_RECHECK_S)
+                _check_again(config, version)
+        _check_again(config, version)
+        leaving.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
+        _check_again(config, version)
+        hooks.drain(hooks.DRAIN)
+        leaving.confirm()
+        _check_again(config, version)
+        leaving.reboot()
 
 
 def main() -> int:
-    """Run update-reboot.service: reboot now if the settings allow it, or else reschedule."""
-    BLOCKED_REASON.unlink(missing_ok=True)
+    """Run update-reboot.service: reboot now if everything allows it, or else arrange a retry."""
     try:
-        config = settings.load()
-        now = utc_now()
-        current = status.resting_status(status.load(), boot_id())
-        if not current.version:
-            print("no update is staged")
-        elif next_reboot(config, now) == now:
-            perform_reboot(config, current.version)
-        else:
-            schedule()
+        with claim.exclusive(wait=True):
+            _attempt()
+    except WaitError as error:
+        notices.post(notices.POSTPONED, error)
+        return RETRY
     except StrakeError as error:
-        BLOCKED_REASON.write_text(f"{error.message}\n{error.hint}\n")
-        print(error.render(), file=sys.stderr)
+        notices.post(notices.POSTPONED, error)
+        with contextlib.suppress(StrakeError):
+            schedule(INTERVAL)
     return 0
+
+
+def _attempt() -> None:
+    config, now, state = settings.load(), utc_now(), status.load()
+    pending = need(state)
+    if pending is None or config.strategy is Strategy.OFF:
+        print(_off(config) if pending else "no update is staged")
+        REQUESTED.unlink(missing_ok=True)
+        notices.clear(notices.POSTPONED)
+    elif next_reboot(config, now, pending.since) == now:
+        perform_reboot(config, pending.version)
+    else:
+        schedule(datetime.timedelta(seconds=1))
+
+
+def _check_again(before: Settings, version: str) -> None:
+    """Raise WaitError unless the reboot is still wanted, as it was planned."""
+    config, now, pending = settings.load(), utc_now(), need(status.load())
+    if config.strategy is Strategy.OFF:
+        raise WaitError(_off(config))
+    if pending is None or pending.version != version:
+        raise WaitError("the update was cancelled or replaced before the reboot")
+    if status.load_status().operation in _WRITING:
+        raise WaitError("another release is being installed")
+    if _lock_settings(config) != _lock_settings(before):
+        raise WaitError("the settings of the reboot lock changed before the reboot")
+    if config.window and config.window.next_open(now) != now:
+        raise WaitError(
+            "the reboot window closed before the machine was ready to reboot",
+            "the window must have room for the notice to users, fleet's units and the drain hooks",
+        )
+
+
+def _check_notice_fits(config: Settings, terminals: list[str]) -> None:
+    if terminals and _spare_time(config) < NOTICE:
+        raise WaitError(
+            f"users are logged in on {', '.join(terminals)}, and the rest of the reboot window is"
+            " too short to give them 5 minutes of notice",
+            "log out, or make the window longer",
+        )
+
+
+def _spare_time(config: Settings) -> datetime.timedelta:
+    """Return the time until the drain hooks have to begin."""
+    if config.window is None:
+        return datetime.timedelta.max
+    now = utc_now()
+    return Timing(_hooks_time()).latest_start(config.window.period(now)) - now
+
+
+def _timing(config: Settings, since: datetime.datetime | None) -> Timing:
+    if config.window is None:
+        return Timing()
+    if since is None or locks.choose(config, discovery.discover(config.values)) is not None:
+        return Timing(_hooks_time())
+    # The host name separates clones that share a machine ID.
+    return Timing(_hooks_time(), since, position(host.machine_id(), socket.gethostname()))
+
+
+def _hooks_time() -> datetime.timedelta:
+    return datetime.timedelta(seconds=hooks.total_timeout(hooks.DRAIN))
+
+
+def _lock_settings(config: Settings) -> object:
+    prefixes = ("LOCKSMITHD_ENDPOINT", "LOCKSMITHD_GROUP")
+    return config.strategy, config.fleet_lock_url, [config.values.get(key) for key in prefixes]
+
+
+def _off(config: Settings) -> str:
+    return f"automatic reboots are off: {config.off_reason or 'REBOOT_STRATEGY=off'}"
 
 
 if __name__ == "__main__":

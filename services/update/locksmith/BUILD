@@ -1,0 +1,9 @@
+python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
+
+python_test_utils(name="kit", sources=["testkit.py"], dependencies=["services/etcd/server"])
+
+python_tests(
+    name="tests",
+    extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+    overrides={"downgrade_test.py": {"dependencies": ["services/etcd/ctl"]}},
+)

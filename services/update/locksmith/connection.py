@@ -1,0 +1,82 @@
+"""How to reach an etcd cluster, and blocking access to the asynchronous etcd client."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from services.lib.errors import StrakeError
+from services.update.locksmith.errors import LockError
+
+if TYPE_CHECKING:
+    from services.etcd.client import Client, ClientConfig
+
+DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379", "http://127.0.0.1:4001")
+TIMEOUT_S = 5.0
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Connection:
+    """The endpoints of an etcd cluster, with the PEM files and the user to present to it."""
+
+    endpoints: tuple[str, ...] = DEFAULT_ENDPOINTS
+    ca_file: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+    username: str = ""
+    password: str = field(default="", repr=False)
+    skip_verify: bool = False
+    """Set for a local member with `--auto-tls`, whose certificate no CA has signed."""
+
+    def run(self, action: Callable[[Client], Awaitable[T]]) -> T:
+        """Connect, run `action` with the client, and disconnect.
+
+        Raises:
+            LockError: etcd cannot be reached or refused a request, or `action` raised it.
+        """
+        import asyncio
+
+        from services.etcd.client import Client, EtcdError
+
+        async def connected() -> T:
+            async with Client(self._config()) as client:
+                return await action(client)
+
+        try:
+            return asyncio.run(connected())
+        except EtcdError as error:
+            raise self._explain(error) from error
+
+    def _config(self) -> ClientConfig:
+        from services.etcd.client import ClientConfig, Credentials, Tls
+
+        ca, cert, key = (
+            Path(f) if f else None for f in (self.ca_file, self.cert_file, self.key_file)
+        )
+        tls = Tls(ca, cert, key, skip_verify=self.skip_verify)
+        return ClientConfig(
+            self.endpoints,
+            tls if tls != Tls() else None,
+            Credentials(self.username, self.password) if self.username else None,
+            TIMEOUT_S,
+        )
+
+    def _explain(self, error: StrakeError) -> LockError:
+        from services.etcd.client import AuthError, DeadlineError
+
+        where = f"etcd at {', '.join(self.endpoints)}"
+        if isinstance(error, AuthError) or "user name is empty" in error.message:
+            return LockError(
+                f"{where}: {error.message}",
+                "check the etcd user name and password; the user needs read and write access to"
+                " the prefix /coreos.com/updateengine/rebootlock/",
+            )
+        if isinstance(error, DeadlineError):
+            return LockError(
+                f"{where} is unreachable or has no quorum: {error.message}", error.hint
+            )
+        return LockError(f"{where}: {error.message}", error.hint)

@@ -1,0 +1,48 @@
+"""The output of `locksmithctl status`. It begins like locksmith's, and has more columns."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Sequence
+
+from services.update.locksmith.semaphore import Holder, Snapshot, format_age
+
+
+def as_json(snapshot: Snapshot, group: str, now: datetime.datetime) -> dict[str, object]:
+    """Return the status as a JSON object."""
+    semaphore = snapshot.semaphore(group)
+    return {
+        "group": group,
+        "available": semaphore.available,
+        "max": semaphore.maximum,
+        "holders": [holder.as_json(now) for holder in snapshot.holders(group)],
+        "failed_releases": [failure.as_json(now) for failure in snapshot.failures()],
+    }
+
+
+def as_text(snapshot: Snapshot, group: str, now: datetime.datetime) -> str:
+    """Return the status as text."""
+    semaphore, holders = snapshot.semaphore(group), snapshot.holders(group)
+    parts = [f"Available: {semaphore.available}\nMax: {semaphore.maximum}"]
+    if holders:
+        rows = [(h.machine, h.hostname, _age(h, now), h.state) for h in holders]
+        parts.append(_table(("MACHINE ID", "HOST", "AGE", "STATE"), rows))
+    if failures := snapshot.failures():
+        rows = [(f.version, f.hostname, _age(f, now), f.machine) for f in failures]
+        parts.append(_table(("BLOCKED RELEASE", "FAILED ON", "AGE", "MACHINE"), rows))
+    return "\n\n".join(parts)
+
+
+def _age(holder: Holder, now: datetime.datetime) -> str:
+    age = holder.age(now)
+    return "" if age is None else format_age(age)
+
+
+def _table(heading: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    cells = [[_printable(cell) or "-" for cell in row] for row in (heading, *rows)]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in cells)
+
+
+def _printable(text: str) -> str:
+    return "".join(char if char.isprintable() else "?" for char in text)

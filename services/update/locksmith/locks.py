@@ -1,0 +1,30 @@
+"""Choose the reboot lock that the settings ask for."""
+
+from __future__ import annotations
+
+from services.update.agent.settings import Settings, Strategy
+from services.update.locksmith.connection import Connection
+from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.etcd_lock import EtcdLock
+from services.update.locksmith.fleet_lock import DEFAULT_GROUP, FleetLock, node_id
+from services.update.locksmith.host import machine_id
+
+Lock = EtcdLock | FleetLock
+
+
+def choose(config: Settings, etcd: Etcd) -> Lock | None:
+    """Return the lock to take before an automatic reboot, or None if there is none."""
+    if config.strategy in (Strategy.ETCD_LOCK, Strategy.FLEET_LOCK):
+        return configured(config, etcd)
+    if config.strategy is Strategy.BEST_EFFORT and etcd.cluster is not None:
+        return configured(config, etcd)
+    return None
+
+
+def configured(config: Settings, etcd: Etcd) -> Lock:
+    """Return the machine's lock, whether or not its strategy takes it."""
+    group = config.values.get("LOCKSMITHD_GROUP", "").strip()
+    if config.fleet_lock_url and config.strategy is not Strategy.ETCD_LOCK:
+        client = config.values.get("LOCKSMITHD_FLEET_LOCK_ID", "").strip() or node_id(machine_id())
+        return FleetLock(config.fleet_lock_url, client, group or DEFAULT_GROUP)
+    return EtcdLock(etcd.cluster or Connection(), group)

@@ -1,0 +1,217 @@
+"""locksmith-release.service: uncordon the machine and release the reboot lock.
+
+The service runs while there is a claim, and systemd restarts it until it has finished. After a
+reboot, the lock is released once the health checks have passed and the etcd member has caught up.
+After a rollback it is kept, so that the other machines do not boot the same release. If the reboot
+did not happen, the lock is released at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import TypeVar
+
+from services.lib.errors import StrakeError
+from services.lib.proc import run
+from services.update.agent import settings, status
+from services.update.agent.engine import boot_id
+from services.update.agent.status import Result
+from services.update.locksmith import (
+    claim,
+    discovery,
+    downgrade,
+    fleet_units,
+    host,
+    locks,
+    member,
+    notices,
+    units,
+)
+from services.update.locksmith.claim import Claim
+from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.etcd_lock import EtcdLock
+from services.update.locksmith.locks import Lock
+
+SERVICE = "locksmith-release.service"
+RETRY = 75
+"""The exit status that makes systemd run a service again soon."""
+REBOOTING = Path("/run/strake/rebooting")
+"""Created when the reboot has been requested. logind can delay the shutdown for a while."""
+_SHUTDOWN_DELAY_S = 600
+
+T = TypeVar("T")
+
+
+def cancel(boot: str) -> None:
+    """Undo the preparations for a reboot that did not happen in this boot. Raises StrakeError."""
+    current = claim.load()
+    if current is None or current.boot_id != boot:
+        return
+    current = _uncordon(current)
+    earlier = current.earlier
+    if current.lock is not None and (earlier is None or not _same(earlier.lock, current.lock)):
+        _release(replace(current, version=""))
+    downgrade.remove()
+    claim.save(earlier and replace(earlier, cordoned=False))
+
+
+def finish(current: Claim) -> None:
+    """Complete a reboot. Raises StrakeError with the reason if that is not possible yet."""
+    downgrade.remove()
+    obstacle: StrakeError | None = None
+    try:
+        # This does not wait for the health checks, because they may need fleet's units.
+        current = _uncordon(current)
+    except LockError as error:
+        obstacle = error
+    if current.lock is not None:
+        failed = _rolled_back(current)
+        obstacle = _failure(current, current.lock) if failed else _unhealthy(current) or obstacle
+        if obstacle is None:
+            _block_abandoned(current)
+            _release(current)
+            if current.earlier and not _same(current.earlier.lock, current.lock):
+                with contextlib.suppress(LockError):  # The old lock's server may be gone for good.
+                    _release(current.earlier)
+        elif _keep(current, obstacle.message, failed=failed):
+            raise LockError(
+                f"this machine holds the reboot lock: {obstacle.message}", obstacle.hint
+            )
+    if current.cordoned:
+        assert obstacle is not None
+        raise LockError(f"this machine is still cordoned: {obstacle.message}", obstacle.hint)
+    claim.save(None)
+
+
+def _uncordon(current: Claim) -> Claim:
+    if not current.cordoned:
+        return current
+    if units.load("fleet.service")[0].loaded:
+        fleet_units.Fleet(current.machine).uncordon()
+        print("the machine takes fleet's units again", flush=True)
+    current = replace(current, cordoned=False)
+    with contextlib.suppress(WaitError):  # A full disk must not keep the lock from being released.
+        claim.save(current)
+    return current
+
+
+def _rolled_back(current: Claim) -> bool:
+    """Return whether the machine is back on the release that it left, after trying the new one."""
+    if current.version in ("", current.running) or host.running() != current.running:
+        return False
+    try:
+        history = status.load().history
+    except StrakeError:
+        return True
+    results = [entry.result for entry in history if str(entry.version) == current.version]
+    return Result.FAILED in results or results[-1:] != [Result.DROPPED]
+
+
+def _block_abandoned(current: Claim) -> None:
+    """Block a release that was left for another one before the machine became healthy with it."""
+    earlier = current.earlier
+    if earlier and earlier.version == current.running != current.version:
+        reason = f"release {earlier.version} did not become healthy"
+        _keep(replace(current, version=earlier.version), reason, failed=True)
+
+
+def _failure(current: Claim, lock: Lock) -> LockError:
+    return LockError(
+        f"release {current.version} failed and was rolled back",
+        "the other machines wait for a newer release; to let them go on, release the lock",
+        command=lock.command("unlock", current.machine),
+    )
+
+
+def _unhealthy(current: Claim) -> LockError | None:
+    health = run(["systemctl", "show", "--property=LoadState,ActiveState", "strake-health"]).text
+    if "ActiveState=failed" in health:
+        return LockError(
+            "the health checks failed",
+            "fix the cause, and run them again",
+            command="sudo systemctl restart strake-health",
+        )
+    if "ActiveState=active" not in health and "LoadState=masked" not in health:
+        return LockError("the health checks have not passed yet")
+    return _member_problem(current) if current.member else None
+
+
+def _member_problem(current: Claim) -> LockError | None:
+    connection = current.lock.connection if isinstance(current.lock, EtcdLock) else None
+    try:
+        found = member.find_local(discovery.discover(settings.load().values), connection)
+        problem = found[1].local_member.problem if found else "is not running"
+    except StrakeError as error:
+        problem = f"cannot be asked: {error.message}"
+    return (
+        LockError(f"its etcd member {problem}", command="journalctl -u etcd") if problem else None
+    )
+
+
+def _keep(current: Claim, reason: str, *, failed: bool) -> bool:
+    """Publish why the lock is kept. Return False if an operator has released it."""
+    try:
+        return _with_lock(current, lambda lock: lock.keep(current.holder(reason), failed=failed))
+    except LockError:
+        return True
+
+
+def _release(current: Claim) -> None:
+    if current.lock is None:
+        return
+    try:
+        _with_lock(current, lambda lock: lock.release(current.holder()))
+    except LockError as error:
+        raise LockError(
+            f"the reboot lock cannot be released yet: {error.message}", error.hint
+        ) from error
+    print("the reboot lock is released", flush=True)
+
+
+def _with_lock(current: Claim, action: Callable[[Lock], T]) -> T:
+    """Use the lock as it was taken or, if that fails, with the machine's current settings."""
+    taken = current.lock
+    assert taken is not None
+    try:
+        return action(taken)
+    except LockError:
+        config = settings.load()
+        moved = locks.configured(config, discovery.discover(config.values))
+        if type(moved) is not type(taken) or replace(moved, group=taken.group) == taken:
+            raise
+    return action(replace(moved, group=taken.group))
+
+
+def _same(one: Lock | None, other: Lock) -> bool:
+    return one is not None and (type(one), one.group) == (type(other), other.group)
+
+
+def _is_rebooting() -> bool:
+    if run(["systemctl", "is-system-running"], check=False).text.strip() == "stopping":
+        return True
+    return REBOOTING.exists() and time.time() - REBOOTING.stat().st_mtime < _SHUTDOWN_DELAY_S
+
+
+def main() -> int:
+    """Make one attempt, and return `RETRY` if another one is needed."""
+    with claim.exclusive(wait=False) as alone:
+        if not alone or _is_rebooting():
+            return RETRY
+        try:
+            cancel(boot_id())
+            if (current := claim.load()) is not None:
+                finish(current)
+        except StrakeError as error:
+            notices.post(notices.HOLDING, error)
+            return RETRY
+    notices.clear(notices.HOLDING)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,102 @@
+"""Read from systemd how a service is configured: its state, environment and command line."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from services.lib.proc import run
+from services.update.agent import settings
+
+_PROPERTIES = (
+    "LoadState,ActiveState,UnitFileState,DropInPaths,Environment,EnvironmentFiles,ExecStart"
+    ",ConditionResult,ConditionTimestampMonotonic"
+)
+_VARIABLE = re.compile(r"\$\{(\w+)\}|\$(\w+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Unit:
+    """A service's configuration. That of a masked or missing service is empty.
+
+    Attributes:
+        wanted: whether the service is enabled or has been started, even if it failed.
+            A service whose conditions are not met is not wanted.
+        customized: whether it has a drop-in that is not part of the image.
+        arguments: the words of its command line, with variables expanded.
+    """
+
+    loaded: bool = False
+    active: bool = False
+    wanted: bool = False
+    customized: bool = False
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    arguments: tuple[str, ...] = field(default=(), repr=False)
+
+    def flags(self) -> dict[str, str]:
+        """Return the command line's Go-style flags. A flag without a value is `true`."""
+        found = {}
+        for word, following in zip(self.arguments, (*self.arguments[1:], "-"), strict=False):
+            name, equals, value = word.partition("=")
+            if name.startswith("-"):
+                implied = "true" if following.startswith("-") else following
+                found[name.lstrip("-")] = (value if equals else implied).strip("\"'")
+        return found
+
+
+def load(*names: str) -> list[Unit]:
+    """Return the configuration of each unit. Raises ProgramError."""
+    output = run(["systemctl", "show", f"--property={_PROPERTIES}", *names]).text
+    return [parse(block) for block in output.strip().split("\n\n")]
+
+
+def parse(text: str) -> Unit:
+    """Parse the output of `systemctl show` for one unit, and read its environment files."""
+    lines = [line.partition("=")[::2] for line in text.splitlines()]
+    properties = dict(lines)
+    if properties.get("LoadState") != "loaded":
+        return Unit()
+    environment = dict(
+        word.partition("=")[::2] for word in _words(properties.get("Environment", ""))
+    )
+    for name, value in lines:
+        if name == "EnvironmentFiles":
+            environment |= read_variables(Path(value.rpartition(" (")[0]))
+    command = properties.get("ExecStart", "").partition("argv[]=")[2].partition(" ; ")[0]
+    command = _VARIABLE.sub(lambda found: environment.get(found[1] or found[2], ""), command)
+    state = properties.get("ActiveState", "inactive")
+    enabled = properties.get("UnitFileState", "").startswith("enabled")
+    # One config for a whole cluster can enable etcd everywhere, and limit it with ConditionHost=.
+    skipped = properties.get("ConditionResult") == "no" and (
+        properties.get("ConditionTimestampMonotonic", "0") != "0"
+    )
+    return Unit(
+        loaded=True,
+        active=state in ("active", "reloading"),
+        wanted=state != "inactive" or (enabled and not skipped),
+        customized=any(
+            path.startswith(("/etc/", "/run/")) and "/service.d/" not in path
+            for path in properties.get("DropInPaths", "").split()
+        ),
+        environment=environment,
+        arguments=tuple(command.split()),
+    )
+
+
+def read_variables(path: Path) -> dict[str, str]:
+    """Read a file of KEY=VALUE lines, with the keys in uppercase. An unreadable file is empty."""
+    try:
+        text = path.read_text(errors="replace")
+    except OSError:
+        return {}
+    return settings.parse(text.replace("\\\n", ""))
+
+
+def _words(text: str) -> list[str]:
+    try:
+        return shlex.split(text)
+    except ValueError:
+        return text.split()
