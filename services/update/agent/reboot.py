@@ -3,7 +3,7 @@
 `schedule` is called while an update is staged. It creates a transient systemd timer that starts
 `update-reboot.service` shortly or in the reboot window, so no process has to wait. That service
 runs `main`, which takes the reboot lock, warns logged-in users, drains the machine and reboots.
-Each condition is checked again after each wait. While the lock or the quorum stands in the way, `main`
+Each condition is checked again after each wait. While the lock or the quorum is in the way, `main`
 exits and systemd runs it again.
 """
 
