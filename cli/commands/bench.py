@@ -266,7 +266,7 @@ def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:
 
 
 def _real_fleet_rows() -> list[Row]:
-    from cli.commands.try_ import containers
+    from cli.commands.try_setup import containers
     from qa.bench import cluster as cluster_bench
     from qa.scenarios import cluster
     from tools.lab import Lab

@@ -5,17 +5,14 @@ from __future__ import annotations
 import shlex
 import sys
 import tempfile
-import time
-from contextlib import AbstractContextManager
-from functools import cache
 from pathlib import Path
-from threading import Lock
-from typing import Any
 
 import click
 
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
+from cli.commands.try_setup import new_lab, timed_log
+from cli.commands.try_upgrade import rollout, upgrade
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
 from cli.release_options import (
@@ -43,10 +40,8 @@ from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.trust.layout import target_path
 from services.lib.version import Version, parse_version
-from tools.lab import ContainerBackend, FirstAllowed, Lab, VmBackend
-from tools.vm import Image, Machine, Options, launched
+from tools.vm import Image
 
-TREE = "os/rootfs:tree"
 _DISK = "{brand}_{version}.raw.zst"
 
 
@@ -54,9 +49,14 @@ _DISK = "{brand}_{version}.raw.zst"
 def try_() -> None:
     """Run an end-to-end scenario and watch it.
 
-    `update` and `released` use virtual machines. `cluster` and `manuals` use namespaces on this
-    host if you are root, and virtual machines if you are not or if you pass --vm.
+    `update`, `upgrade`, `rollout` and `released` use virtual machines. `cluster` and `manuals` use
+    namespaces on this host if you are root, and virtual machines if you are not or if you pass
+    --vm.
     """
+
+
+try_.add_command(upgrade)
+try_.add_command(rollout)
 
 
 @try_.command()
@@ -113,12 +113,7 @@ def update(
         raise click.UsageError(f"--first {first} needs --power-cuts {first} or more")
     if before and after and _parse_release(before)[1] == _parse_release(after)[1]:
         raise click.UsageError(f"{before} and {after} are the same release")
-    started = time.monotonic()
-
-    def log(text: str) -> None:
-        for line in text.splitlines():
-            click.echo(f"{time.monotonic() - started:7.1f} s  {line}")
-
+    log = timed_log()
     with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch:
         work_dir = Path(scratch)
         if before and after:
@@ -246,36 +241,6 @@ def manuals(vm: bool) -> None:
     for step, output in failures:
         click.echo(f"\n{step.description}:\n{step.commands}\n{output}")
     sys.exit(bool(failures))
-
-
-def new_lab(vm: bool, scratch: str) -> Lab:
-    """Return a lab that uses namespaces if permitted and `vm` is false, else virtual machines."""
-    machines = _machines(Path(scratch))
-    if vm:
-        return Lab(machines)
-    return Lab(FirstAllowed((containers(), machines)))
-
-
-def containers() -> ContainerBackend:
-    """Return a backend that runs this tree's root file system in namespaces. It needs root."""
-    tree = run_build(TREE).artifacts[0]
-    return ContainerBackend(next((tree if tree.is_dir() else tree.parent).rglob("root.tar")))
-
-
-def _machines(work_dir: Path) -> VmBackend:
-    build_lock = Lock()
-
-    @cache
-    def image() -> Image:
-        return Image.load(image_dir(run_build(IMAGE).artifacts))
-
-    def launch(name: str, **options: Any) -> AbstractContextManager[Machine]:
-        with build_lock:
-            built, programs = image(), vm_programs()
-        vm_options = Options(name=name, direct=True, **options)
-        return launched(built, vm_options, programs, base=work_dir)
-
-    return VmBackend(launch)
 
 
 def _run_prompt(systems: clusters.Cluster) -> None:

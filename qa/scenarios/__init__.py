@@ -3,6 +3,8 @@
 Updates: `release` derives more releases from a built one, `repository` publishes them with test
 keys, and `serving` serves the repository. `update` updates a virtual machine, optionally with a
 fault. `update_progress` tracks the stages of the update, and `power_cuts` interrupts them.
+`next_release` builds a real successor of this tree's release. `upgrade` installs it on the machine
+that `used_machine` describes, and `rollout` on a cluster, while `rollout_client` writes to etcd.
 
 Clusters: `cluster` starts machines with etcd and fleet, `faults` injects faults into them, and
 `unit_history` reads from their journals where each unit ran.

@@ -20,14 +20,14 @@ from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, RunningUpdate, Scenar
 from services.lib.version import Version, parse_version
 from tools.vm import Credential, Image, Machine, Options, Programs, launched
 from tools.vm.prompt import wait_login
-from tools.vm.spec import HostServer
+from tools.vm.spec import HostServer, Nic
 
 Log = Callable[[str], None]
 
 HEALTHY = "running"
 _READ_CMDLINE = "cat /proc/cmdline"
 _MAX_BOOTS = 5
-_CONNECTION_LOST = 255
+CONNECTION_LOST = 255
 """The exit status of ssh when the connection is lost."""
 _WAIT_FOR_BOOT = "systemctl is-system-running --wait"
 _UPDATE_CONF = "/etc/coreos/update.conf"
@@ -70,27 +70,39 @@ class UpdateSetup:
     qemu_args: tuple[str, ...] = ()
     """Extra arguments for QEMU."""
     files: tuple[File, ...] = ()
+    automatic_reboots: bool = False
+    """Whether the machine has the default reboot strategy. Otherwise the scenario reboots it."""
     on_launch: Callable[[str, Machine], None] = field(default=lambda _name, _machine: None)
     """A callback for each machine that is started, so that reports can include its console."""
 
     @contextmanager
-    def machine(self, *, fresh: bool = False) -> Iterator[Machine]:
-        """Power on the machine. It keeps the disk of its previous run unless `fresh` is set."""
+    def machine(
+        self,
+        name: str = "update",
+        *,
+        fresh: bool = False,
+        nics: tuple[Nic, ...] = (),
+        credentials: tuple[Credential, ...] = (),
+    ) -> Iterator[Machine]:
+        """Power on a machine. It keeps the disk of its previous run unless `fresh` is set."""
         server = HostServer(self.server.server_port)
-        settings = f"GROUP={self.channel}\nSERVER={server.url}\nREBOOT_STRATEGY=off\n"
+        settings = f"GROUP={self.channel}\nSERVER={server.url}\n"
+        if not self.automatic_reboots:
+            settings += "REBOOT_STRATEGY=off\n"
         lines = "".join(map(str, (File(_UPDATE_CONF, settings), *self.files)))
         options = Options(
-            name="update",
+            name=name,
             memory=self.memory,
             cpus=self.cpus,
             accel=self.accel,
             keep=not fresh,
             server=server,
             extra=self.qemu_args,
-            credentials=(Credential("tmpfiles.extra", lines.encode()),),
+            credentials=(Credential("tmpfiles.extra", lines.encode()), *credentials),
+            nics=nics,
         )
         with launched(self.image, options, self.programs, base=self.directory) as machine:
-            self.on_launch("update", machine)
+            self.on_launch(name, machine)
             yield machine
 
 
@@ -115,7 +127,7 @@ def wait_booted(machine: Machine, since: int = 0) -> Version:
         machine.wait_ssh()
         since = machine.console.mark()
         settled = machine.ssh(_WAIT_FOR_BOOT, check=False, timeout=UPDATE_TIMEOUT_S)
-        if settled.returncode != _CONNECTION_LOST:
+        if settled.returncode != CONNECTION_LOST:
             break
     state = settled.text.strip()
     if state != HEALTHY:

@@ -20,10 +20,11 @@ errors     the error types
 
 from tools.lab.container import ContainerBackend
 from tools.lab.errors import LabError, NotAllowed
-from tools.lab.lab import Backend, FirstAllowed, Lab, SwitchPort, System
+from tools.lab.lab import Backend, ByName, FirstAllowed, Lab, SwitchPort, System
 from tools.lab.machine import VmBackend
 
 __all__ = [
+    "ByName",
     "ContainerBackend",
     "FirstAllowed",
     "Lab",

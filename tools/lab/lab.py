@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
@@ -121,6 +121,20 @@ class FirstAllowed:
 
 
 @dataclass(frozen=True, slots=True)
+class ByName:
+    """A backend that chooses another backend by the system's name."""
+
+    backends: Mapping[str, Backend]
+    default: Backend
+
+    def start(
+        self, name: str, port: SwitchPort, credentials: Sequence[Credential]
+    ) -> AbstractContextManager[SystemHandle]:
+        """Start a system and yield it when it has finished booting."""
+        return self.backends.get(name, self.default).start(name, port, credentials)
+
+
+@dataclass(frozen=True, slots=True, eq=False)
 class System:
     """A running system. `address` is its IP address on the lab's network."""
 

@@ -1,0 +1,66 @@
+"""Build the release that follows this tree's, with changes that conflict with an owner's.
+
+Unlike a derived release (see `release`), it is a real build. It has its own os-release file and its
+own Docker extension, and it adds a system user and a CA.
+"""
+
+from __future__ import annotations
+
+import datetime
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
+
+from release import versions
+from services.lib.version import Version
+from tools.buildsystem import pants
+from tools.reproduce import copy_tree
+from tools.workspace import store_dir
+
+TARGETS = ("os/image:strake", "os/image:docker-sysext")
+IMAGE_DIR, EXTENSION_DIR = Path("os.image/strake"), Path("os.image/docker-sysext")
+"""The outputs of `TARGETS`, relative to a `dist` directory."""
+
+NEW_USER = "next-release"
+NEW_CA = "/usr/share/ca-certificates/mozilla/Next_Release.crt"
+
+_OVERLAY = "os/rootfs/overlay"
+
+
+def build(root: Path, version: Version, work: Path, log: Callable[[str], None]) -> Path:
+    """Build `version` from a copy of the source tree `root`, and return its `dist` directory.
+
+    Raises:
+        BuildError: the build failed.
+    """
+    log(f"building {version}, which adds a system user and a CA")
+    tree = work / "source"
+    copy_tree(root, tree)
+    versions.record(tree, version)
+    additions = {
+        "/usr/lib/sysusers.d/next-release.conf": f"u {NEW_USER} 490\n".encode(),
+        NEW_CA: _self_signed_ca(),
+    }
+    for name, content in additions.items():
+        path = tree / f"{_OVERLAY}{name}"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content)
+    pants.package(TARGETS, tree, store_dir(), lambda _line: None, options=("--no-pantsd",))
+    dist = shutil.move(tree / "dist", work / f"dist-{version}")
+    shutil.rmtree(tree)
+    return Path(dist)
+
+
+def _self_signed_ca() -> bytes:
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "CA of the next release")])
+    now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
+    certificate = x509.CertificateBuilder(
+        name, name, key.public_key(), x509.random_serial_number(), now - day, now + day
+    ).add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+    return certificate.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)

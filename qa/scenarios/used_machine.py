@@ -1,0 +1,193 @@
+"""The features of a well-used machine, which every update and rollback must preserve.
+
+To cover a new feature in `./strake try upgrade`, add it to `FEATURES`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from qa.scenarios.next_release import NEW_CA, NEW_USER
+
+DATA_DISK_SERIAL = "data"
+
+
+class Generation(IntEnum):
+    """The release that a machine runs, relative to this source tree."""
+
+    EARLIER = 0
+    THIS = 1
+    NEXT = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Feature:
+    """Something that the owner set up, or that the next release brings.
+
+    Attributes:
+        setup: a shell script that runs once, as root.
+        check: a shell script that succeeds if the feature works.
+        since: the first release on which the check must pass.
+    """
+
+    name: str
+    setup: str
+    check: str
+    since: Generation = Generation.EARLIER
+
+
+_TINY_IMAGE = (
+    "tar -C / -c bin lib lib64 usr/bin/sh usr/bin/dash usr/bin/cat usr/bin/sleep"
+    " usr/lib64/ld-linux-x86-64.so.2 usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2"
+    " usr/lib/x86_64-linux-gnu/libc.so.6"
+)
+_BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
+_NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+
+
+def _trusted(certificate: str) -> str:
+    """Return a script that verifies a certificate with the bundle and with the hash links."""
+    return f"""
+        openssl verify -no-CApath -no-CAstore -CAfile {_BUNDLE} {certificate}
+        openssl verify -no-CAfile -no-CAstore -CApath /etc/ssl/certs {certificate}
+        """
+
+
+def _container(name: str, engine: str) -> Feature:
+    return Feature(
+        name,
+        f"""
+        {_TINY_IMAGE} | {engine} import - localhost/tiny
+        {engine} run -d --name keep-{engine} --restart=always --stop-timeout=1 -v data:/data \\
+            localhost/tiny sleep infinity
+        {engine} exec keep-{engine} sh -c 'echo {engine} >/data/file'
+        """,
+        f'[ "$({engine} exec keep-{engine} cat /data/file)" = {engine} ]',
+    )
+
+
+FEATURES = (
+    Feature(
+        "a private CA",
+        f"""
+        mkdir -p /var/lib/pki /usr/local/share/ca-certificates
+        cd /var/lib/pki
+        openssl req -x509 {_NEW_KEY} -subj /CN=owner -keyout ca.key -out ca.crt
+        openssl req -x509 {_NEW_KEY} -subj /CN=server -keyout server.key -out server.crt \\
+            -CA ca.crt -CAkey ca.key
+        cp ca.crt /usr/local/share/ca-certificates/owner.crt
+        update-ca-certificates
+        """,
+        _trusted("/var/lib/pki/server.crt"),
+    ),
+    Feature(
+        "the public CAs",
+        "",
+        _trusted("/usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt"),
+        Generation.THIS,
+    ),
+    Feature("the new release's CA", "", _trusted(NEW_CA), Generation.NEXT),
+    Feature(
+        "added users",
+        """
+        groupadd staffers
+        useradd --create-home --groups docker,staffers app
+        useradd --system backup-job
+        echo 'core:password' | chpasswd
+        id app >/var/lib/app.id
+        getent shadow core >/var/lib/core.shadow
+        """,
+        """
+        [ "$(id app)" = "$(cat /var/lib/app.id)" ]
+        [ "$(getent shadow core)" = "$(cat /var/lib/core.shadow)" ]
+        su - app -c 'touch file'
+        id backup-job
+        """,
+    ),
+    Feature(
+        "the new release's user",
+        "",
+        f"systemd-run --wait --quiet -p User={NEW_USER} true",
+        Generation.NEXT,
+    ),
+    Feature(
+        "changed files in /etc",
+        """
+        mkdir -p /etc/sysctl.d
+        echo 'net.ipv4.tcp_fin_timeout = 17' >/etc/sysctl.d/50-owner.conf
+        sysctl --quiet --system
+        echo '192.0.2.7 database' >>/etc/hosts
+        printf '%s\\n' [Service] 'ExecStart=/usr/bin/sleep infinity' \\
+            [Install] WantedBy=multi-user.target >/etc/systemd/system/owner.service
+        systemctl enable --now owner.service
+        """,
+        """
+        [ "$(sysctl -n net.ipv4.tcp_fin_timeout)" = 17 ]
+        getent hosts database | grep -F 192.0.2.7
+        systemctl is-active owner.service
+        """,
+    ),
+    Feature(
+        "a second disk",
+        f"""
+        mkfs.ext4 -q -L data /dev/disk/by-id/virtio-{DATA_DISK_SERIAL}
+        mkdir -p /var/data
+        echo 'LABEL=data /var/data ext4 defaults 0 2' >>/etc/fstab
+        systemctl daemon-reload
+        systemctl start var-data.mount
+        echo kept >/var/data/file
+        """,
+        "mountpoint /var/data; grep kept /var/data/file",
+    ),
+    _container("a podman container with a volume", "podman"),
+    Feature(
+        "the owner's extension",
+        """
+        top=/var/lib/extensions/tools/usr
+        mkdir -p $top/bin $top/lib/extension-release.d
+        echo ID=_any >$top/lib/extension-release.d/extension-release.tools
+        printf '#!/bin/sh\\n' >$top/bin/owner-tool
+        chmod +x $top/bin/owner-tool
+        systemctl restart systemd-sysext
+        """,
+        "owner-tool",
+    ),
+    Feature(
+        "the Docker Engine extension",
+        # An earlier release has no `extension` command, so its owner copied the file by hand.
+        """
+        if [ -e /var/tmp/docker.raw ]; then
+            mv /var/tmp/docker.raw /var/lib/extensions/
+            systemctl restart systemd-sysext
+        else
+            strakectl extension enable docker
+        fi
+        """,
+        "docker version | grep containerd:",
+    ),
+    _container("a Docker container with a volume", "docker"),
+    Feature(
+        "an etcd member",
+        """
+        systemctl enable --now etcd.service
+        etcdctl --command-timeout=60s put greeting hello
+        """,
+        "etcdctl get greeting | grep hello; etcdctl put checked yes",
+    ),
+    Feature(
+        "a fleet unit",
+        """
+        systemctl enable --now fleet.service
+        printf '%s\\n' [Service] 'ExecStart=/usr/bin/sleep infinity' >/run/idle.service
+        fleetctl --request-timeout=120 start /run/idle.service
+        """,
+        "systemctl is-active idle.service; fleetctl list-units | grep 'idle.*running'",
+    ),
+    Feature(
+        "a free reboot lock",
+        "",
+        "locksmithctl status | grep -x 'Available: 1'",
+        Generation.THIS,
+    ),
+)
