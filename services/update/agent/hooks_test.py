@@ -58,3 +58,24 @@ def test_hanging_hook_times_out(tmp_path: Path) -> None:
 def test_timeout_comment(tmp_path: Path, text: str, seconds: int) -> None:
     hook(tmp_path, "10-x", text)
     assert [hook_timeout(path) for path in hooks(tmp_path)] == [seconds]
+
+
+def test_files_that_cannot_be_run_are_named(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    hook(tmp_path, "10-plain", "exit 1", 0o644)
+    hook(tmp_path, ".10-plain.swp", "exit 1", 0o644)
+    (tmp_path / "20-dangling").symlink_to("missing")
+    (tmp_path / "30-off").symlink_to("/dev/null")
+    drain(tmp_path)
+    plain, dangling = capfd.readouterr().out.splitlines()
+    assert "10-plain is skipped: it is not executable" in plain
+    assert "20-dangling is skipped: it links to a file that does not exist" in dangling
+
+
+@pytest.mark.parametrize("text", [b"echo hello\n", b"#!/bin/sh\r\ntrue\r\n"])
+def test_script_without_a_usable_interpreter_blocks_the_reboot(tmp_path: Path, text: bytes) -> None:
+    hook(tmp_path, "10-x", "").write_bytes(text)
+    with pytest.raises(HookError, match="10-x blocked the reboot") as raised:
+        drain(tmp_path)
+    assert "#!/bin/sh" in raised.value.hint

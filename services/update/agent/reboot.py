@@ -29,7 +29,7 @@ from services.update.agent.reboot_timing import Timing, position
 from services.update.agent.settings import Settings, Strategy
 from services.update.agent.status import Operation, State
 from services.update.locksmith import claim, departure, discovery, host, locks, notices
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.errors import LockError, WaitError
 from services.update.locksmith.fleet_units import DRAIN_TIMEOUT_S
 from services.update.locksmith.release import RETRY
 
@@ -138,8 +138,9 @@ def perform_reboot(
     """Take the lock, warn logged-in users, drain the machine and reboot.
 
     Raises:
-        WaitError: the reboot has to wait, and no drain hook has run.
-        StrakeError: the reboot was blocked or failed.
+        LockError: the reboot has to wait, and may be tried again soon.
+        StrakeError: a hook or an inhibitor blocked the reboot, or it failed. Trying again soon
+            would run the hooks over and over.
     """
     has_hooks = any(hooks.hooks(hooks.DRAIN))
     if not has_hooks:  # A hook may be what ends an inhibitor.
@@ -171,7 +172,7 @@ def main() -> int:
     try:
         with claim.exclusive(wait=True):
             _attempt()
-    except WaitError as error:
+    except LockError as error:
         notices.post(notices.POSTPONED, error)
         return RETRY
     except StrakeError as error:

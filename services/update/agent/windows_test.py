@@ -5,7 +5,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from services.update.agent.windows import WindowError, parse_window
+from services.update.agent.windows import WindowError, Windows, parse_window
 
 BERLIN = ZoneInfo("Europe/Berlin")
 
@@ -73,3 +73,13 @@ def test_invalid_window_is_rejected(start: str, length: str, expected: str) -> N
     with pytest.raises(WindowError, match=expected) as caught:
         parse_window(start, length, BERLIN)
     assert caught.value.hint
+
+
+def test_windows_that_touch_form_one_period() -> None:
+    starts = ("Sun 23:00", "Mon 00:00", "Wed 04:00")
+    windows = Windows(tuple(parse_window(start, "1h", BERLIN) for start in starts))
+    assert windows.period(at("2026-12-21 00:30")) == (
+        at("2026-12-20 23:00"),
+        at("2026-12-21 01:00"),
+    )
+    assert windows.next_open(at("2026-12-21 01:00")) == at("2026-12-23 04:00")

@@ -18,6 +18,7 @@ from dataclasses import replace
 from services.lib.errors import StrakeError
 from services.lib.proc import run
 from services.lib.version import parse_version
+from services.update.errors import UpdateError
 from services.update.locksmith import (
     claim,
     downgrade,
@@ -101,7 +102,7 @@ class Departure:
         older = planned.version and parse_version(planned.version) < parse_version(planned.running)
         if older and claim.PATH.exists():
             downgrade.install(planned)
-        check_inhibitors(LockError)
+        check_inhibitors(UpdateError)
         run(["systemctl", "reboot"])
         release.REBOOTING.touch()
 
@@ -145,13 +146,12 @@ def departing(
         raise
 
 
-def check_inhibitors(kind: type[LockError]) -> None:
+def check_inhibitors(kind: type[UpdateError]) -> None:
     """Raise `kind` if a program inhibits the shutdown."""
     if found := host.inhibitors():
         raise kind(
             f"the shutdown is inhibited by {'; '.join(found)}",
-            "the reboot is retried; to list the inhibitors",
-            command="systemd-inhibit --list",
+            "wait until that program has finished, or stop it",
         )
 
 

@@ -1,0 +1,202 @@
+"""The reboot of a machine without a lock. `locksmith/release_test.py` covers the lock."""
+
+from __future__ import annotations
+
+import os
+import pty
+from datetime import timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from services.update.agent import hooks, reboot, reboot_notice
+from services.update.agent.reboot_timing import Timing, position
+from services.update.agent.settings import Settings, Strategy
+from services.update.agent.status import Operation, Result, State, Status
+from services.update.agent.testkit import ONE, TWO
+from services.update.agent.windows import parse_window
+from services.update.locksmith import notices
+from services.update.locksmith.connection import Connection
+from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.errors import WaitError
+from services.update.locksmith.release import RETRY
+from services.update.locksmith.testkit import NOW, fake_machine
+
+TIMER = "systemd-run --quiet --unit=update-reboot.service --timer-property=AccuracySec=1s"
+MINUTE = timedelta(minutes=1)
+
+
+def window(start, length):
+    return parse_window(start, length, ZoneInfo("UTC"))
+
+
+NIGHT = window("23:00", "1h")
+OPENING = NOW + timedelta(hours=15)
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """A standalone machine with an update that was staged just now, at 08:00."""
+    machine = fake_machine(tmp_path, monkeypatch)
+    machine.now = NOW + timedelta(seconds=1)
+    machine.state = State().after_staging(TWO, ONE, "boot-1", machine.now)
+    return machine
+
+
+def status_lines(machine):
+    return dict(reboot.report(machine.settings, machine.state, machine.now).lines())
+
+
+@pytest.mark.parametrize(
+    ("settings", "last"),
+    [
+        (Settings(), f"{TIMER} --on-active=10s"),
+        (Settings(window=NIGHT), f"{TIMER} --on-calendar=2026-12-21 23:00:00 UTC"),
+        (Settings(strategy=Strategy.OFF), "systemctl stop update-reboot.timer"),
+    ],
+    ids=["soon", "in the window", "never"],
+)
+def test_reboot_is_scheduled_with_a_systemd_timer(machine, settings, last):
+    machine.settings, machine.etcd = settings, Etcd(Connection())
+    reboot.schedule()
+    assert machine.commands[-1] == last
+
+
+def test_uncoordinated_machine_waits_for_its_own_time_in_the_window(machine):
+    machine.settings = Settings(window=NIGHT)
+    at = reboot.report(machine.settings, machine.state, machine.now).at
+    assert OPENING <= at <= OPENING + 45 * MINUTE
+    machine.now = at - timedelta(seconds=1)
+    assert (reboot.main(), machine.rebooted) == (0, False)
+    machine.now = at
+    assert (reboot.main(), machine.rebooted) == (0, True)
+
+
+def test_machines_are_spread_over_the_window():
+    starts = [Timing(0 * MINUTE, NOW, position(str(n))).start(NIGHT, NOW) for n in range(300)]
+    assert {(start - OPENING) // MINUTE // 5 for start in starts} == set(range(9))
+
+
+def test_update_that_arrives_in_an_open_window_does_not_wait():
+    now = OPENING + MINUTE
+    assert Timing(0 * MINUTE, now, 0.9).start(NIGHT, now) == now
+
+
+def test_hooks_must_fit_into_the_rest_of_the_window():
+    timing, now = Timing(10 * MINUTE), OPENING + 50 * MINUTE
+    assert timing.start(NIGHT, now) == now
+    assert timing.start(NIGHT, now + MINUTE) == OPENING + timedelta(days=1)
+
+
+def test_generous_timeouts_do_not_rule_out_a_window():
+    assert Timing(600 * MINUTE).start(NIGHT, NOW) == OPENING
+
+
+def test_window_that_is_always_open_has_no_end():
+    now = NOW - MINUTE
+    assert Timing(10 * MINUTE).start(window("08:00", "24h"), now) == now
+
+
+def test_hook_that_outlasts_the_window_stops_the_reboot(machine, monkeypatch):
+    def slow(_):
+        machine.now += timedelta(seconds=80)
+
+    machine.settings = Settings(window=window("08:00", "1m"))
+    monkeypatch.setattr(hooks, "drain", slow)
+    assert (reboot.main(), reboot.main(), machine.rebooted) == (RETRY, 0, False)
+    assert "--on-calendar=2026-12-22 08:00:" in machine.commands[-1]
+    assert "the reboot window closed" in notices.load(notices.POSTPONED).message
+
+
+def test_notice_must_fit_into_the_window(machine):
+    machine.settings, machine.terminals = Settings(window=window("08:00", "4m")), ["pts/0"]
+    assert (reboot.main(), machine.commands) == (RETRY, [])
+    assert "users are logged in on pts/0" in status_lines(machine)["reboot"]
+
+
+def test_logged_in_users_are_warned_before_the_reboot(machine):
+    machine.terminals, slept = ["pts/0"], []
+    reboot.perform_reboot(machine.settings, str(TWO), slept.append)
+    assert sum(slept) == 300
+    assert machine.commands == [reboot_notice.text(str(TWO)), "systemctl reboot"]
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "reason"),
+    [
+        ("settings", Settings(strategy=Strategy.OFF, off_reason="masked"), "off: masked"),
+        ("settings", Settings(strategy=Strategy.ETCD_LOCK), "the reboot lock changed"),
+        ("settings", Settings(window=NIGHT), "window closed"),
+        ("state", State(), "cancelled or replaced"),
+        ("state", State().after_staging(ONE, TWO, "boot-1", NOW), "cancelled or replaced"),
+        ("status", Status(Operation.DOWNLOADING), "another release is being installed"),
+    ],
+)
+@pytest.mark.parametrize("during", ["notice", "hooks"])
+def test_conditions_are_checked_again(machine, monkeypatch, during, field, value, reason):
+    def change(_):
+        setattr(machine, field, value)
+
+    machine.terminals = ["pts/0"] if during == "notice" else []
+    monkeypatch.setattr(hooks, "drain", change)
+    with pytest.raises(WaitError, match=reason):
+        reboot.perform_reboot(machine.settings, str(TWO), change)
+    assert not machine.rebooted
+
+
+def test_reboots_that_were_turned_off_during_the_wait_do_not_happen(machine):
+    machine.settings = Settings(strategy=Strategy.OFF)
+    assert (reboot.main(), machine.commands) == (0, [])
+    assert status_lines(machine) == {"reboot": "manual: sudo systemctl reboot"}
+
+
+def test_no_reboot_without_a_staged_update(machine):
+    machine.state = machine.state.with_result(Result.DROPPED)
+    assert (reboot.main(), machine.commands, status_lines(machine)) == (0, [], {})
+
+
+def test_inhibitor_is_named_and_the_reboot_is_retried(machine):
+    machine.inhibitors = ["backup (PID 42, UID 0): copying"]
+    assert (reboot.main(), machine.rebooted) == (RETRY, False)
+    assert status_lines(machine)["reboot"].endswith("inhibited by backup (PID 42, UID 0): copying")
+    machine.inhibitors = []
+    assert (reboot.main(), machine.rebooted) == (0, True)
+    assert status_lines(machine) == {"reboot": "now"}
+
+
+def test_hook_may_end_an_inhibitor(machine, monkeypatch):
+    machine.inhibitors = ["worker"]
+    machine.add_hook("")
+    monkeypatch.setattr(hooks, "drain", lambda _: machine.inhibitors.clear())
+    assert (reboot.main(), machine.rebooted) == (0, True)
+
+
+def test_failed_hook_is_retried_much_later(machine):
+    machine.add_hook("exit 1")
+    assert (reboot.main(), machine.commands[-1]) == (0, f"{TIMER} --on-active=2700s")
+    assert "50-hook blocked the reboot" in status_lines(machine)["reboot"]
+
+
+def test_status_names_files_without_the_x_bit(machine):
+    for directory in (hooks.DRAIN, hooks.HEALTH):
+        directory.mkdir()
+        (directory / "50-web").touch()
+    hook, check = reboot.report(machine.settings, State(), NOW).notes
+    assert hook.startswith(f"drain hook {hooks.DRAIN}/50-web is skipped: it is not executable")
+    assert check.startswith(f"health check {hooks.HEALTH}/50-web is skipped")
+
+
+def test_sessions_without_a_terminal_are_skipped():
+    sessions = '[{"session":"1","user":"core","tty":"pts/0"},{"session":"2","tty":null}]'
+    assert reboot_notice.terminals(sessions) == ["pts/0"]
+
+
+def test_a_notice_reaches_a_terminal(tmp_path):
+    ours, theirs = pty.openpty()
+    (tmp_path / "tty1").symlink_to(os.ttyname(theirs))
+    reboot_notice.broadcast(reboot_notice.text("325.0.0"), ["gone", "tty1"], tmp_path)
+    output = os.read(ours, 4096).decode()
+    assert "will reboot in 5 minutes to update to version 325.0.0." in output
+    assert "sudo systemctl stop update-reboot" in output
+    os.close(ours)
+    os.close(theirs)

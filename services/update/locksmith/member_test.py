@@ -1,0 +1,74 @@
+"""Health probes and the leadership transfer, against our etcd and against upstream's."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from services.etcd.client.results import Header, Status
+from services.etcd.client.testkit import cluster
+from services.update.locksmith import member, quorum
+from services.update.locksmith.connection import Connection
+from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.testkit import SERVERS
+from tools.testing.ports import reserve
+
+NOBODY = frozenset()
+
+
+@pytest.fixture(autouse=True)
+def _short_timeouts(monkeypatch):
+    monkeypatch.setattr(member, "_STATUS_TIMEOUT_S", 2.0)
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_leader_hands_over_and_then_stays_for_a_member_that_is_down(tmp_path, server):
+    with cluster(tmp_path, 3, SERVERS[server], {"strict-reconfig-check": "false"}) as running:
+        views = {url: member.survey(Connection((url,))) for url in running.endpoints}
+        url, view = next((url, view) for url, view in views.items() if view.leader == view.local)
+        local = Connection((url,))
+        quorum.check(view, NOBODY)
+        rebooting, staying = view.staying(NOBODY)
+        member.hand_over(local, view, frozenset({rebooting.id}))
+        assert member.survey(local).leader == staying.id
+
+        (port,) = reserve(1)
+        local.run(lambda etcd: etcd.cluster.add([f"http://127.0.0.1:{port}"]))
+        with pytest.raises(WaitError, match="was added but has not started"):
+            quorum.check(member.survey(local), NOBODY)
+        unstarted = next(m for m in member.survey(local).members if m.problem)
+        local.run(lambda etcd: etcd.cluster.remove(unstarted.id))
+
+        next(node for node in running.nodes if node.name == rebooting.name).stop()
+        with pytest.raises(WaitError, match=f"member {rebooting.name} is down"):
+            quorum.check(member.survey(local), NOBODY)
+
+
+def test_member_outside_etcd_service_is_found_by_its_address(tmp_path):
+    with cluster(tmp_path) as running:
+        _, found = member.find_local(Etcd(), Connection(running.endpoints))
+    assert found.local_member.name == "node0"
+
+
+def test_running_member_that_cannot_be_asked_is_not_taken_for_down(monkeypatch):
+    monkeypatch.setattr("services.update.locksmith.connection.TIMEOUT_S", 0.3)
+    closed = Connection((f"127.0.0.1:{reserve(1)[0]}",))
+    assert member.find_local(Etcd(closed, closed, member_active=False), None) is None
+    with pytest.raises(LockError, match="unreachable"):
+        member.find_local(Etcd(closed, closed, member_active=True), None)
+
+
+@pytest.mark.parametrize(
+    ("changes", "problem"),
+    [
+        ({}, ""),
+        ({"leader": 0}, "has no leader"),
+        ({"raft_applied_index": 60}, "is 40 entries behind"),
+        ({"errors": ("alarm:NOSPACE ",)}, "reports alarm:NOSPACE"),
+    ],
+)
+def test_health_of_a_member_that_responds(changes, problem):
+    status = Status(Header(), "3.5.16", 1, 1, 7, 100, 2, 100, (), False)
+    assert member._problem(replace(status, **changes), 100) == problem
