@@ -5,7 +5,9 @@ Servers, mirrors and the network are not trusted. Starting from a pinned root, T
 metadata lists every target file with its length and SHA-256. python-tuf does the verification.
 
 - `session`: the entry point. It refreshes the metadata and downloads verified targets.
-- `fetch`: HTTP and local directory fetchers.
+- `fetch`: the fetchers for a local directory and for HTTP. The latter consists of `http_fetch`
+  (retries and ranges), `http_get` (redirects and logins), `http_route` (proxies and TLS),
+  `http_body` (encodings), `http_errors` and `pacing` (the lowest and highest rate).
 - `cache`: the local store of trusted metadata.
 - `layout` and `file_names`: the roles, target paths and custom fields of a repository.
 - `errors` and `explain`: the exceptions, and the mapping from python-tuf's exceptions.
@@ -24,6 +26,7 @@ from services.lib.trust.errors import (
     RangeNotSupportedError,
     RollbackError,
     RootError,
+    ServerBusyError,
     SignatureError,
     SlowDownloadError,
     TestKeyError,
@@ -60,6 +63,7 @@ __all__ = [
     "MinimumRate",
     "RollbackError",
     "RootError",
+    "ServerBusyError",
     "Session",
     "SignatureError",
     "SlowDownloadError",

@@ -49,6 +49,14 @@ class UnreachableError(TrustError):
     """A file could not be downloaded."""
 
 
+class ServerBusyError(UnreachableError):
+    """The server asked the client to come back after `retry_after_s` seconds."""
+
+    def __init__(self, message: str, hint: str = "", *, retry_after_s: float) -> None:
+        super().__init__(message, hint)
+        self.retry_after_s = retry_after_s
+
+
 class RangeNotSupportedError(TrustError):
     """A byte range was requested, but the source does not support range requests."""
 

@@ -14,11 +14,14 @@ from services.lib.trust.errors import (
     MetadataError,
     MismatchError,
     RollbackError,
+    ServerBusyError,
     SignatureError,
     SlowDownloadError,
     TrustError,
     UnreachableError,
 )
+from services.lib.trust.http_errors import FetchError, StatusError
+from services.lib.trust.http_get import StalledError
 
 
 @contextmanager
@@ -49,13 +52,15 @@ def explain(
         case tuf_errors.BadVersionNumberError():
             return RollbackError(
                 f"older metadata than was trusted before: {detail}",
-                "the repository was restored from an older state, or this is a rollback attack",
+                "a cache or a mirror is behind, the repository was restored from an older state,"
+                " or this is a rollback attack",
             )
         case tuf_errors.ExpiredMetadataError():
             return ExpiredError(
                 f"{detail} (the clock says {now:%Y-%m-%d %H:%M} UTC)",
-                "this may be a freeze attack; otherwise the repository's owner must re-sign the "
-                "metadata (root and targets with `keys rotate --renew`)",
+                "check the clock first; if it is right, a cache or a mirror is stale, this is a"
+                " freeze attack, or the repository's owner must re-sign the metadata (root and"
+                " targets with `keys rotate --renew`)",
                 command="./strake refresh",
             )
         case tuf_errors.LengthOrHashMismatchError():
@@ -64,22 +69,33 @@ def explain(
                 "the file was replaced, or truncated in transit",
             )
         case tuf_errors.DownloadLengthMismatchError():
-            return EndlessDataError(f"{file} exceeds its maximum length: {detail}")
+            return EndlessDataError(
+                f"{file} exceeds its maximum length: {detail}",
+                "the server, or a proxy before it, sends something else than the signed file",
+            )
+        case StalledError():
+            return SlowDownloadError(
+                f"the server is too slow: {detail}",
+                "check the server, firewalls on the way, and whether a proxy is required",
+            )
         case tuf_errors.SlowRetrievalError():
             return SlowDownloadError(
                 f"the server is too slow: {detail}", "try again, or use another mirror"
             )
+        case StatusError() if error.retry_after_s:
+            pause = error.retry_after_s
+            message = f"download failed: {detail} (retry after {pause:.0f} s)"
+            return ServerBusyError(message, error.hint, retry_after_s=pause)
+        case StatusError() | FetchError():
+            return UnreachableError(f"download failed: {detail}", error.hint)
         case tuf_errors.DownloadHTTPError():
             return UnreachableError(
                 f"download failed: {detail}", "check that the URL points to a repository"
-            )
-        case tuf_errors.DownloadError() if isinstance(error.__cause__, ConnectionResetError):
-            return UnreachableError(
-                f"download failed: {detail}", "the connection was reset; try again"
             )
         case tuf_errors.DownloadError():
             return UnreachableError(f"download failed: {detail}", "check the URL")
     return MetadataError(
         f"{file} is not valid metadata: {detail}",
-        "the repository's owner must upload the file again, or restore it from a backup",
+        "a proxy may have changed the file; otherwise the repository's owner must upload it again,"
+        " or restore it from a backup",
     )

@@ -27,7 +27,6 @@ class _Server(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.responses: dict[str, Iterable[bytes]] = {}
         self.disconnected = threading.Event()
-        self.logins: list[tuple[str, str]] = []
 
     @property
     def url(self) -> str:
@@ -38,10 +37,8 @@ class _Handler(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         assert isinstance(self.server, _Server)
         path = self.rfile.readline().split()[1].decode()
-        while line := self.rfile.readline().strip():
-            name, _, value = line.decode().partition(": ")
-            if name == "Authorization":
-                self.server.logins.append((path, value))
+        while self.rfile.readline().strip():
+            pass
         try:
             for data in self.server.responses.get(path, [b"HTTP/1.1 404 None\r\n\r\n"]):
                 self.wfile.write(data)
@@ -105,7 +102,7 @@ def test_redirect_with_an_endless_body(server: _Server) -> None:
 def test_connection_reset_has_its_own_hint(server: _Server) -> None:
     server.responses["/root.json"] = []
     with pytest.raises(DownloadError) as caught:
-        list(trust.HttpFetcher().fetch(f"{server.url}/root.json"))
+        list(trust.HttpFetcher(sleep=lambda _: None).fetch(f"{server.url}/root.json"))
     explained = explain(caught.value, datetime.datetime.now(datetime.UTC), "root.json")
     assert explained.hint == "the connection was reset; try again"
 
@@ -116,13 +113,6 @@ def test_urls_are_not_quoted_twice(server: _Server) -> None:
     server.responses["/a%20b%C3%A9"] = [_OK, b"\r\nfound"]
     for path in ("1.%2E%2E%2Fa%3F%23%25.json", "a bé"):
         assert list(trust.HttpFetcher().fetch(f"{server.url}/{path}")) == [b"found"]
-
-
-def test_credentials_are_not_sent_after_a_redirect(server: _Server) -> None:
-    server.responses |= {"/moved": [_MOVED, b"\r\n"], "/found": [_OK, b"\r\nfound"]}
-    fetcher = trust.HttpFetcher(login=("me", "s3cret"))
-    assert list(fetcher.fetch(f"{server.url}/moved")) == [b"found"]
-    assert server.logins == [("/moved", "Basic bWU6czNjcmV0")]
 
 
 def test_invalid_and_unreachable_urls(server: _Server) -> None:
