@@ -1,6 +1,6 @@
 """Run one update without D-Bus, on a machine whose release has no update agent.
 
-Such a machine runs this module from the root slot image of the new release. See docs/update.md.
+Such a machine runs this module from the root slot image of the new release. See docs/upgrading.md.
 """
 
 from __future__ import annotations
@@ -30,7 +30,6 @@ def main(argv: Sequence[str] | None = None) -> int:
         installer=this_machine,
         settings=lambda: _settings(args.server),
         schedule_reboot=lambda: print("reboot to apply the update: sudo systemctl reboot"),
-        on_boot_settled=lambda: None,
         on_status=_StatusPrinter(),
         boot_id=boot_id(),
         now=utc_now,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import threading
 import time
+import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -45,7 +46,8 @@ class Method:
         long_running: run the handler in a thread, and reply when it returns. Only one such handler
             runs at a time.
         reply_immediately: reply before the handler runs, so the caller does not learn the result.
-            The call is dropped if another long-running call is pending.
+            The call is dropped if another call of the same method is pending.
+        before_reply: called before that early reply, unless the call is dropped.
     """
 
     in_signature: str
@@ -53,6 +55,7 @@ class Method:
     handler: Callable[..., Values | None]
     long_running: bool = False
     reply_immediately: bool = False
+    before_reply: Callable[[], None] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +80,9 @@ class Service:
         self._send_lock = threading.Lock()
         self._work_lock = threading.Lock()
         self._threads: list[threading.Thread] = []
-        self._pending: set[threading.Thread] = set()
+        self._pending: dict[threading.Thread, Method] = {}
         """Threads whose handler has not returned yet."""
+        self.was_called = False
 
     def serve(self) -> None:
         """Handle calls until the service is idle or the bus connection closes."""
@@ -128,6 +132,7 @@ class Service:
     def _dispatch(self, message: Message, *, shutting_down: bool = False) -> None:
         if message.header.message_type is not MessageType.method_call:
             return
+        self.was_called = True
         fields = message.header.fields
         interface = fields.get(HeaderFields.interface, "")
         member = fields[HeaderFields.member]
@@ -148,8 +153,11 @@ class Service:
         elif shutting_down:
             self._send_error(message, SHUTTING_DOWN, "the service is shutting down: retry")
         elif method.reply_immediately:
+            is_new = method not in list(self._pending.values())
+            if is_new and method.before_reply is not None:
+                method.before_reply()
             self._send(new_method_return(message))
-            if not self._pending:
+            if is_new:
                 self._start(message, method)
         else:
             self._start(message, method)
@@ -165,7 +173,7 @@ class Service:
         """Start a thread that runs a long method once no other is running."""
         thread = threading.Thread(target=self._run_long, args=(message, method))
         self._threads.append(thread)
-        self._pending.add(thread)
+        self._pending[thread] = method
         thread.start()
 
     def _run_long(self, message: Message, method: Method) -> None:
@@ -174,7 +182,7 @@ class Service:
                 reply = self._result(message, method)
             finally:
                 # Before the reply is sent, because the client may call again immediately.
-                self._pending.discard(threading.current_thread())
+                del self._pending[threading.current_thread()]
         if not method.reply_immediately:
             self._send(reply)
 
@@ -184,6 +192,10 @@ class Service:
         except StrakeError as error:
             print(error.render(), flush=True)
             texts = error.message, error.hint
+            return new_error(message, self._object.error_name, "ss", texts)
+        except Exception as error:  # noqa: BLE001 - without a reply, the caller would wait forever
+            traceback.print_exc()
+            texts = f"internal error: {error!r}", "check the log: journalctl -u update-engine"
             return new_error(message, self._object.error_name, "ss", texts)
         return new_method_return(message, method.out_signature or None, values)
 

@@ -18,7 +18,7 @@ from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import status
 from services.update.agent.request import UpdateRequest
-from services.update.agent.settings import Settings
+from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status
 from services.update.errors import UpdateError
 
@@ -27,6 +27,8 @@ MAX_INTERVAL = datetime.timedelta(hours=4)
 """Initial and maximum interval between periodic checks. It doubles after each failure."""
 _FUZZ = datetime.timedelta(minutes=10)
 """Tolerance for a timer that fires early."""
+_MAX_SECONDS = 1 << 31
+_RESTING = (Operation.IDLE, Operation.UPDATED_NEED_REBOOT)
 
 
 class Outcome(Protocol):
@@ -59,6 +61,9 @@ class Installer(Protocol):
     def next_boot_version(self) -> Version | None:
         """The version in the inactive slot, if it boots next."""
 
+    def boot_result(self, version: Version) -> Result:
+        """Return what became of a version that was staged in an earlier boot."""
+
     def attempt(self, request: UpdateRequest) -> Outcome: ...
     def preview(self, request: UpdateRequest) -> Preview: ...
     def roll_back(self) -> Outcome: ...
@@ -74,8 +79,6 @@ class Environment:
     settings: Callable[[], Settings]
     schedule_reboot: Callable[[], None]
     """Called while a version is staged, to schedule the reboot according to the settings."""
-    on_boot_settled: Callable[[], None]
-    """Called once the version staged in an earlier boot has been marked good or rolled back."""
     on_status: Callable[[Status], None]
     boot_id: str
     now: Callable[[], datetime.datetime]
@@ -94,13 +97,17 @@ def effective_channel(settings: Settings, state: State) -> str:
     return state.channel or configured
 
 
-def is_due(state: State, now: datetime.datetime) -> bool:
-    """Return whether a periodic check should run now. Failures cause exponential backoff."""
+def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
+    """Return whether a periodic check should run now. Failures cause exponential backoff.
+
+    `interval_s` is the least time between two checks that the owner allows.
+    """
     if state.last_error is None:
-        return True
+        last, pause = state.last_check, datetime.timedelta(seconds=min(interval_s, _MAX_SECONDS))
+        return last is None or not last <= now < last + pause
     backoff = min(INTERVAL * 2 ** min(state.errors - 1, 8), MAX_INTERVAL)
     last = state.last_error.time
-    return not last <= now < last + backoff - _FUZZ
+    return not last <= now < max(last + backoff - _FUZZ, state.retry_after or last)
 
 
 class Engine:
@@ -113,10 +120,14 @@ class Engine:
         self._env = env
         self._state = self._load_or_new()
         self._status = status.resting_status(self._state, env.boot_id)
+        self._attempt_announced = False
+        self._reported_size = 0
 
     def legacy_status(self) -> tuple[int, float, str, str, int]:
         """Return update_engine's status: last check, progress, operation, new version, new size."""
         current, last_check = self._status, self._state.last_check
+        if self._attempt_announced and current.operation in _RESTING:
+            current = Status(Operation.CHECKING_FOR_UPDATE)
         seconds = int(last_check.timestamp()) if last_check else 0
         return (
             seconds,
@@ -134,9 +145,42 @@ class Engine:
         return int(failure.time.timestamp()), failure.message, failure.hint
 
     def check(self) -> None:
-        """Run the periodic update check, unless it is backing off after failures."""
-        if is_due(self._load_or_new(), self._env.now()):
+        """Run the periodic update check, unless the settings forbid it or it is not due.
+
+        A staged version still gets its result, or its reboot under the current settings.
+        """
+        state = self._load_or_new()
+        try:
+            settings = self._env.settings()
+        except SettingsError:
+            settings = Settings()  # `update` records the error
+        if settings.updates_off_reason:
+            print(f"automatic updates are off: {settings.updates_off_reason}", flush=True)
+        elif is_due(state, self._env.now(), settings.check_interval_s):
             self.update()
+            return
+        if state.staged is not None:
+            with self._operation():
+                pass
+
+    def announce_attempt(self) -> None:
+        """Report CHECKING_FOR_UPDATE from now until `attempt` runs.
+
+        Scripts call AttemptUpdate and then poll, and take IDLE to mean that there is no update.
+        """
+        self._attempt_announced = True
+
+    def attempt(self) -> Outcome:
+        """Update now, in the way that update_engine's AttemptUpdate does."""
+        try:
+            self._report(Operation.CHECKING_FOR_UPDATE)
+        finally:
+            self._attempt_announced = False
+        try:
+            return self.update()
+        finally:
+            if self._status.operation not in _RESTING:  # state.json could not be loaded
+                self._publish(status.resting_status(self._state, self._env.boot_id))
 
     def preview(self, requested: Version | None = None, channel: str = "") -> Preview:
         """Describe what `update` would do. Neither the result nor an error is recorded."""
@@ -208,7 +252,7 @@ class Engine:
     def _operation(self) -> Iterator[Installer]:
         """Wrap an operation: load the state, then record the result and schedule any reboot."""
         self._state = status.load(self._env.state_path)
-        installer = None
+        installer, self._reported_size = None, 0
         try:
             installer = self._env.installer()
             self._reconcile_after_boot(installer)
@@ -222,8 +266,12 @@ class Engine:
             if installer is not None:
                 self._reconcile_with_disk(installer)
             self._save()
-            if self._status.operation is Operation.UPDATED_NEED_REBOOT:
-                self._env.schedule_reboot()
+            self._schedule_reboot()
+
+    def _schedule_reboot(self) -> None:
+        staged = self._status.operation is Operation.UPDATED_NEED_REBOOT
+        if staged and not self._state.reboot_is_futile:
+            self._env.schedule_reboot()
 
     def _save(self) -> None:
         """Save the state and publish the resting status. Raises StateError."""
@@ -238,13 +286,13 @@ class Engine:
             self._publish(resting)
 
     def _reconcile_after_boot(self, installer: Installer) -> None:
-        """Record whether a version staged in an earlier boot was marked good or rolled back."""
-        before = self._state.staged
+        """Record what became of a version that was staged in an earlier boot."""
         self._state = self._state.after_boot(
-            installer.running, self._env.boot_id, boot_unconfirmed=installer.boot_unconfirmed
+            installer.running,
+            self._env.boot_id,
+            boot_unconfirmed=installer.boot_unconfirmed,
+            result=installer.boot_result,
         )
-        if before is not None and self._state.staged is None:
-            self._env.on_boot_settled()
 
     def _reconcile_with_disk(self, installer: Installer) -> None:
         """Record the staged version as dropped if the ESP says that it no longer boots next."""
@@ -258,6 +306,7 @@ class Engine:
             self._state = self._state.after_staging(
                 outcome.staged, installer.running, self._env.boot_id, self._env.now()
             )
+            self._update_state(staged_size=self._reported_size)
 
     def _update_state(self, **fields: object) -> None:
         self._state = replace(self._state, **fields)  # type: ignore[arg-type]  # keyed by field name
@@ -271,6 +320,7 @@ class Engine:
     def _report(
         self, operation: Operation, progress: float = 0.0, version: str = "", size: int = 0
     ) -> None:
+        self._reported_size = size or self._reported_size
         self._publish(Status(operation, progress, version, size))
 
     def _publish(self, current: Status) -> None:
@@ -279,14 +329,25 @@ class Engine:
             self._env.on_status(current)
 
 
+_OS_HINTS: dict[int | None, tuple[str, str]] = {
+    errno.ENOSPC: ("check the free space", "df -h /var /boot"),
+    errno.EDQUOT: ("check the free space", "df -h /var /boot"),
+    errno.EIO: ("the disk reported an error; check the kernel log", "journalctl -k -p err"),
+    errno.EROFS: (
+        "a file system may have been made read-only after errors",
+        "journalctl -k -p err",
+    ),
+    errno.ENODEV: ("a partition could not be mounted", "systemctl status boot.mount"),
+}
+
+
 def _to_update_error(error: StrakeError | OSError) -> StrakeError:
     if isinstance(error, StrakeError):
         return error
     where = f"{error.filename}: " if error.filename else ""
     message = f"{where}{error.strerror or error}"
-    if error.errno in (errno.ENOSPC, errno.EDQUOT):
-        return UpdateError(message, "check the free space", command="df -h /var /boot")
-    return UpdateError(message, "check the log", command="journalctl -u update-engine")
+    hint, command = _OS_HINTS.get(error.errno, ("check the log", "journalctl -u update-engine"))
+    return UpdateError(message, hint, command=command)
 
 
 def boot_id() -> str:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from services.lib.errors import StrakeError
+from services.lib.trust import ServerBusyError
 from services.update.agent import status
 from services.update.agent.engine import Engine, Environment, is_due
 from services.update.agent.settings import Settings
@@ -25,7 +26,6 @@ class World:
     settings: Settings = field(default_factory=lambda: Settings(channel="alpha"))
     statuses: list[Status] = field(default_factory=list)
     scheduled_reboots: int = 0
-    settled_boots: int = 0
 
     def engine(self) -> Engine:
         """Create a new engine, as a newly started process would."""
@@ -34,7 +34,6 @@ class World:
                 installer=lambda: self.machine,
                 settings=lambda: self.settings,
                 schedule_reboot=self._schedule_reboot,
-                on_boot_settled=self._on_boot_settled,
                 on_status=self.statuses.append,
                 boot_id=self.boot_id,
                 now=lambda: NOW,
@@ -48,9 +47,6 @@ class World:
 
     def _schedule_reboot(self) -> None:
         self.scheduled_reboots += 1
-
-    def _on_boot_settled(self) -> None:
-        self.settled_boots += 1
 
     @property
     def state(self) -> State:
@@ -88,15 +84,15 @@ def test_update_from_check_to_marked_good(world: World) -> None:
         "UPDATED_NEED_REBOOT",
     ]
     assert world.scheduled_reboots == 1
-    assert world.engine().legacy_status()[2:4] == ("UPDATE_STATUS_UPDATED_NEED_REBOOT", "325.0.0")
+    assert world.engine().legacy_status()[2:] == ("UPDATE_STATUS_UPDATED_NEED_REBOOT", "325.0.0", 5)
     world.reboot()
     world.machine.boot_unconfirmed = True
     world.engine().update()
-    assert (world.history, world.settled_boots) == ([("325.0.0", "staged")], 0)
+    assert world.history == [("325.0.0", "staged")]
     world.machine.boot_unconfirmed = False
     world.machine.offered = TWO
     world.engine().update()
-    assert (world.history, world.settled_boots) == ([("325.0.0", "good")], 1)
+    assert world.history == [("325.0.0", "good")]
 
 
 def test_rolled_back_version_is_recorded_as_failed(world: World) -> None:
@@ -107,6 +103,29 @@ def test_rolled_back_version_is_recorded_as_failed(world: World) -> None:
     world.engine().update()
     assert world.history == [("325.0.0", "failed")]
     assert world.state.failed == {TWO}
+
+
+def test_a_version_that_was_never_started_is_offered_again_without_a_reboot_loop(
+    world: World,
+) -> None:
+    world.machine.offered = TWO
+    for _ in range(4):
+        assert world.engine().update().staged == TWO
+        world.boot_id += "+"  # the firmware boots the old release from another disk
+    assert world.history == [*[("325.0.0", "dropped")] * 3, ("325.0.0", "staged")]
+    assert (world.state.failed, world.scheduled_reboots) == (frozenset(), 2)
+    assert world.state.reboot_is_futile
+
+
+def test_the_periodic_check_obeys_a_limit_and_a_request_does_not(world: World) -> None:
+    world.machine.offered = TWO
+    world.settings = Settings(channel="alpha", updates_off_reason="zincati.service is masked")
+    world.engine().check()
+    assert (world.machine.requests, world.state.last_error) == ([], None)
+    assert world.engine().update().staged == TWO
+    world.reboot()
+    world.engine().check()
+    assert (world.history, len(world.machine.requests)) == ([("325.0.0", "good")], 1)
 
 
 def test_newer_version_replaces_the_staged_version(world: World) -> None:
@@ -210,7 +229,7 @@ def test_a_dry_run_changes_nothing(world: World) -> None:
         (
             OSError(5, "Input/output error"),
             "Input/output error",
-            "check the log: journalctl -u update-engine",
+            "the disk reported an error; check the kernel log: journalctl -k -p err",
         ),
     ],
     ids=["refused", "a full disk", "a broken disk"],
@@ -274,3 +293,10 @@ def test_periodic_checks_back_off_after_errors(errors: int, pause: int) -> None:
     assert is_due(state, NOW + minutes(pause))
     assert not errors or not is_due(state, NOW + minutes(pause - 1))
     assert is_due(state, NOW - minutes(1))  # the clock was ahead at the time of the failure
+
+
+def test_the_owner_and_the_server_can_slow_checks_down() -> None:
+    checked = State().after_check(NOW)
+    assert [is_due(checked, NOW + minutes(at), 6000) for at in (99, 100)] == [False, True]
+    busy = checked.after_failure(ServerBusyError("503", retry_after_s=36_000), NOW)
+    assert [is_due(busy, NOW + minutes(at)) for at in (599, 600)] == [False, True]

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 
 from services.lib import trust
 from services.lib.version import Version
-from services.update.agent import attempt, machine
+from services.update.agent import attempt, machine, slots
 from services.update.agent.attempt import Repository
 from services.update.agent.engine import Outcome
 from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
 from services.update.agent.settings import Settings
+from services.update.agent.status import Result
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,10 @@ class ThisMachine:
         """The version in the inactive slot, if it boots next."""
         return self.machine.next_boot_version
 
+    def boot_result(self, version: Version) -> Result:
+        """Return what became of a version that was staged in an earlier boot."""
+        return slots.boot_result(self.machine.read_disk_state().entries, version)
+
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it."""
         return attempt.attempt(self.machine, request, self._repository(request))
@@ -59,8 +64,9 @@ class ThisMachine:
 
 
 def fetcher(settings: Settings) -> trust.HttpFetcher:
-    """Return an HTTP fetcher that uses the configured credentials, if there are any."""
-    return trust.HttpFetcher(login=(settings.user, settings.password) if settings.user else None)
+    """Return an HTTP fetcher that uses the configured credentials and rate limit."""
+    login = (settings.user, settings.password) if settings.user else None
+    return trust.HttpFetcher(login=login, rate_limit=settings.rate_limit)
 
 
 def this_machine() -> ThisMachine:

@@ -13,12 +13,13 @@ from uuid import UUID
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.files import sync_directory
 from services.lib.version import Version, VersionError, parse_version
-from services.update.agent import slots
+from services.update.agent import slots, system_disk
 from services.update.agent.write_behind import open_slot
 from services.update.delta import ReleaseFiles, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, UnsupportedError
 
+ESP = Path("/boot")
 UKI_DIR = Path("EFI/Linux")
 ROOT = Path("/run/strake/root")
 """Where update-engine.service bind-mounts the root file system, without its submounts."""
@@ -90,13 +91,11 @@ class Machine:
         parts = [part for part in table.partitions.values() if part.label.startswith(_SLOT)]
         found = tuple(slots.Slot(part.label, part.uuid, part.bytes) for part in parts)
         if len(found) != 2 or all(slot.partition != self.running.partition for slot in found):
-            raise UnsupportedError(
-                "this machine cannot be updated: it was not booted from a disk with A/B slots",
-                "if it boots from the network or an ISO, replace the boot image instead",
-            )
+            raise _no_slots()
         stats = os.statvfs(self._paths.esp)
         free = stats.f_bavail * stats.f_frsize
-        return slots.Disk(self.running.partition, found, tuple(self._entries()), free)
+        entries = tuple(read_entries(self._paths.esp))
+        return slots.Disk(self.running.partition, found, entries, free)
 
     def apply(self, step: slots.Step, kernel: Path, write: Write) -> None:
         """Apply one step and sync it to disk.
@@ -159,16 +158,6 @@ class Machine:
     def _uki_dir(self) -> Path:
         return self._paths.esp / UKI_DIR
 
-    def _entries(self) -> Iterator[slots.Entry]:
-        """Yield the UKIs that boot a root slot. Other files on the ESP are ignored."""
-        for path in sorted(self._uki_dir.iterdir()):
-            if path.suffix.lower() != ".efi":
-                continue
-            with suppress(IntegrityError, VersionError, OSError), path.open("rb") as image:
-                line = uki.command_line(image)
-                partition = VerityParams.from_command_line(line).partition
-                yield slots.Entry(path.name, version_of(line), partition, path.stat().st_size)
-
     def _install_uki(self, kernel: Path, file: str) -> None:
         part = self._uki_dir / _PART
         try:
@@ -202,32 +191,33 @@ def version_of(command_line: str) -> Version:
     return parse_version(words[-1].removeprefix(_VERSION) if words else "")
 
 
-def this_machine(
-    command_line: Path = Path("/proc/cmdline"),
-    partitions: Path = Path("/dev/disk/by-partuuid"),
-    esp: Path = Path("/boot"),
-) -> Machine:
-    """Find the boot disk of the local machine.
+def read_entries(esp: Path) -> Iterator[slots.Entry]:
+    """Yield the UKIs that boot a root slot. Other files on the ESP are ignored."""
+    for path in sorted((esp / UKI_DIR).iterdir()):
+        if path.suffix.lower() != ".efi":
+            continue
+        with suppress(IntegrityError, VersionError, OSError), path.open("rb") as image:
+            line = uki.command_line(image)
+            partition = VerityParams.from_command_line(line).partition
+            yield slots.Entry(path.name, version_of(line), partition, path.stat().st_size)
+
+
+def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) -> Machine:
+    """Return the local machine, with the slots and the ESP of the disk that it runs from.
 
     Raises:
-        UnsupportedError: the machine was not booted from a disk with A/B slots.
+        UnsupportedError: the machine was not booted from a disk with A/B slots, or `esp` belongs to
+            another disk.
     """
-    try:
-        arguments = command_line.read_text()
-        partition = VerityParams.from_command_line(arguments).partition
-        root = (partitions / str(partition)).resolve(strict=True)
-    except (IntegrityError, OSError) as error:
-        raise UnsupportedError(
-            "this machine cannot be updated: it was not booted from a disk with A/B slots",
-            "if it boots from the network or an ISO, replace the boot image instead",
-        ) from error
-    disk = Path("/sys/class/block", root.name).resolve().parent
+    arguments, disk = command_line.read_text(), system_disk.find()
+    if disk is None or "dm-mod.create=" not in arguments:
+        raise _no_slots()
+    disk.require_mounted(esp)
+    return Machine(DiskPaths(disk.device, disk.partition, esp), arguments)
 
-    def device(number: int) -> Path:
-        for child in disk.iterdir():
-            found = child / "partition"
-            if found.is_file() and int(found.read_text()) == number:
-                return Path("/dev", child.name)
-        raise UnsupportedError(f"{disk.name} has no partition {number}")
 
-    return Machine(DiskPaths(Path("/dev", disk.name), device, esp), arguments)
+def _no_slots() -> UnsupportedError:
+    return UnsupportedError(
+        "this machine cannot be updated: it was not booted from a disk with A/B slots",
+        "if it boots from the network or an ISO, replace the boot image instead",
+    )

@@ -14,12 +14,14 @@ from collections.abc import Callable
 
 from jeepney.io.blocking import DBusConnection, open_dbus_connection
 
+from services.lib import proc
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
 from services.update.agent import reboot, settings, status
 from services.update.agent.bus import Method, Object, Service, Values
 from services.update.agent.engine import Engine, Environment, Installer, boot_id, utc_now
-from services.update.agent.status import Status
+from services.update.agent.status import Result, Status
+from services.update.errors import UpdateError
 
 NAME = "com.coreos.update1"
 PATH = "/com/coreos/update1"
@@ -55,7 +57,15 @@ _INTROSPECTION_XML = """\
   </signal>
  </interface>
  <interface name="com.coreos.update1.Control">
+  <method name="Attempt">
+   <arg name="staged" type="s" direction="out"/>
+   <arg name="why" type="s" direction="out"/>
+  </method>
   <method name="Check"/>
+  <method name="GetBootResult">
+   <arg name="version" type="s" direction="in"/>
+   <arg name="result" type="s" direction="out"/>
+  </method>
   <method name="GetLastError">
    <arg name="time" type="x" direction="out"/>
    <arg name="message" type="s" direction="out"/>
@@ -107,6 +117,10 @@ def on_bus(engine: Engine) -> Object:
         outcome = engine.update(optional_version(version), channel)
         return str(outcome.staged or ""), outcome.why, outcome.size
 
+    def attempt() -> Values:
+        outcome = engine.attempt()
+        return str(outcome.staged or ""), outcome.why
+
     def roll_back() -> Values:
         outcome = engine.roll_back()
         return str(outcome.staged or ""), outcome.why
@@ -114,10 +128,19 @@ def on_bus(engine: Engine) -> Object:
     methods = {
         (MANAGER, "GetStatus"): Method("", STATUS_SIGNATURE, engine.legacy_status),
         (MANAGER, "AttemptUpdate"): Method(
-            "", "", _discard_result(engine.update), long_running=True, reply_immediately=True
+            "",
+            "",
+            _discard_result(engine.attempt),
+            long_running=True,
+            reply_immediately=True,
+            before_reply=engine.announce_attempt,
         ),
         (MANAGER, "ResetStatus"): Method("", "", engine.reset, long_running=True),
         (CONTROL, "Check"): Method("", "", engine.check, long_running=True, reply_immediately=True),
+        (CONTROL, "Attempt"): Method("", "ss", attempt, long_running=True),
+        (CONTROL, "GetBootResult"): Method(
+            "s", "s", lambda text: (str(boot_result(parse_version(text))),)
+        ),
         (CONTROL, "GetLastError"): Method("", "xss", engine.last_error),
         (CONTROL, "Preview"): Method("ss", "s", preview, long_running=True),
         (CONTROL, "Update"): Method("ss", "sst", update, long_running=True),
@@ -128,6 +151,20 @@ def on_bus(engine: Engine) -> Object:
         (CONTROL, "Unpin"): Method("", "", lambda: engine.pin(None), long_running=True),
     }
     return Object(NAME, PATH, methods, _INTROSPECTION_XML, REFUSED)
+
+
+def boot_result(version: Version) -> Result:
+    """Read from the ESP what became of a version that was staged, and is not running.
+
+    Raises:
+        StrakeError: the ESP cannot be read. That needs root.
+    """
+    from services.update.agent import machine, slots
+
+    try:
+        return slots.boot_result(machine.read_entries(machine.ESP), version)
+    except OSError as error:
+        raise UpdateError(f"{machine.ESP} cannot be read: {error.strerror}") from error
 
 
 def _discard_result(handler: Callable[[], object]) -> Callable[[], None]:
@@ -168,7 +205,6 @@ def run(connection: DBusConnection, installer: Callable[[], Installer]) -> None:
         installer=installer,
         settings=settings.load,
         schedule_reboot=reboot.schedule,
-        on_boot_settled=reboot.LOCK.release,
         on_status=StatusPublisher(emit_status, time.monotonic),
         boot_id=boot_id(),
         now=utc_now,
@@ -176,6 +212,17 @@ def run(connection: DBusConnection, installer: Callable[[], Installer]) -> None:
     engine = Engine(env)
     service = Service(connection, on_bus(engine))
     service.serve()
+    if not service.was_called:
+        _resume_checks()
+
+
+def _resume_checks() -> None:
+    """Start the timer again, which `systemctl stop update-engine` stops along with the agent.
+
+    Only a start by hand does this. If the unit wanted the timer, so would every status query.
+    """
+    if not settings.load().updates_off_reason:
+        proc.run(["systemctl", "--no-block", "start", "update-engine.timer"], check=False)
 
 
 def _installer() -> Installer:

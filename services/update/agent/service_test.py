@@ -55,7 +55,6 @@ class Served:
                 installer=installer,
                 settings=lambda: Settings(channel="alpha"),
                 schedule_reboot=lambda: None,
-                on_boot_settled=lambda: None,
                 on_status=on_status,
                 boot_id="first",
                 now=lambda: NOW,
@@ -98,11 +97,26 @@ def test_attempt_update_replies_immediately_and_other_calls_queue(served: Served
     with on_test_bus(served) as client:
         assert client.call(MANAGER, "AttemptUpdate") == ()
         assert client.call(MANAGER, "AttemptUpdate") == ()
-        assert client.call(MANAGER, "GetStatus") == IDLE
+        assert client.call(MANAGER, "GetStatus")[2] == "UPDATE_STATUS_CHECKING_FOR_UPDATE"
         pinned = client.send(CONTROL, "Pin", "s", "325.0.0")
         served.proceed.set()
         assert client.reply(pinned) == ()
         assert served.machine.requests == [(None, "alpha")]
+
+
+def test_attempt_update_is_not_lost_behind_another_call(served: Served) -> None:
+    with on_test_bus(served) as client:
+        client.send(CONTROL, "Unpin")
+        assert client.call(MANAGER, "AttemptUpdate") == ()
+        assert client.call(MANAGER, "GetStatus")[2] == "UPDATE_STATUS_CHECKING_FOR_UPDATE"
+        served.proceed.set()
+    assert served.machine.requests == [(None, "alpha")]
+
+
+def test_a_crash_is_answered(served: Served, client: TestBus) -> None:
+    served.machine.error = ZeroDivisionError()
+    assert client.call(CONTROL, "Attempt")[:2] == (REFUSED, "internal error: ZeroDivisionError()")
+    assert client.call(MANAGER, "GetStatus") == IDLE
 
 
 def test_error_reply_has_message_and_hint(served: Served, client: TestBus) -> None:

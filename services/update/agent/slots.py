@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from uuid import UUID
 
 from services.lib.version import Version
+from services.update.agent.status import Result
 from services.update.errors import NoSpaceError, NotMarkedGoodError
 
 UNFINISHED = UUID("7a1d6c0e-0000-4000-8000-756e66696e69")
@@ -67,9 +68,14 @@ class Entry:
         return bool(self.tries_left or self._parts["done"])
 
     @property
+    def was_tried(self) -> bool:
+        """Whether the boot loader has counted an attempt to boot the entry."""
+        return int(self._parts["done"] or 0) > 0
+
+    @property
     def failed(self) -> bool:
         """Whether the entry has used up all of its tries."""
-        return self.tries_left == 0 and int(self._parts["done"] or 0) > 0
+        return self.tries_left == 0 and self.was_tried
 
     @property
     def _parts(self) -> dict[str, str | None]:
@@ -160,6 +166,19 @@ def boot_order(entries: Iterable[Entry]) -> list[Entry]:
     return sorted(by_version, key=lambda entry: entry.tries_left == 0)
 
 
+def boot_result(entries: Iterable[Entry], version: Version) -> Result:
+    """Return what became of a release that was staged in an earlier boot, and is not running.
+
+    Only a release that the boot loader has tried can have failed.
+    """
+    entry = next((entry for entry in entries if entry.version == version), None)
+    if entry is None:
+        return Result.DROPPED
+    if entry.tries_left is None:
+        return Result.GOOD
+    return Result.FAILED if entry.was_tried else Result.DROPPED
+
+
 def next_step(disk: Disk, release: Release) -> Step | None:
     """Return the next step towards booting `release`, or None if it already boots next.
 
@@ -201,7 +220,9 @@ def _write(disk: Disk, release: Release) -> Step:
     free = disk.esp_free + sum(entry.size for entry in stale)
     if release.kernel_size + RESERVED_BYTES > free:
         raise NoSpaceError(
-            f"the UKI of {release.version} needs {release.kernel_size} bytes, /boot has {free}",
+            f"the UKI of {release.version} needs {release.kernel_size + RESERVED_BYTES} bytes"
+            f" ({release.kernel_size} plus a reserve of {RESERVED_BYTES >> 20} MiB),"
+            f" /boot has {free}",
             "check what uses the space",
             command="sudo du -a /boot",
         )

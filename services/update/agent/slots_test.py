@@ -22,8 +22,10 @@ from services.update.agent.slots import (
     Slot,
     WriteSlot,
     boot_order,
+    boot_result,
     next_step,
 )
+from services.update.agent.status import Result
 from services.update.errors import NoSpaceError, NotMarkedGoodError
 
 SIZE = 1 << 30
@@ -190,3 +192,19 @@ def test_random_updates_with_power_failures() -> None:
             state = after_boot(state, good=True)
             assert state.running == before
     assert apply_all_steps(state, release(9)).entry(release(9).partition) is not None
+
+
+@pytest.mark.parametrize(
+    ("file", "result"),
+    [
+        (None, Result.DROPPED),
+        ("os_2+3.efi", Result.DROPPED),
+        ("os_2+0.efi", Result.DROPPED),
+        ("os_2+0-3.efi", Result.FAILED),
+        ("os_2.efi", Result.GOOD),
+    ],
+)
+def test_only_a_release_that_was_tried_has_failed(file: str | None, result: Result) -> None:
+    version = parse_version("325.0.0")
+    entries = [Entry(file, version, UUID(int=2))] if file else []
+    assert boot_result(entries, version) is result

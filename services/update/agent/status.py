@@ -12,7 +12,7 @@ from __future__ import annotations
 import datetime
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
@@ -33,6 +33,8 @@ NO_VERSION = "0.0.0"
 """The version that update_engine reports while no update is available."""
 
 _PREFIX = "UPDATE_STATUS_"
+_MAX_PAUSE_S = 24 * 3600
+"""The longest pause that a server can ask for with Retry-After."""
 
 
 class StateError(UpdateError):
@@ -88,7 +90,7 @@ def resting_status(state: State, boot_id: str) -> Status:
     """Return the status between operations: IDLE, or UPDATED_NEED_REBOOT if staged in this boot."""
     if state.staged is None or state.staged_during != boot_id:
         return Status()
-    return Status(Operation.UPDATED_NEED_REBOOT, version=str(state.staged))
+    return Status(Operation.UPDATED_NEED_REBOOT, version=str(state.staged), size=state.staged_size)
 
 
 class Result(StrEnum):
@@ -100,7 +102,7 @@ class Result(StrEnum):
     FAILED = "failed"
     """The version failed to boot or failed its health checks, and the machine rolled back."""
     DROPPED = "dropped"
-    """The version was replaced or cancelled before it was ever booted."""
+    """The version was never booted: it was replaced, cancelled or passed over."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +113,8 @@ class Installation:
     previous: Version
     time: datetime.datetime
     result: Result = Result.STAGED
+    passed_over: bool = False
+    """Whether the machine rebooted without the boot loader ever trying `version`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +128,8 @@ class State:
         history: the installations, oldest first. A staged version is the last entry.
         failed: versions that were rolled back. They are reinstalled only on explicit request.
         staged_during: the ID of the boot in which the staged version was installed.
+        staged_size: the full size of the staged version, in bytes.
+        retry_after: the time before which the server asked not to be contacted again.
         errors: the number of consecutive failed attempts.
         unknown: keys of state.json that this release does not know.
     """
@@ -134,6 +140,8 @@ class State:
     history: tuple[Installation, ...] = ()
     failed: frozenset[Version] = frozenset()
     staged_during: str = ""
+    staged_size: int = 0
+    retry_after: datetime.datetime | None = None
     last_check: datetime.datetime | None = None
     last_error: Failure | None = None
     errors: int = 0
@@ -145,14 +153,22 @@ class State:
         last = self.history[-1] if self.history else None
         return last.version if last and last.result is Result.STAGED else None
 
+    @property
+    def reboot_is_futile(self) -> bool:
+        """Whether two reboots in a row have passed over the version that is staged again."""
+        earlier = [one for one in self.history[-3:-1] if one.version == self.staged]
+        return len(earlier) == 2 and all(one.passed_over for one in earlier)
+
     def after_check(self, now: datetime.datetime) -> State:
         """Return the state after a successful update check."""
-        return replace(self, last_check=now, last_error=None, errors=0)
+        return replace(self, last_check=now, last_error=None, errors=0, retry_after=None)
 
     def after_failure(self, error: StrakeError, now: datetime.datetime) -> State:
         """Return the state after a failed attempt."""
         failure = Failure(error.message, error.hint, now)
-        return replace(self, last_error=failure, errors=self.errors + 1)
+        pause = datetime.timedelta(seconds=min(getattr(error, "retry_after_s", 0), _MAX_PAUSE_S))
+        retry_after = now + pause if pause else None
+        return replace(self, last_error=failure, errors=self.errors + 1, retry_after=retry_after)
 
     def after_staging(
         self, version: Version, running: Version, boot_id: str, now: datetime.datetime
@@ -171,11 +187,24 @@ class State:
         failed = self.failed | {staged} if result is Result.FAILED else self.failed
         return replace(self, history=(*self.history[:-1], entry), failed=failed, staged_during="")
 
-    def after_boot(self, running: Version, boot_id: str, *, boot_unconfirmed: bool) -> State:
-        """Return the state with the staged version marked good or failed, once that is decided."""
+    def after_boot(
+        self,
+        running: Version,
+        boot_id: str,
+        *,
+        boot_unconfirmed: bool,
+        result: Callable[[Version], Result] = lambda _: Result.FAILED,
+    ) -> State:
+        """Return the state with the result for the staged version, once that is decided.
+
+        `result` tells what became of a staged version that is not running.
+        """
         if self.staged is None or boot_id == self.staged_during or boot_unconfirmed:
             return self
-        return self.with_result(Result.GOOD if running == self.staged else Result.FAILED)
+        found = Result.GOOD if running == self.staged else result(self.staged)
+        *earlier, last = (state := self.with_result(found)).history
+        last = replace(last, passed_over=found is Result.DROPPED)
+        return replace(state, history=(*earlier, last))
 
 
 def load(path: Path = STATE) -> State:
@@ -258,11 +287,14 @@ def _state_to_json(state: State) -> dict[str, object]:
                 "previous": str(entry.previous),
                 "time": _text(entry.time),
                 "result": entry.result,
+                **({"passed_over": True} if entry.passed_over else {}),
             }
             for entry in state.history
         ],
         "failed": [str(version) for version in sorted(state.failed)],
         "staged_during": state.staged_during,
+        "staged_size": state.staged_size,
+        "retry_after": _text(state.retry_after),
         "last_check": _text(state.last_check),
         "last_error": _failure_to_json(state.last_error),
         "errors": state.errors,
@@ -292,6 +324,8 @@ def _state_from_json(document: dict[str, Any]) -> State:
         history=tuple(_history(document.get("history", ()))),
         failed=frozenset(map(parse_version, document.get("failed", ()))),
         staged_during=str(document.get("staged_during", "")),
+        staged_size=int(document.get("staged_size", 0)),
+        retry_after=_time(document.get("retry_after")),
         last_check=_time(document.get("last_check")),
         last_error=_failure(document.get("last_error")),
         errors=int(document.get("errors", 0)),
@@ -302,7 +336,8 @@ def _state_from_json(document: dict[str, Any]) -> State:
 def _history(entries: Iterable[Mapping[str, str]]) -> Iterable[Installation]:
     for entry in entries:
         versions = parse_version(entry["version"]), parse_version(entry["previous"])
-        yield Installation(*versions, _parse_time(entry["time"]), Result(entry["result"]))
+        result, passed_over = Result(entry["result"]), bool(entry.get("passed_over"))
+        yield Installation(*versions, _parse_time(entry["time"]), result, passed_over)
 
 
 def _text(value: Version | datetime.datetime | None) -> str | None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from services.lib.version import Version, parse_version
 from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
-from services.update.agent.status import Operation, Report
+from services.update.agent.status import Operation, Report, Result
 from services.update.errors import UpdateError
 
 ONE, TWO, THREE = map(parse_version, ("324.0.0", "325.0.0", "326.0.0"))
@@ -34,6 +34,10 @@ class FakeMachine:
     boot_unconfirmed: bool = False
     error: Exception | None = None
     requests: list[tuple[Version | None, str]] = field(default_factory=list)
+
+    def boot_result(self, version: Version) -> Result:
+        """A version that still boots next was not tried. Any other has failed."""
+        return Result.DROPPED if version == self.next_boot_version else Result.FAILED
 
     def attempt(self, request: UpdateRequest) -> FakeOutcome:
         """Stage the requested, pinned or offered version."""

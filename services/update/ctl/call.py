@@ -114,6 +114,6 @@ def _to_call_error(reply: Message) -> CallError:
         return CallError(*_ERRORS[name])
     return CallError(
         f"the update service is unavailable: {' '.join(texts) or name}",
-        "check whether it is masked",
+        "check whether it is masked, or has a condition that is not met",
         command="systemctl status update-engine",
     )

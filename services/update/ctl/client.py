@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
+import time
 from collections.abc import Sequence
 from typing import cast
 
@@ -13,21 +15,45 @@ from services.update.agent.service import CONTROL, MANAGER
 from services.update.ctl.call import CallError, LegacyStatus, call, connect, listen, status_of
 
 _FLAGS = {
-    "status": "print the status",
-    "check_for_update": "start an update check and installation, without waiting for it",
-    "update": "check for an update, install it and wait; exit 0 if staged or up to date, else 1",
-    "watch_for_updates": "print each status change",
     "reset_status": "cancel a staged update",
+    "status": "print the status",
+    "update": "check for an update, install it and wait; exit 0 if staged or up to date, else 1",
+    "check_for_update": "start an update check and installation, without waiting for it",
+    "watch_for_updates": "print each status change",
 }
+"""If several flags are given, the first of these wins, as in the original."""
+_FLAG = re.compile(r"--?(?P<no>no[-_]?)?(?P<name>[\w-]+)(?:=(?P<value>.*))?")
+_TRUE, _FALSE = ("1", "t", "true", "y", "yes"), ("0", "f", "false", "n", "no")
+_PRINT_INTERVAL_S = 5.0
 
 
 def parser() -> argparse.ArgumentParser:
-    """Build the argument parser. As with gflags, each flag takes one or two dashes."""
+    """Build the parser for flags in their plain form, with one or two dashes."""
     result = argparse.ArgumentParser("update_engine_client", allow_abbrev=False)
-    choice = result.add_mutually_exclusive_group(required=True)
     for name, summary in _FLAGS.items():
-        choice.add_argument(f"-{name}", f"--{name}", action="store_true", help=summary)
+        result.add_argument(f"-{name}", f"--{name}", action="store_true", help=summary)
     return result
+
+
+def action(argv: Sequence[str]) -> str:
+    """Return the name of the flag to act on. Exits with status 2 if the arguments are invalid.
+
+    As with gflags, `-` can stand for `_`, and a flag can be written `-flag=BOOLEAN` or `-noflag`.
+    """
+    plain: dict[str, bool] = {}
+    for word in argv:
+        match = _FLAG.fullmatch(word)
+        name = match["name"].replace("-", "_") if match else ""
+        value = (match["value"] or "true").lower() if match else ""
+        if match and name in _FLAGS and value in (*_TRUE, *_FALSE):
+            plain[f"-{name}"] = value in _TRUE and not match["no"]
+        elif name != "logtostderr":
+            plain["--help" if name == "help" else word] = True
+    args = parser().parse_args([word for word, is_set in plain.items() if is_set])
+    chosen = next((name for name in _FLAGS if getattr(args, name)), None)
+    if chosen is None:
+        parser().error(f"one of these flags is required: -{', -'.join(_FLAGS)}")
+    return chosen
 
 
 def lines(status: LegacyStatus) -> str:
@@ -50,30 +76,48 @@ def watch(connection: DBusConnection) -> None:
             print("Got status update:", *found, sep="\n", file=sys.stderr, flush=True)
 
 
-def run(args: argparse.Namespace, connection: DBusConnection) -> None:
-    """Run the action that the flag selects. Raises CallError."""
-    if args.status:
-        print(lines(cast(LegacyStatus, call(connection, MANAGER, "GetStatus"))))
-    elif args.check_for_update:
-        call(connection, MANAGER, "AttemptUpdate")
-    elif args.reset_status:
-        call(connection, MANAGER, "ResetStatus")
-    elif args.watch_for_updates:
-        watch(connection)
-    else:
-        staged, why, _ = call(connection, CONTROL, "Update", "ss", ("", ""))
-        summary = (
-            f"Update succeeded -- reboot needed: {staged}" if staged else "No update available"
-        )
-        print(f"{summary} ({why})", file=sys.stderr)
+def update(connection: DBusConnection) -> None:
+    """Update and wait. Print the status at each change of state, and every few seconds."""
+    printed: LegacyStatus | None = None
+    printed_at = 0.0
+
+    def show(status: LegacyStatus) -> None:
+        nonlocal printed, printed_at
+        now = time.monotonic()
+        if printed is None or status[2] != printed[2] or now - printed_at >= _PRINT_INTERVAL_S:
+            printed, printed_at = status, now
+            print(lines(status), flush=True)
+
+    print("Initiating update check and install.", file=sys.stderr)
+    print("Waiting for update to complete.", file=sys.stderr)
+    staged, why = call(connection, CONTROL, "Attempt", "", (), show)
+    summary = f"Update succeeded -- reboot needed: {staged}" if staged else "No update available"
+    print(f"{summary} ({why})", file=sys.stderr)
+
+
+def run(flag: str, connection: DBusConnection) -> None:
+    """Run the action of a flag. Raises CallError."""
+    match flag:
+        case "reset_status":
+            call(connection, MANAGER, "ResetStatus")
+            print("ResetStatus succeeded", file=sys.stderr)
+        case "status":
+            print(lines(cast(LegacyStatus, call(connection, MANAGER, "GetStatus"))))
+        case "update":
+            update(connection)
+        case "check_for_update":
+            print("Initiating update check and install.", file=sys.stderr)
+            call(connection, MANAGER, "AttemptUpdate")
+        case "watch_for_updates":
+            watch(connection)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run `update_engine_client` and return the exit status."""
-    args = parser().parse_args(argv)
+    flag = action(sys.argv[1:] if argv is None else argv)
     try:
         with connect() as connection:
-            run(args, connection)
+            run(flag, connection)
     except CallError as error:
         print(error.render(), file=sys.stderr)
         return 1
