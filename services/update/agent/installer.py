@@ -14,14 +14,16 @@ from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
 from services.update.agent.settings import Settings
 from services.update.agent.status import Result
+from services.update.extensions.host import Host
 
 
 @dataclass(frozen=True, slots=True)
 class ThisMachine:
-    """An `Installer` for a machine with A/B slots."""
+    """An `Installer` for a machine with A/B slots. The `extensions` of a host follow updates."""
 
     machine: machine.Machine
     repository: Callable[[trust.Source], Repository] = Repository
+    extensions: Host | None = None
 
     @property
     def running(self) -> Version:
@@ -44,11 +46,11 @@ class ThisMachine:
 
     def attempt(self, request: UpdateRequest) -> Outcome:
         """Check for an update and stage it."""
-        return attempt.attempt(self.machine, request, self._repository(request))
+        return attempt.attempt(self.machine, request, self._repository(request), self.extensions)
 
     def preview(self, request: UpdateRequest) -> Preview:
         """Describe what `attempt` would do."""
-        return attempt.preview(self.machine, request, self._repository(request))
+        return attempt.preview(self.machine, request, self._repository(request), self.extensions)
 
     def _repository(self, request: UpdateRequest) -> Repository:
         url = request.settings.repository_url(request.channel)
@@ -56,7 +58,7 @@ class ThisMachine:
 
     def roll_back(self) -> Outcome:
         """Make the inactive slot boot next."""
-        return attempt.roll_back(self.machine)
+        return attempt.roll_back(self.machine, self.extensions)
 
     def cancel_staged(self) -> None:
         """Cancel a staged update or rollback, so that the running release boots next."""
@@ -71,4 +73,4 @@ def fetcher(settings: Settings) -> trust.HttpFetcher:
 
 def this_machine() -> ThisMachine:
     """Return the installer for the local machine. Raises UnsupportedError."""
-    return ThisMachine(machine.this_machine())
+    return ThisMachine(machine.this_machine(), extensions=Host())

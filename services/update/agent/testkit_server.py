@@ -18,6 +18,8 @@ class MirrorServer(ThreadingHTTPServer):
         self.mirror = Mirror()
         self.redirects: dict[str, str] = {}
         self.supports_ranges = True
+        self.ranges_left: int | None = None
+        """If set, the number of range requests after which the server sends whole files."""
 
     @property
     def url(self) -> str:
@@ -32,6 +34,9 @@ class _Handler(BaseHTTPRequestHandler):
         path = self.path[1:]
         content = self.server.mirror.files.get(path)
         byte_range = self.headers.get("Range", "") if self.server.supports_ranges else ""
+        if byte_range and self.server.ranges_left is not None:
+            self.server.ranges_left -= 1
+            byte_range = byte_range if self.server.ranges_left >= 0 else ""
         if path in self.server.redirects:
             self.send_response(302)
             self.send_header("Location", self.server.redirects[path])

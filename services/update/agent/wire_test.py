@@ -409,6 +409,12 @@ def test_preview_size_is_exact_with_a_delta(world: World) -> None:
     assert world.update(BY_DELTA)[2] == len(delta)
 
 
+def test_a_server_that_stops_answering_with_ranges(world: World) -> None:
+    world.server.ranges_left = 1
+    assert world.update(BY_BLOCKS)[0] == BY_BLOCKS
+    assert (world.server.ranges_left, str(world.host.reboot().version)) == (-1, BY_BLOCKS)
+
+
 def test_corrupt_active_slot_falls_back_to_blocks(
     world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:

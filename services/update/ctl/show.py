@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import datetime
+import os
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.errors import StrakeError
-from services.lib.version import parse_version
-from services.update.agent import reboot, settings, status
-from services.update.agent.engine import boot_id, effective_channel
-from services.update.agent.settings import Settings, SettingsError
+from services.lib.version import Version, parse_version
+from services.update.agent import reboot, service, settings, status, system_disk
+from services.update.agent.engine import boot_id, effective_channel, utc_now
+from services.update.agent.reboot_report import Report as RebootReport
+from services.update.agent.settings import Settings, SettingsError, Strategy
 from services.update.agent.status import Failure, Operation, Result, State, Status
+from services.update.ctl.call import call, connect
+from services.update.extensions import report as extension_report
+from services.update.locksmith.host import running
 
-_COMMAND_LINE = Path("/proc/cmdline")
-_OS_RELEASE = Path("/usr/lib/os-release")
-_VERSION = "strake.version="
+_ETC_NOTES = (Path("/var/lib/strake/etc/notes"), Path("/run/strake/etc/notes"))
+"""One line for each file in /etc that could not be merged with the running release."""
 _OPERATIONS = {
     Operation.IDLE: "idle",
     Operation.CHECKING_FOR_UPDATE: "checking for updates",
@@ -35,6 +39,7 @@ _RESULTS = {
     Result.FAILED: "failed, rolled back to {previous}",
     Result.DROPPED: "cancelled or replaced before it was booted",
 }
+_PASSED_OVER = "never started: the machine booted something else"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +50,27 @@ class Snapshot:
     settings: Settings
     state: State
     status: Status
-    blocked_reason: str = ""
-    """The reason why the last reboot was blocked."""
+    reboot: RebootReport = field(default_factory=RebootReport)
     errors: tuple[StrakeError, ...] = ()
+    extensions: extension_report.Report = field(default_factory=extension_report.Report)
+    machine_notes: tuple[str, ...] = ()
+    """Warnings about the disks and about /etc."""
+
+    @property
+    def notes(self) -> list[str]:
+        """All warnings."""
+        found = [
+            *self.settings.notes,
+            *self.reboot.notes,
+            *self.extensions.notes,
+            *self.machine_notes,
+        ]
+        if self.state.reboot_is_futile:
+            found.append(
+                f"two reboots have not started {self.state.staged}: automatic reboots are off;"
+                " check the firmware's boot order, and `sudo bootctl status` for a default entry"
+            )
+        return found
 
     @property
     def failure(self) -> Failure | None:
@@ -63,6 +86,8 @@ def read_snapshot() -> Snapshot:
         config = settings.load()
     except StrakeError as error:
         errors.append(error)
+        reason = error.message
+        config = Settings(strategy=Strategy.OFF, off_reason=reason, updates_off_reason=reason)
     try:
         state = with_boot_result(status.load())
     except StrakeError as error:
@@ -70,17 +95,16 @@ def read_snapshot() -> Snapshot:
     current = status.load_status()
     if current == Status():
         current = status.resting_status(state, boot_id())
-    blocked_reason = (
-        reboot.BLOCKED_REASON.read_text().strip() if reboot.BLOCKED_REASON.exists() else ""
-    )
-    return Snapshot(running(), config, state, current, blocked_reason, tuple(errors))
+    pending = reboot.report(config, state, utc_now())
+    notes = (*system_disk.notes(), *_etc_notes())
+    extensions = extension_report.read()
+    return Snapshot(running(), config, state, current, pending, tuple(errors), extensions, notes)
 
 
-def running() -> str:
-    """Return the version from the kernel command line or, in a container, from os-release."""
-    words = textfile.read(_COMMAND_LINE).split()
-    files = settings.parse(textfile.read(_OS_RELEASE)).get("VERSION_ID", "")
-    return next((word[len(_VERSION) :] for word in words if word.startswith(_VERSION)), files)
+def _etc_notes() -> Iterator[str]:
+    for path in _ETC_NOTES:
+        with suppress(OSError):
+            yield from filter(None, path.read_text(errors="replace").splitlines())
 
 
 def with_boot_result(state: State) -> State:
@@ -89,13 +113,30 @@ def with_boot_result(state: State) -> State:
         return state
     argv = ("systemctl", "is-active", "--quiet", "boot-complete.target")
     boot_unconfirmed = subprocess.run(argv, check=False).returncode != 0
-    return state.after_boot(parse_version(running()), boot_id(), boot_unconfirmed=boot_unconfirmed)
+    version = parse_version(running())
+    try:
+        return state.after_boot(
+            version, boot_id(), boot_unconfirmed=boot_unconfirmed, result=_boot_result
+        )
+    except StrakeError:
+        return state
+
+
+def _boot_result(version: Version) -> Result:
+    """Return what became of a staged version that is not running. Raises StrakeError."""
+    if system_disk.find() is None:
+        return Result.FAILED
+    if os.geteuid() == 0:
+        return service.boot_result(version)
+    with connect() as connection:  # only root can read the ESP
+        (result,) = call(connection, service.CONTROL, "GetBootResult", "s", (str(version),))
+    return Result(str(result))
 
 
 def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     """Return the output of `strakectl status --json`. Empty values are null."""
     state, error = snapshot.state, snapshot.failure
-    reboot_at = reboot_time(snapshot, now)
+    retry_after = _retry_after(state, now)
     return {
         "version": snapshot.version,
         "channel": effective_channel(snapshot.settings, state),
@@ -103,22 +144,20 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "operation": snapshot.status.operation,
         "progress": snapshot.status.progress,
         "new_version": snapshot.status.version or None,
-        "restart": reboot_at.isoformat() if reboot_at else None,
-        "restart_held": snapshot.blocked_reason.partition("\n")[0] or None,
+        **snapshot.reboot.as_json(),
         "pin": str(state.pin) if state.pin else None,
         "failed": [str(version) for version in sorted(state.failed)],
         "last_check": state.last_check.isoformat() if state.last_check else None,
+        "retry_after": retry_after.isoformat() if retry_after else None,
         "error": error
         and {"message": error.message, "hint": error.hint, "time": error.time.isoformat()},
-        "notes": [*snapshot.settings.notes, *(problem.message for problem in snapshot.errors)],
+        "automatic_updates": not snapshot.settings.updates_off_reason,
+        "automatic_reboots": snapshot.settings.strategy is not Strategy.OFF
+        and not state.reboot_is_futile,
+        "rate_limit": snapshot.settings.rate_limit or None,
+        "extensions": snapshot.extensions.as_json(),
+        "notes": [*snapshot.notes, *(problem.message for problem in snapshot.errors)],
     }
-
-
-def reboot_time(snapshot: Snapshot, now: datetime.datetime) -> datetime.datetime | None:
-    """Return the time of the automatic reboot into a staged update, if there will be one."""
-    if snapshot.status.operation is not Operation.UPDATED_NEED_REBOOT:
-        return None
-    return reboot.next_reboot(snapshot.settings, now)
 
 
 def as_text(snapshot: Snapshot, now: datetime.datetime) -> str:
@@ -133,24 +172,34 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
     yield (
+        "rate limit",
+        f"{rate:,} bytes per second" if (rate := snapshot.settings.rate_limit) else "",
+    )
+    yield (
         "status",
         template.format(
             version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
         ),
     )
-    if snapshot.status.operation is Operation.UPDATED_NEED_REBOOT:
-        yield "reboot", _reboot_text(snapshot, now)
+    yield from snapshot.reboot.lines()
     yield "pin", f"{state.pin} (remove with: strakectl unpin)" if state.pin else ""
     yield "failed", ", ".join(f"{version}" for version in sorted(state.failed))
     yield "last check", _when(state.last_check) if state.last_check else "never"
+    if retry_after := _retry_after(state, now):
+        yield "next check", f"not before {_when(retry_after)}, as the server asked"
     if snapshot.failure is not None:
         yield "error", f"{snapshot.failure.message} ({_when(snapshot.failure.time)})"
         yield "hint", snapshot.failure.hint
     for error in snapshot.errors:
         yield "error", error.message
         yield "hint", error.hint
-    for note in snapshot.settings.notes:
+    yield from snapshot.extensions.lines()
+    for note in snapshot.notes:
         yield "note", note
+
+
+def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | None:
+    return state.retry_after if state.last_error and (state.retry_after or now) > now else None
 
 
 def _channel(snapshot: Snapshot) -> str:
@@ -169,22 +218,13 @@ def _server(snapshot: Snapshot) -> tuple[str, str]:
         return "", f"none: {error.message}; {error.hint}"
 
 
-def _reboot_text(snapshot: Snapshot, now: datetime.datetime) -> str:
-    if snapshot.blocked_reason:
-        return f"postponed: {snapshot.blocked_reason.partition(chr(10))[0]}"
-    when = reboot_time(snapshot, now)
-    if when is None:
-        return "manual: sudo systemctl reboot"
-    if when <= now:
-        return "now"
-    return f"{_when(when)}, when the reboot window opens: {snapshot.settings.window}"
-
-
 def history(state: State) -> str:
     """Return the output of `strakectl history`, oldest entry first."""
     return "\n".join(
         f"{_when(entry.time)}  {entry.previous} -> {entry.version}  "
-        + _RESULTS[entry.result].format(previous=entry.previous)
+        + (_PASSED_OVER if entry.passed_over else _RESULTS[entry.result]).format(
+            previous=entry.previous
+        )
         for entry in state.history
     )
 

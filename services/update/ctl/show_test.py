@@ -2,16 +2,15 @@ from __future__ import annotations
 
 import subprocess
 from dataclasses import replace
-from pathlib import Path
-from zoneinfo import ZoneInfo
 
 import pytest
 
+from services.lib.trust import ServerBusyError
 from services.update.agent import status
-from services.update.agent.settings import Settings, Strategy
+from services.update.agent.reboot_report import Report
+from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status, resting_status
 from services.update.agent.testkit import NOW, ONE, THREE, TWO
-from services.update.agent.windows import parse_window
 from services.update.ctl import show
 from services.update.ctl.show import Snapshot
 from services.update.errors import UpdateError
@@ -19,7 +18,12 @@ from services.update.errors import UpdateError
 SETTINGS = Settings(channel="alpha", servers={"alpha": "https://alpha.example.org"})
 PLAIN = Snapshot("324.0.0", SETTINGS, State().after_check(NOW), Status())
 STAGED_STATE = State().after_staging(TWO, ONE, "boot", NOW)
-STAGED = replace(PLAIN, state=STAGED_STATE, status=resting_status(STAGED_STATE, "boot"))
+STAGED = replace(
+    PLAIN,
+    state=STAGED_STATE,
+    status=resting_status(STAGED_STATE, "boot"),
+    reboot=Report(pending=True, at=NOW),
+)
 
 
 @pytest.fixture(autouse=True)
@@ -43,18 +47,14 @@ def test_idle_status() -> None:
         (replace(PLAIN, status=Status(Operation.DOWNLOADING, 0.405, "325.0.0")), "325.0.0, 40%"),
         (STAGED, "status:     325.0.0 is staged, reboot required"),
         (STAGED, "reboot:     now"),
-        (
-            replace(STAGED, settings=replace(SETTINGS, strategy=Strategy.OFF)),
-            "reboot:     manual: sudo systemctl reboot",
-        ),
+        (replace(STAGED, reboot=Report(pending=True)), "reboot:     manual: sudo systemctl reboot"),
+        (replace(PLAIN, reboot=Report(notes=("10-x is skipped",))), "note:       10-x is skipped"),
         (
             replace(
-                STAGED,
-                settings=replace(SETTINGS, window=parse_window("23:00", "1h", ZoneInfo("UTC"))),
+                PLAIN, state=State().after_failure(ServerBusyError("", retry_after_s=600), NOW)
             ),
-            "reboot:     2026-12-21 23:00, when the reboot window opens: 23:00 (UTC), for 1:00 h",
+            "next check: not before 2026-12-21 08:10",
         ),
-        (replace(STAGED, blocked_reason="10-x failed\nhint"), "reboot:     postponed: 10-x failed"),
         (replace(PLAIN, state=State(pin=ONE)), "pin:        324.0.0 (remove with: strakectl unpin"),
         (replace(PLAIN, state=State(failed=frozenset({TWO}))), "failed:     325.0.0"),
         (replace(PLAIN, state=State(channel="alpha")), "channel:    alpha (set with --channel)"),
@@ -72,6 +72,8 @@ def test_idle_status() -> None:
         ),
         (replace(PLAIN, errors=(UpdateError("state.json is damaged"),)), "state.json is damaged"),
         (replace(PLAIN, settings=replace(SETTINGS, notes=("a note",))), "note:       a note"),
+        (replace(PLAIN, machine_notes=("/dev/sdb is a copy",)), "note:       /dev/sdb is a copy"),
+        (replace(PLAIN, settings=replace(SETTINGS, rate_limit=2048)), "rate limit: 2,048 bytes"),
     ],
 )
 def test_status_lines(found: Snapshot, line: str) -> None:
@@ -96,16 +98,28 @@ def test_history() -> None:
     ]
 
 
-def test_corrupt_state_does_not_hide_other_fields(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_history_does_not_blame_a_release_that_never_started() -> None:
+    state = STAGED_STATE.after_boot(
+        ONE, "next", boot_unconfirmed=False, result=lambda _: Result.DROPPED
+    )
+    assert show.history(state).endswith("never started: the machine booted something else")
+
+
+def test_unreadable_settings_mean_no_reboot(monkeypatch: pytest.MonkeyPatch) -> None:
+    def unreadable() -> Settings:
+        raise SettingsError("update.conf: UTF-16")
+
+    monkeypatch.setattr("services.update.agent.settings.load", unreadable)
+    monkeypatch.setattr(show, "running", lambda: "324.0.0")
+    found = show.as_json(show.read_snapshot(), NOW)
+    assert (found["automatic_reboots"], found["automatic_updates"]) == (False, False)
+
+
+def test_corrupt_state_does_not_hide_other_fields(monkeypatch: pytest.MonkeyPatch) -> None:
     def damaged() -> State:
         raise status.StateError("state.json is damaged", "move it away")
 
-    (tmp_path / "cmdline").write_text("a container's host has none of ours\n")
-    (tmp_path / "os-release").write_text('VERSION_ID="324.0.0"\n')
-    monkeypatch.setattr(show, "_COMMAND_LINE", tmp_path / "cmdline")
-    monkeypatch.setattr(show, "_OS_RELEASE", tmp_path / "os-release")
+    monkeypatch.setattr(show, "running", lambda: "324.0.0")
     monkeypatch.setattr("services.update.agent.settings.load", lambda: SETTINGS)
     monkeypatch.setattr("services.update.agent.status.load", damaged)
     found = show.read_snapshot()
@@ -123,13 +137,11 @@ def test_corrupt_state_does_not_hide_other_fields(
     ids=["healthy", "not-marked-good-yet", "rolled-back"],
 )
 def test_current_boot_determines_the_last_result(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, runs: str, checks: int, result: Result
+    monkeypatch: pytest.MonkeyPatch, runs: str, checks: int, result: Result
 ) -> None:
-    (tmp_path / "cmdline").write_text(f"strake.version={runs}")
-    (tmp_path / "os-release").write_text("VERSION_ID=1.0.0")
-    monkeypatch.setattr(show, "_COMMAND_LINE", tmp_path / "cmdline")
-    monkeypatch.setattr(show, "_OS_RELEASE", tmp_path / "os-release")
+    monkeypatch.setattr(show, "running", lambda: runs)
     monkeypatch.setattr(show, "boot_id", lambda: "another")
+    monkeypatch.setattr(show.system_disk, "find", lambda: None)
     done = subprocess.CompletedProcess((), checks)
     monkeypatch.setattr(show.subprocess, "run", lambda *_, **__: done)
     assert show.with_boot_result(STAGED_STATE).history[-1].result is result
