@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import json
 import sys
-from dataclasses import asdict
 from pathlib import Path
 
 import click
 
+from cli import image_inventory
+from cli.commands.build import brand_option, run_build
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
-from services.config import butane, ctl, userdata
-from services.config.desired import Level
+from services.config import addresses, butane, ctl, userdata
+from services.config.desired import Context
+from tools.workspace import repo_root
 
 
 @click.group(cls=SubcommandGroup)
@@ -34,28 +36,49 @@ _files_dir = click.option(
 @config.command()
 @click.argument("file", type=CallerPath(dir_okay=False, exists=True))
 @_files_dir
-@click.option("--json", "as_json", is_flag=True, help="Print the findings as JSON.")
-def check(file: Path, files_dir: Path | None, as_json: bool) -> None:
-    """Validate a config and summarise what it does.
+@brand_option
+@click.option("--json", "as_json", is_flag=True, help="Print the findings and the config as JSON.")
+@click.option(
+    "--show-contents",
+    is_flag=True,
+    help="With --json, include the texts of files, units and scripts, which may hold secrets.",
+)
+def check(
+    file: Path, files_dir: Path | None, brand: str, as_json: bool, show_contents: bool
+) -> None:
+    """Validate a config and predict what a new machine does with it.
 
     \b
     ./strake config check user-data
     ./strake boot --config user-data      try it in a virtual machine
 
     Exits with status 1 if the config has errors. On a machine, `strakectl config check --dry-run`
-    also lists the changes that the config would make.
+    also lists the changes that the config would make. See docs/config-check.md.
     """
-    result = ctl.check(file, files_dir)
-    if as_json:
-        findings = [asdict(finding) for finding in result.findings]
-        click.echo(json.dumps({"valid": result.desired is not None, "findings": findings}))
-    else:
-        for finding in result.findings:
-            click.echo(finding)
-        if result.desired is not None:
-            click.echo(ctl.summary(result.desired))
-    bad = any(finding.level is Level.ERROR for finding in result.findings)
-    sys.exit(1 if bad or result.desired is None else 0)
+    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=image_inventory.kernel_arguments())
+    result = ctl.check(ctl.read_file(file), image_inventory.load(brand), context, files_dir)
+    output = json.dumps(result.as_json(contents=show_contents)) if as_json else None
+    click.echo(output or "\n".join(result.lines()))
+    sys.exit(result.exit_status)
+
+
+@config.command()
+@brand_option
+@click.option(
+    "--root-tar",
+    type=CallerPath(dir_okay=False, exists=True),
+    help="Read this root.tar instead of building the root tree.",
+)
+def inventory(brand: str, root_tar: Path | None) -> None:
+    """Record the image's programs, units and users for `config check`.
+
+    Run this after you change the image or add packages to a brand, and commit the result.
+    """
+    if root_tar is None:
+        built = run_build(image_inventory.tree_target(brand)).artifacts
+        root_tar = next(file for path in built for file in path.rglob("root.tar"))
+    path, changed = image_inventory.regenerate(brand, root_tar)
+    click.echo(f"{path.relative_to(repo_root())} is {'updated' if changed else 'up to date'}")
 
 
 @config.command()
@@ -66,7 +89,7 @@ def convert(file: Path, files_dir: Path | None) -> None:
 
     Errors and warnings go to standard error.
     """
-    found = userdata.decode(file.read_bytes())
+    found = userdata.decode(ctl.read_file(file))
     text, findings = butane.translate(found.text, files_dir)
     for finding in (*found.findings, *findings):
         click.echo(finding, err=True)

@@ -1,4 +1,4 @@
-"""`strakectl config`: validate a config, or show the result of provisioning."""
+"""`strakectl config`: predict the result of a config, or show the result of provisioning."""
 
 from __future__ import annotations
 
@@ -6,36 +6,62 @@ import argparse
 import json
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
-from services.config import addresses, fetching
+from services.config import addresses, fetching, limits, userdata
 from services.config.apply import record
 from services.config.apply.machine import LocalMachine
 from services.config.apply.plan import plan
-from services.config.desired import Context, DesiredState, Level, ParseResult
+from services.config.apply.record import Outcome, Report
+from services.config.apply.steps import Mark
+from services.config.desired import Context, DesiredState, Finding, Level, Remote
 from services.config.errors import ConfigError
+from services.config.predict import describe, status
+from services.config.predict.check import predict
+from services.config.predict.simulation import Base
 from services.config.read import fetch_remote_content, read
 from services.lib.errors import StrakeError
 
 _CMDLINE = Path("/proc/cmdline")
-_COUNTED = {
-    "users": "user",
-    "disks": "disk",
-    "filesystems": "filesystem",
-    "directories": "directory",
-    "files": "file",
-    "links": "link",
-    "units": "unit",
-}
-"""The fields of the desired state that the summary counts, each with its singular."""
+_MAX_SEARCHED = 1 << 20
+"""The part of a config in which findings are located. The search is repeated for each finding."""
+
+
+@dataclass(frozen=True, slots=True)
+class Checked:
+    """The result of checking a config. `desired` is None if it cannot be parsed."""
+
+    desired: DesiredState | None
+    findings: tuple[Finding, ...]
+    summary: str = ""
+    """What a machine would apply, or "" if it would reject the whole config."""
+
+    @property
+    def exit_status(self) -> int:
+        return int(not self.summary or any(f.level is Level.ERROR for f in self.findings))
+
+    def lines(self) -> list[str]:
+        """Return the output for people."""
+        rejected = "rejected: a machine would apply none of this config" if self.desired else ""
+        return [*map(str, self.findings), *filter(None, [self.summary or rejected])]
+
+    def as_json(self, *, contents: bool = False) -> dict[str, Any]:
+        """Return the output for programs. `contents` adds the texts of files and units."""
+        return {
+            "valid": bool(self.summary),
+            "findings": [asdict(finding) for finding in self.findings],
+            "summary": self.summary,
+            "config": self.desired and describe.as_json(self.desired, contents=contents),
+        }
 
 
 def parser() -> argparse.ArgumentParser:
     """Build the argument parser."""
     root = argparse.ArgumentParser("strakectl config", allow_abbrev=False)
     commands = root.add_subparsers(dest="command", required=True)
-    description = "validate a config and summarize its contents"
+    description = "validate a config and predict its result on this machine"
     check = commands.add_parser(
         "check", help=description, description=description, allow_abbrev=False
     )
@@ -43,92 +69,133 @@ def parser() -> argparse.ArgumentParser:
     check.add_argument(
         "--dry-run", action="store_true", help="also list the changes it would make on this machine"
     )
-    check.add_argument("--json", action="store_true", help="print JSON")
+    check.add_argument("--json", action="store_true", help="print JSON, with the parsed config")
+    check.add_argument(
+        "--show-contents",
+        action="store_true",
+        help="with --json, include the texts of files, units and scripts, which may hold secrets",
+    )
     description = "show the result of provisioning on this boot"
-    status = commands.add_parser(
+    report = commands.add_parser(
         "status", help=description, description=description, allow_abbrev=False
     )
-    status.add_argument("--json", action="store_true", help="print JSON")
+    report.add_argument("--json", action="store_true", help="print JSON")
     return root
 
 
-def check(path: Path, files: Path | None = None, cmdline: str = "") -> ParseResult:
-    """Parse a config file as a machine with the kernel command line `cmdline` would.
-
-    `files` is the directory for the local files of a Butane config.
-
-    Raises:
-        ConfigError: the file cannot be read.
-    """
+def read_file(path: Path) -> bytes:
+    """Read a config from a file, or for `-` from standard input. Raises ConfigError."""
     try:
-        data = sys.stdin.buffer.read() if str(path) == "-" else path.read_bytes()
+        if str(path) == "-":
+            return limits.read_bounded(sys.stdin.buffer)
+        with path.open("rb") as file:
+            return limits.read_bounded(file)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {(error.strerror or '').lower()}") from error
-    known = addresses.UNSUBSTITUTED | addresses.load_saved()
-    context = Context(addresses=known, cmdline=cmdline)
-    return read(data, context, fetching.fetch, files)
 
 
-def summary(desired: DesiredState) -> str:
-    """Return a one-line summary with the number of users, files, units and so on."""
-    counts = [(len(getattr(desired, name)), name) for name in _COUNTED]
-    parts = [f"{count} {name if count > 1 else _COUNTED[name]}" for count, name in counts if count]
-    if desired.hostname:
-        parts.insert(0, f"hostname {desired.hostname}")
-    if desired.script is not None:
-        parts.append("a script")
-    when = "on the first boot" if desired.first_boot_only else "on every boot"
-    return f"applied {when}: {', '.join(parts) or 'nothing'}"
+def check(data: bytes, machine: Base, context: Context, files: Path | None = None) -> Checked:
+    """Parse a config, and predict its result on a machine or on the inventory of an image.
+
+    `files` is the directory for the local files of a Butane config.
+    """
+    parsed = read(data, context, _fetch, files)
+    if parsed.desired is None:
+        return Checked(None, parsed.findings)
+    decoded = userdata.decode(data)
+    texts = (decoded.text, *(part.text for part in decoded.parts))
+    source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
+    prediction = predict(parsed.desired, machine)
+    predicted = [notice.locate(source) for notice in prediction.notices]
+    repeated = {finding.text for finding in predicted}
+    findings = [*(f for f in parsed.findings if f.text not in repeated), *predicted]
+    summary = describe.summary(parsed.desired, source)
+    if summary.endswith(": nothing") and not findings:
+        text = "the config sets nothing" if source.strip() else "the config is empty"
+        findings.append(Finding(Level.WARNING, 1, f"{text}, so a machine applies nothing"))
+    findings.sort(key=lambda finding: finding.line)
+    return Checked(parsed.desired, tuple(findings), "" if prediction.rejected else summary)
 
 
 def changes(desired: DesiredState) -> tuple[str, ...]:
     """Return the dry-run output: one line per refusal, step and note."""
+    machine = LocalMachine()
     try:
-        change_plan = plan(fetch_remote_content(desired, fetching.fetch), LocalMachine())
+        change_plan = plan(fetch_remote_content(desired, _fetch), machine)
     except PermissionError as error:
         raise ConfigError(f"only root may read {error.filename}", "run it with sudo") from None
+    except (OSError, ValueError) as error:  # a name is too long or contains a NUL byte
+        return (f"refused: the config contains an invalid name: {error}",)
     refusals = [f"refused: {refusal}" for refusal in change_plan.refusals]
     if desired.first_boot_only and refusals:
         return (*refusals, "nothing would be changed")
-    lines = [*refusals, *map(str, (*change_plan.steps, *change_plan.commands)), *change_plan.notes]
+    steps = (*change_plan.steps, *change_plan.commands)
+    lines = [*refusals, *(str(s) for s in steps if not isinstance(s, Mark)), *change_plan.notes]
     return tuple(lines) or ("no changes: the machine already matches the config",)
 
 
+def _fetch(remote: Remote) -> bytes:
+    return fetching.fetch(remote)
+
+
 def _check(args: argparse.Namespace) -> int:
-    result = check(args.file, cmdline=_CMDLINE.read_text())
+    known = addresses.UNSUBSTITUTED | addresses.load_saved()
+    context = Context(addresses=known, cmdline=_CMDLINE.read_text())
+    result = check(read_file(args.file), LocalMachine(), context)
     planned = changes(result.desired) if args.dry_run and result.desired else ()
+    if result.desired and not result.summary and planned:
+        refusals = (line for line in planned if line.startswith("refused: "))
+        planned = (*refusals, "nothing would be changed")
     if args.json:
-        findings = [asdict(finding) for finding in result.findings]
-        output = {"valid": result.desired is not None, "findings": findings}
+        output = result.as_json(contents=args.show_contents)
         print(json.dumps({**output, **({"changes": planned} if args.dry_run else {})}, indent=1))
     else:
-        for finding in result.findings:
-            print(finding)
-        if result.desired is not None:
-            print(summary(result.desired))
-        for line in planned:
-            print(f"  {line}")
-    bad = any(finding.level is Level.ERROR for finding in result.findings)
-    refused = any(line.startswith("refused: ") for line in planned)
-    return 1 if bad or refused or result.desired is None else 0
+        print(*result.lines(), *(f"  {line}" for line in planned), sep="\n")
+    return result.exit_status or int(any(line.startswith("refused: ") for line in planned))
+
+
+def status_json(report: Report, warnings: Sequence[str], failing: dict[str, str]) -> dict[str, Any]:
+    """Combine the report of provisioning with the present state of what the config set up."""
+    known = "\n".join((*report.findings, *report.problems))
+    new = [line for line in warnings if line.partition(": ")[2] not in known]
+    return {
+        **asdict(report),
+        "findings": [*report.findings, *new],
+        "problems": [*report.problems, *failing.values()],
+        "failing_units": list(failing),
+    }
+
+
+def status_lines(state: dict[str, Any]) -> list[str]:
+    """Format the result of `status_json`. No message appears twice."""
+    outcome = state["outcome"]
+    headline = "applied on an earlier boot" if outcome == Outcome.APPLIED_EARLIER else outcome
+    if failing := state["failing_units"]:
+        verb = "is" if len(failing) == 1 else "are"
+        headline += f", but {describe.count(len(failing), 'unit')} {verb} not working"
+    details = [*state["findings"], *state["problems"]]
+    shown = "\n".join(details)
+    details += [note for note in state["notes"] if note not in shown]
+    platform = state["platform"] or "configuration"
+    return [f"{platform}: {headline}", *(f"  {line}" for line in dict.fromkeys(details))]
 
 
 def _status(args: argparse.Namespace) -> int:
     try:
         report = record.Report.load()
+        setup = status.current(LocalMachine())
     except PermissionError:
         raise ConfigError(
             "only root may read the report", command="sudo strakectl config status"
         ) from None
-    if args.json:
-        print(json.dumps(asdict(report) if report else None, indent=1))
-        return 0
+    if report is None and setup.intent.first_boot_only:
+        report = Report(outcome=Outcome.APPLIED_EARLIER)  # its source is no longer attached
     if report is None:
-        print("no config was provided to this machine")
+        print("null" if args.json else "no config was provided to this machine")
         return 0
-    print(f"{report.platform or 'configuration'}: {report.outcome}")
-    for line in (*report.findings, *report.problems, *report.notes):
-        print(f"  {line}")
+    warnings = [str(notice) for notice in status.warnings(setup)]
+    state = status_json(report, warnings, status.failing_units(setup))
+    print(json.dumps(state, indent=1) if args.json else "\n".join(status_lines(state)))
     return 0
 
 

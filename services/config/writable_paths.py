@@ -35,20 +35,30 @@ _DEFAULT_ADVICE = (
 
 _NETWORKD = "systemd-networkd manages the network: use /etc/systemd/network/NAME.network"
 _NO_PACKAGES = "there is no package manager"
-_UPDATES = "updates are configured in /etc/coreos/update.conf"
 _IGNORED_PATHS = {
     "/etc/NetworkManager": _NETWORKD,
+    "/etc/apk": _NO_PACKAGES,
+    "/etc/apparmor.d": "there is no AppArmor",
     "/etc/apt": _NO_PACKAGES,
+    "/etc/dhcp/dhclient.conf": _NETWORKD,
+    "/etc/dhcpcd.conf": _NETWORKD,
     "/etc/dnf": _NO_PACKAGES,
     "/etc/modprobe.d": "the kernel has no modules",
+    "/etc/modules": "the kernel has no modules: all drivers are built in",
     "/etc/modules-load.d": "the kernel has no modules: all drivers are built in",
+    "/etc/netctl": _NETWORKD,
     "/etc/netplan": _NETWORKD,
     "/etc/network": _NETWORKD,
+    "/etc/nmstate": _NETWORKD,
+    "/etc/resolvconf": "systemd-resolved resolves names: use /etc/systemd/resolved.conf",
     "/etc/rpm-ostreed.conf": _NO_PACKAGES,
     "/etc/selinux": "there is no SELinux",
+    "/etc/sysconfig/network": _NETWORKD,
     "/etc/sysconfig/network-scripts": _NETWORKD,
+    "/etc/wicked": _NETWORKD,
     "/etc/yum.repos.d": _NO_PACKAGES,
-    "/etc/zincati": _UPDATES,
+    "/etc/yum.conf": _NO_PACKAGES,
+    "/etc/zypp": _NO_PACKAGES,
 }
 """Paths that only other distributions read, with the reason why they have no effect here."""
 

@@ -10,30 +10,53 @@ from collections.abc import Iterator, Sequence
 
 from services.config.apply.steps import Run
 
+EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
+EXTENSION_LISTS = ("/etc/flatcar/enabled-sysext.conf", "/etc/strake/extensions.conf")
+"""The files that name the published extensions to install. A later one overrides an earlier one."""
+
 UNIT_SOURCES = (
     "/etc/systemd/system",
     "/run/systemd/system",
     "/etc/containers/systemd/",
+    "/run/containers/systemd/",
     "/etc/fstab",
-    "/etc/extensions/",
-    "/var/lib/extensions/",
+    *EXTENSION_DIRECTORIES,
 )
 """Path prefixes from which systemd and its generators load units."""
+
+MERGE_EXTENSIONS = Run(("systemd-sysext", "refresh"), critical=False)
 
 _RESTART = "systemctl --no-block try-restart"
 _COMMANDS = {
     "hostname --file /etc/hostname": ("/etc/hostname",),
-    "systemd-sysext refresh": ("/etc/extensions/", "/var/lib/extensions/"),
-    "systemd-sysusers": ("/etc/sysusers.d/",),
-    "systemd-tmpfiles --create": ("/etc/tmpfiles.d/",),
-    "systemctl restart systemd-sysctl.service": ("/etc/sysctl.d/", "/run/sysctl.d/"),
-    "update-ca-certificates": ("/etc/ssl/certs/", "/usr/local/share/ca-certificates/"),
+    " ".join(MERGE_EXTENSIONS.argv): EXTENSION_DIRECTORIES,
+    "ldconfig -X": ("/etc/ld.so.conf",),
+    "systemd-sysusers": ("/etc/sysusers.d/", "/run/sysusers.d/", *EXTENSION_DIRECTORIES),
+    "systemd-tmpfiles --create": ("/etc/tmpfiles.d/", "/run/tmpfiles.d/"),
+    "systemctl restart systemd-sysctl.service": ("/etc/sysctl.", "/run/sysctl.d/"),
+    "update-ca-certificates": (
+        "/etc/ca-certificates.conf",
+        "/etc/pki/ca-trust/source/",
+        "/etc/ssl/certs/",
+        "/usr/local/share/ca-certificates/",
+    ),
     "systemctl daemon-reload": UNIT_SOURCES,
+    "systemctl restart strake-extensions-select.service": EXTENSION_LISTS,
+    "systemctl --no-block start strake-extensions.service": EXTENSION_LISTS,
     f"{_RESTART} systemd-networkd.service": ("/etc/systemd/network", "/run/systemd/network"),
-    f"{_RESTART} systemd-journald.service": ("/etc/systemd/journald.conf",),
+    f"{_RESTART} systemd-journald.service": (
+        "/etc/systemd/journald.conf",
+        "/run/systemd/journald.conf",
+    ),
     f"{_RESTART} systemd-logind.service": ("/etc/systemd/logind.conf", "/var/lib/systemd/linger/"),
-    f"{_RESTART} systemd-resolved.service": ("/etc/systemd/resolved.conf",),
-    f"{_RESTART} systemd-timesyncd.service": ("/etc/systemd/timesyncd.conf",),
+    f"{_RESTART} systemd-resolved.service": (
+        "/etc/systemd/resolved.conf",
+        "/run/systemd/resolved.conf",
+    ),
+    f"{_RESTART} systemd-timesyncd.service": (
+        "/etc/systemd/timesyncd.conf",
+        "/run/systemd/timesyncd.conf",
+    ),
     f"{_RESTART} ssh.service": ("/etc/ssh/",),
 }
 """Reload commands in execution order, each with the path prefixes that trigger it."""

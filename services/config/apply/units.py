@@ -6,13 +6,18 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from services.config.apply import reloads
+from services.config.apply import presets, quadlets, reloads
 from services.config.apply.machine import UNIT_DIRECTORIES, Machine
 from services.config.apply.steps import MakeLink, Remove, Run, Step, Write
-from services.config.desired import DesiredState, DropIn, Unit
+from services.config.desired import DesiredState, DropIn, File, Unit
 
 NETWORK = (".network", ".netdev", ".link")
 MASKED = "/dev/null"
+MISSPELLED = {
+    "locksmith.service": "locksmithd.service",
+    "update_engine.service": "update-engine.service",
+}
+"""Common wrong names. A config that turns one off means the real unit, and must not get reboots."""
 BOOT_TARGETS = tuple(
     f"{name}.target" for name in "local-fs swap sysinit sockets timers paths basic default".split()
 )
@@ -22,7 +27,6 @@ that it has already reached.
 _FIRST_BOOT = "/run/systemd/first-boot"
 """Makes `ConditionFirstBoot=` true. systemd does not create it when /etc/machine-id is empty."""
 _IMAGE = UNIT_DIRECTORIES[-1]
-_QUADLET = re.compile(r"/etc/containers/systemd/([^/]+)\.(?:container|kube)")
 _INSTALL = re.compile(r"^\s*(WantedBy|RequiredBy|UpheldBy)\s*=(.*)$", re.MULTILINE)
 _DEPENDENCY_SUFFIXES = {"WantedBy": "wants", "RequiredBy": "requires", "UpheldBy": "upholds"}
 
@@ -40,7 +44,8 @@ def plan(
     desired: DesiredState, machine: Machine, before: Iterable[Step], refusals: list[str]
 ) -> UnitPlan:
     """Plan the units. `before` are the earlier steps, which may also write unit files."""
-    desired = replace(desired, units=tuple(_with_ssh_socket(desired.units)))
+    before = tuple(before)
+    desired = replace(desired, units=tuple(_with_ssh_socket(map(_corrected, desired.units))))
     steps: list[Step] = []
     for unit in desired.units:
         if "/" in unit.name or not unit.name:
@@ -53,16 +58,24 @@ def plan(
         steps.append(Write(_FIRST_BOOT, b""))
     paths = [step.path for step in (*before, *steps) if isinstance(step, Write | MakeLink | Remove)]
     services = [unit for unit in desired.units if not unit.name.endswith(NETWORK)]
-    written = {path.rpartition("/")[2] for path in paths}
-    generated = {
-        f"{match[1]}.service" for file in desired.files if (match := _QUADLET.fullmatch(file.path))
-    }
-    missing = [unit for unit in services if not _will_exist(unit, machine, written | generated)]
-    usable = [unit for unit in services if unit not in missing]
+    decided = {unit.name for unit in services if unit.enabled is not None or unit.masked}
+    selected = presets.selection("system", (*before, *steps), machine)
+    services += [Unit(name, enabled=on) for name, on in selected.items() if name not in decided]
+    generated = {_quadlet_unit(file) for file in desired.files}
+    provided = generated | {path.rpartition("/")[2] for path in paths if "/systemd/system/" in path}
+    usable = [unit for unit in services if _will_exist(unit, machine, provided)]
+    missing = [unit for unit in services if not _will_exist(unit, machine, provided)]
     enablement = list(_enablement([u for u in usable if u.name not in generated], machine))
-    steps += enablement
+    steps += (*enablement, *_user_presets(before, machine))
     changed = [*paths, UNIT_DIRECTORIES[0]] if enablement else paths
-    steps += reloads.steps(changed)
+    reload_steps: list[Step] = list(reloads.steps(changed))
+    if _adds_extension(before):
+        # The units of an extension appear when it is merged, and can be enabled only then.
+        merged = reload_steps.index(reloads.MERGE_EXTENSIONS) + 1
+        wanted = [unit for unit in missing if _is_wanted(unit)]
+        reload_steps[merged:merged] = [s for unit in wanted for s in _enablement([unit], machine)]
+        usable, missing = [u for u in services if u not in missing or u in wanted], []
+    steps += reload_steps
     steps += _restarts(usable, machine, paths)
     if stopped := [unit.name for unit in usable if _should_stop(unit, machine)]:
         steps.append(Run(("systemctl", "--no-block", "stop", *stopped), critical=False))
@@ -74,12 +87,14 @@ def plan(
         for unit in usable
         if unit.command
     ]
-    notes = [
-        f"{unit.name} does not exist on this system"
-        for unit in missing
-        if _should_report_missing(unit)
-    ]
+    notes = [f"{unit.name} does not exist on this system" for unit in missing if _is_wanted(unit)]
     return UnitPlan(tuple(steps), tuple(commands), tuple(dict.fromkeys(notes)))
+
+
+def _corrected(unit: Unit) -> Unit:
+    if unit.name not in MISSPELLED or _is_wanted(unit):
+        return unit
+    return replace(unit, name=MISSPELLED[unit.name])
 
 
 def _with_ssh_socket(units: Iterable[Unit]) -> Iterator[Unit]:
@@ -120,10 +135,39 @@ def _should_stop(unit: Unit, machine: Machine) -> bool:
     return not _was_masked(unit, machine) if unit.masked else unit.enabled is False
 
 
-def _should_report_missing(unit: Unit) -> bool:
-    """Return whether a missing unit is worth reporting. The update agent replaces locksmithd."""
-    unwanted = unit.masked or unit.enabled is False or unit.command == "stop"
-    return not unwanted and unit.name != "locksmithd.service"
+def _is_wanted(unit: Unit) -> bool:
+    """Return False if the config only turns the unit off."""
+    return not (unit.masked or unit.enabled is False or unit.command == "stop")
+
+
+def _quadlet_unit(file: File) -> str:
+    is_quadlet = file.path.startswith(quadlets.DIRECTORIES)
+    content = file.content if is_quadlet and isinstance(file.content, bytes) else b""
+    return quadlets.unit_name(file.path, content.decode(errors="replace"))
+
+
+def _adds_extension(steps: Sequence[Step]) -> bool:
+    """Return whether a step installs an extension. A link to /dev/null disables one."""
+    return any(
+        step.path.startswith(reloads.EXTENSION_DIRECTORIES)
+        for step in steps
+        if isinstance(step, Write) or (isinstance(step, MakeLink) and step.target != MASKED)
+    )
+
+
+def _user_presets(steps: Sequence[Step], machine: Machine) -> Iterator[Run]:
+    """Enable or disable units for all users, as the config's user presets say."""
+    selected = presets.selection("user", steps, machine)
+    for verb, wanted in (("enable", True), ("disable", False)):
+        if names := [name for name, on in selected.items() if on is wanted]:
+            yield Run(("systemctl", "--global", "--quiet", verb, *names), critical=False)
+
+
+def own_files(unit: Unit) -> Iterator[str]:
+    """Yield the paths of the unit file and the drop-ins that a config gives for a unit."""
+    if not unit.masked:
+        yield from [_path(unit)] if unit.content is not None else []
+        yield from (f"{_path(unit)}.d/{item.name}" for item in unit.drop_ins)
 
 
 def _path(unit: Unit) -> str:

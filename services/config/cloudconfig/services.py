@@ -7,18 +7,24 @@ settings go to /etc/coreos/update.conf, which the update agent reads.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 
 from services.config import yamltext
 from services.config.cloudconfig import keys
 from services.config.cloudconfig.keys import Key
+from services.config.cloudconfig.units import real_name
 from services.config.cloudconfig.values import Record, Report, Value
-from services.config.desired import DropIn, EnvFile, File, Level, Unit
+from services.config.desired import DropIn, EnvFile, File, Unit
 from services.config.yamltext import Scalar
 
 UPDATE_CONF = "/etc/coreos/update.conf"
 LOCKSMITH = "locksmithd.service"
+_FLANNEL_OPTIONS = "/run/flannel/options.env"
+_OEM_RELEASE = "/etc/oem-release"
+
+FILES = (_FLANNEL_OPTIONS, _OEM_RELEASE)
+IMPLIED_UNITS = (LOCKSMITH, "update-engine.timer")
+"""The files and units that settings imply, although the config does not list them."""
 
 SERVICES = {
     "etcd": "etcd.service",
@@ -31,7 +37,6 @@ SERVICES = {
 MISSING = frozenset({"flanneld.service"})
 """Units that no release ships."""
 
-_WINDOW = re.compile(r"\b(?:LOCKSMITHD_)?(REBOOT_WINDOW_(?:START|LENGTH))=([^\"'\n]+)")
 _DROP_INS = {"etcd": keys.ETCD, "etcd2": keys.ETCD2, "fleet": keys.FLEET}
 
 
@@ -47,6 +52,7 @@ def units(coreos: Record, report: Report) -> Iterator[Unit]:
     if any(
         unit.text("command") == "stop" for unit in _units_named(coreos, "update-engine.service")
     ):
+        yield Unit(LOCKSMITH, command="stop")  # an update may be waiting for its reboot
         yield Unit("update-engine.timer", command="stop")  # the timer would restart it
 
 
@@ -54,7 +60,7 @@ def files(coreos: Record, report: Report) -> Iterator[File]:
     """Yield flannel's options.env and /etc/oem-release."""
     if values := _variables(coreos.record("flannel"), keys.FLANNEL, report):
         text = "\n".join(f"{name}={value}" for name, value in values)
-        yield File("/run/flannel/options.env", text.encode(), mode=0o644)
+        yield File(_FLANNEL_OPTIONS, text.encode(), mode=0o644)
     oem = coreos.record("oem")
     if oem.text("id"):
         names = ("id", "version_id", "name", "home_url", "bug_report_url")
@@ -63,13 +69,12 @@ def files(coreos: Record, report: Report) -> Iterator[File]:
             f"{name}={value}\n" if name.endswith("ID") else f'{name}="{_quoted(value)}"\n'
             for name, value in values
         )
-        yield File("/etc/oem-release", text.encode(), mode=0o644)
+        yield File(_OEM_RELEASE, text.encode(), mode=0o644)
 
 
 def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:
     """Yield the update and reboot settings for update.conf."""
-    values = dict(_locksmith(coreos, report))
-    values |= _variables(coreos.record("update"), keys.UPDATE, report)
+    values = dict(_variables(coreos.record("update"), keys.UPDATE, report))
     values |= _variables(coreos.record("locksmith"), keys.LOCKSMITH, report)
     if any(unit.flag("mask") for unit in _units_named(coreos, LOCKSMITH)):
         values["REBOOT_STRATEGY"] = "off"
@@ -78,25 +83,9 @@ def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:
         yield EnvFile(UPDATE_CONF, tuple(quoted))
 
 
-def _locksmith(coreos: Record, report: Report) -> Iterator[tuple[str, str]]:
-    """Translate settings of locksmithd.service to update.conf, as the update agent does reboots."""
-    for unit in _units_named(coreos, LOCKSMITH):
-        variables = [
-            (f"LOCKSMITHD_{name}", value.strip())
-            for drop_in in (unit, *unit.records("drop_ins"))
-            for name, value in _WINDOW.findall(drop_in.text("content"))
-        ]
-        if unit.flag("mask") or unit.text("command") == "stop":
-            variables.append(("REBOOT_STRATEGY", "off"))
-        for name, value in variables:
-            text = f"the update agent replaces locksmithd: setting {name}={value} in {UPDATE_CONF}"
-            report.remark(unit.line, text, Level.INFO)
-        yield from variables
-
-
 def _units_named(coreos: Record, name: str) -> list[Record]:
     """Return the `coreos.units` entries with the given name."""
-    return [unit for unit in coreos.records("units") if unit.text("name") == name]
+    return [unit for unit in coreos.records("units") if real_name(unit) == name]
 
 
 def _variables(record: Record, known: Mapping[str, Key], report: Report) -> list[tuple[str, str]]:

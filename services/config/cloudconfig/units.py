@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
+from services.config.apply.units import MISSPELLED
 from services.config.cloudconfig.keys import COMMANDS
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import DropIn, Unit
@@ -36,6 +37,14 @@ def _name(record: Record, report: Report) -> str:
         name += ".service"
         report.remark(line, f'the unit name has no type suffix: read as "{name}"')
     return name
+
+
+def real_name(record: Record) -> str:
+    """Return the name of the unit that an entry means."""
+    name = record.text("name").strip()
+    name += "" if name.rpartition(".")[2] in _TYPES else ".service"
+    turns_off = record.flag("mask") or record.text("command") == "stop"
+    return MISSPELLED.get(name, name) if turns_off else name
 
 
 def _unit(name: str, record: Record, report: Report) -> Unit:

@@ -47,9 +47,22 @@ def bind(host: str, port: int, reuse_port: bool = False) -> Sockets:
         for sock in sockets:
             sock.close()
         raise TransportError(
-            f"cannot listen on {host}:{port}: {error.strerror}", "is another server running?"
+            f"cannot listen on {host}:{port}: {error.strerror}", _bind_hint(host, error)
         ) from error
     return tuple(sockets)
+
+
+def _bind_hint(host: str, error: OSError) -> str:
+    """Return the likely cause of a failure to bind."""
+    if isinstance(error, socket.gaierror):
+        return f"the name {host} does not resolve: use an IP address"
+    if error.errno == errno.EADDRNOTAVAIL:
+        return f"this machine has no address {host}: use one from `ip address`, or 0.0.0.0 for all"
+    if error.errno == errno.EAFNOSUPPORT:
+        return "this machine has no IPv6: use an IPv4 address"
+    if error.errno == errno.EACCES:
+        return "only root may listen on ports below 1024"
+    return "is another server running?"
 
 
 def _bind_one(family: int, address: tuple[object, ...], reuse_port: bool) -> socket.socket:

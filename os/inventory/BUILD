@@ -1,0 +1,2 @@
+# What `./strake config check` knows about the image. `./strake config inventory` generates it.
+file(name="inventory", source="inventory.json")

@@ -1,0 +1,55 @@
+"""Applies the preset files that a config writes; see systemd.preset(5).
+
+systemd applies presets only when an image is built. `systemctl preset` would not help either,
+because the image's own preset file ends with `disable *`, which hides every later file.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+
+from services.config.apply.machine import Machine
+from services.config.apply.steps import Step, Write
+
+PRESET = re.compile(r"/(?:etc|run)/systemd/(system|user)-preset/[^/]+\.preset")
+FROM_IGNITION = "/etc/systemd/system-preset/05-ignition.preset"
+"""It repeats the `enabled` fields of an Ignition config, which are applied directly."""
+
+
+def rules(text: str) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the verb, the unit pattern and the instances of each rule."""
+    for words in (line.split() for line in text.lstrip("\ufeff").splitlines()):
+        if len(words) > 1 and not words[0].startswith(("#", ";")):
+            yield words[0], words[1], words[2:]
+
+
+def is_applied(verb: str, pattern: str) -> bool:
+    """Return False for `enable *` and `disable *`, which would also change the image's units."""
+    return verb in ("enable", "disable") and not re.fullmatch(r"\*+(\.\w+)?", pattern)
+
+
+def selection(scope: str, steps: Sequence[Step], machine: Machine) -> dict[str, bool]:
+    """Return whether each unit that a newly written preset names is to be enabled.
+
+    `scope` is "system" or "user". The first rule that matches a unit wins.
+    """
+    writes = {step.path: step.content for step in steps if isinstance(step, Write)}
+    writes.pop(FROM_IGNITION, None)
+    presets = [p for p in writes if (match := PRESET.fullmatch(p)) and match[1] == scope]
+    if not presets:
+        return {}
+    directories = [f"{root}/systemd/{scope}" for root in ("/etc", "/run", "/usr/lib")]
+    names = {name for directory in directories for name in machine.listdir(directory)}
+    names |= {path.rpartition("/")[2] for path in writes if path.rpartition("/")[0] in directories}
+    units = sorted(name for name in names if not name.endswith((".d", ".wants", ".requires")))
+    decided: dict[str, bool | None] = {}
+    for path in sorted(presets, key=lambda path: path.rpartition("/")[2]):
+        for verb, pattern, instances in rules(writes[path].decode(errors="replace")):
+            for name in (name for name in units if fnmatchcase(name, pattern)):
+                for each in [name.replace("@.", f"@{i}.") for i in instances] or [name]:
+                    decided.setdefault(
+                        each, verb == "enable" if is_applied(verb, pattern) else None
+                    )
+    return {name: on for name, on in decided.items() if on is not None and "@." not in name}

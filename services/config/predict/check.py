@@ -1,0 +1,134 @@
+"""Predicts the result of a config: plans it, simulates the plan, and reviews the result."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from services.config.apply.plan import plan
+from services.config.apply.steps import Run
+from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
+from services.config.errors import ConfigError
+from services.config.predict import commands, shadow
+from services.config.predict.execute import Failure, execute
+from services.config.predict.intent import Intent
+from services.config.predict.inventory import UNKNOWN, Inventory
+from services.config.predict.notice import Notice
+from services.config.predict.review import MAX_PER_CHECK, review
+from services.config.predict.setup import Setup
+from services.config.predict.simulation import Base, Simulation
+
+_FIRST_DISK = re.compile(r"/dev/(?:(?:s|v|xv)da|nvme0n1p?|mmcblk0p?)\d*")
+_ADDS_ACCOUNT = re.compile(r"\b(user|group)add\b[^;&|\n]{0,200}\s([A-Za-z_][\w.-]*)")
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """What a machine would do with a config."""
+
+    notices: tuple[Notice, ...]
+    rejected: bool
+    """Whether the machine would apply none of the config."""
+
+
+def predict(desired: DesiredState, base: Base) -> Prediction:
+    """Predict the result of a config on a machine or an image. Nothing is downloaded or changed."""
+    machine = Simulation(base)
+    for kind, name in _ADDS_ACCOUNT.findall(_scripts(desired, early_only=True)):
+        shadow.add_system_account(name, machine, user=kind == "user")
+    lost = list(_existing_users(desired, machine))
+    failures = list(islice(_apply(_without_downloads(desired), machine), MAX_PER_CHECK))
+    setup = Setup(machine, Intent.of(desired), _scripts(desired))
+    notices = [failure.notice for failure in failures]
+    notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
+    if reason := commands.interpreter_problem(desired.script or "", setup):
+        notices.append(Notice(f"the script cannot run: {reason}"))
+    if machine.denied.intersection(map(machine.resolve, setup.intent.paths)):
+        text = "only root may read some of the files that the config changes: run this with sudo"
+        notices.append(Notice(text, level=Level.INFO))
+    rejected = desired.first_boot_only and any(failure.critical for failure in failures)
+    return Prediction(tuple(dict.fromkeys(notices)), rejected)
+
+
+def _apply(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
+    try:
+        changes = plan(desired, machine)
+    except ConfigError as error:
+        yield Failure(Notice(error.message, level=Level.ERROR))
+        return
+    for refusal in changes.refusals:
+        subject = re.search(r"/[^\s:;]+|\S+", refusal)
+        yield Failure(Notice(refusal, (subject[0] if subject else "",), Level.ERROR))
+    yield from execute(changes.steps, machine)
+    yield from execute((step for step in changes.commands if isinstance(step, Run)), machine)
+
+
+def _without_downloads(desired: DesiredState) -> DesiredState:
+    def local(content: bytes | Remote) -> bytes:
+        return UNKNOWN if isinstance(content, Remote) else content
+
+    def file(item: File) -> File:
+        return replace(item, content=local(item.content), append=tuple(map(local, item.append)))
+
+    return replace(desired, files=tuple(map(file, desired.files)))
+
+
+def _scripts(desired: DesiredState, *, early_only: bool = False) -> str:
+    """Return the shell code that the config runs."""
+    scripts = [script for script in desired.scripts if script.early or not early_only]
+    texts = [command.text for script in scripts for command in script.commands]
+    texts += [script.program for script in scripts]
+    return "\n".join(texts if early_only else [*texts, desired.script or ""])
+
+
+def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Notice]:
+    """Name the surprises in an entry for a user that exists already."""
+    for user in desired.users:
+        account = machine.accounts.users.get(user.name)
+        if account is None or not user.exists or user.keys_only:
+            continue
+        groups = machine.accounts.groups_of(account)
+        if desired.first_boot_only:
+            lost = [n for n, gid in groups.items() if n not in user.groups and gid != account.gid]
+            if user.groups and lost and user.name == DEFAULT_USER:
+                text = (
+                    f"`groups` replaces the groups of {user.name}, so it leaves {', '.join(lost)}"
+                )
+                yield Notice(text, (user.name, "groups"), Level.INFO)
+            continue
+        shell = machine.resolve(user.shell or account.shell) != machine.resolve(account.shell)
+        differences = {
+            "groups": not groups.keys() >= set(user.groups),
+            "homedir": user.home not in (None, account.home),
+            "primary_group": user.primary_group not in (None, *groups),
+            "shell": shell,
+            "uid": user.uid not in (None, account.uid),
+        }
+        for key in (key for key, differs in differences.items() if differs):
+            text = (
+                f"`{key}` has no effect on {user.name}: a cloud-config sets it only for a new user"
+            )
+            yield Notice(text, (user.name, key))
+
+
+def _disks(desired: DesiredState, setup: Setup, is_image: bool) -> Iterator[Notice]:
+    devices = [*(d.device for d in desired.disks), *(f.device for f in desired.filesystems)]
+    for device in dict.fromkeys(devices) if is_image else ():
+        if _FIRST_DISK.fullmatch(device):
+            text = (
+                f"{device} is on the system disk of most machines, which then reject this config: "
+                "name an additional disk in /dev/disk/by-id"
+            )
+            yield Notice(text, (device,))
+    for path in (
+        entry.path for entry in desired.filesystems if entry.path and entry.kind != "swap"
+    ):
+        names = {path, setup.machine.resolve(path)}
+        if not names & (setup.words | set(setup.machine.text("/etc/fstab").split())):
+            text = (
+                f"{path} is mounted only while the config is applied: add a mount unit, "
+                "in Butane with `with_mount_unit: true`"
+            )
+            yield Notice(text, (path,))

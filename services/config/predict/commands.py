@@ -1,0 +1,140 @@
+"""Finds units and scripts whose programs, accounts or files do not exist."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from services.config.predict import units
+from services.config.predict.accounts import is_number
+from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.setup import Setup
+from services.config.predict.units import OwnFile
+from services.lib.systemd.unit_file import Entry
+
+_PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin")
+"""Where systemd looks for a program that is given without a directory."""
+_EXEC = re.compile(r"Exec(?:Condition|Start|StartPre|StartPost|Reload|Stop|StopPost)")
+_PROGRAM = re.compile(r"""([-@:+!|]*)["']?([^\s"']+)""")
+_ADVICE = {
+    "containerd": "it comes with the docker extension",
+    "docker-compose": "install it in /opt/bin",
+    "dockerd": "it comes with the docker extension",
+    "rkt": "use podman",
+    "rpm-ostree": "there is no package manager",
+    "wget": "use curl",
+}
+_SYSTEMD_ACCOUNTS = ("root", "nobody")
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the settings of the config's units that make them fail."""
+    for file in units.own_files(setup):
+        conditions = [entry.value for entry in file.entries if entry.key.startswith("Condition")]
+        in_other_root = any(entry.key in ("RootDirectory", "RootImage") for entry in file.entries)
+        for entry in file.entries:
+            if not entry.value or entry.section in ("Unit", "Install") or in_other_root:
+                continue
+            reason = _problem(entry, file, setup)
+            if reason and not any(path.startswith("/") and path in reason for path in conditions):
+                yield file.notice(reason, entry.key)
+        yield from _second_start(file, setup)
+    for path, text in setup.texts.items():
+        node = setup.machine.node(path)
+        if node and node.mode & 0o111 and (reason := interpreter_problem(text, setup)):
+            yield about_file(path, f"{path} cannot run: {reason}")
+
+
+def _problem(entry: Entry, file: OwnFile, setup: Setup) -> str:
+    fails = f"{file.unit} fails"
+    if _EXEC.fullmatch(entry.key):
+        match = _PROGRAM.match(entry.value)
+        reason = _program_problem(match[2], setup) if match and "-" not in match[1] else ""
+        return reason and f"{fails} in {entry.key}=: {reason}"
+    if entry.key in ("User", "Group", "SupplementaryGroups", "SocketUser", "SocketGroup"):
+        is_dynamic = setup.units.values(file.unit, "Service", "DynamicUser")
+        reason = "" if is_dynamic else _account_problem(entry, setup)
+        return reason and f"{fails}: {reason}"
+    path = entry.value
+    if entry.key not in ("EnvironmentFile", "WorkingDirectory") or not re.fullmatch(
+        "/[^%*]*", path
+    ):
+        return ""
+    is_created = any(other.key.endswith("Directory") and other != entry for other in file.entries)
+    if not setup.lacks(path) or (entry.key == "WorkingDirectory" and is_created):
+        return ""
+    return f"{file.unit} needs {path}, which this config does not write"
+
+
+def _account_problem(entry: Entry, setup: Setup) -> str:
+    kind = "user" if "User" in entry.key else "group"
+    known = setup.machine.accounts.names(kind)
+    for name in entry.value.split():
+        if name in known or name in _SYSTEMD_ACCOUNTS or is_number(name) or "%" in name:
+            continue
+        if not (setup.may_create("useradd") or setup.may_create("groupadd")):
+            return f"the {kind} {name} does not exist{did_you_mean(misspelling_of(name, known))}"
+    return ""
+
+
+def _program_problem(program: str, setup: Setup) -> str:
+    machine = setup.machine
+    if "%" in program:
+        return ""
+    if program.startswith("$"):
+        return f"the program cannot be a variable, such as {program}"
+    if "/" in program and not program.startswith("/"):
+        return f"the program {program} needs an absolute path"
+    name = program.rpartition("/")[2]
+    places = [f"{directory}/{name}" for directory in (*_PATH, "/opt/bin")]
+    candidates = [program] if "/" in program else places[:-1]
+    path = next((path for path in candidates if machine.stat(path)), "")
+    if not path:
+        if not all(map(setup.lacks, candidates)):
+            return ""
+        elsewhere = next((place for place in places if machine.stat(place)), "")
+        advice = (
+            f": use {elsewhere}" if elsewhere else f": {_ADVICE[name]}" if name in _ADVICE else ""
+        )
+        siblings = machine.listdir(candidates[-1].rpartition("/")[0] or "/")
+        return f"{program} does not exist{advice or did_you_mean(misspelling_of(name, siblings))}"
+    node = machine.stat(path)
+    if node and node.kind == "directory":
+        return f"{program} is a directory"
+    if node and not node.mode & 0o111 and not setup.may_create("chmod"):
+        return f"{program} is not executable (mode {node.mode:04o}): use mode 0755"
+    text = setup.texts.get(path, "")
+    if text and not text.startswith("#!"):
+        return f'{program} does not begin with a line such as "#!/bin/sh"'
+    return ""
+
+
+def interpreter_problem(script: str, setup: Setup) -> str:
+    """Return why the kernel cannot run a `#!` script, or ""."""
+    line = script[:256].partition("\n")[0]
+    words = line[2:].split()
+    if not line.startswith("#!") or not words:
+        return ""
+    if line.endswith("\r"):
+        return "its first line ends in a carriage return: use Unix line endings"
+    paths = words[:1]
+    if words[0].endswith("/env") and words[1:] and words[1][0] not in "-/":
+        paths = [f"{directory}/{words[1]}" for directory in (*_PATH, "/opt/bin")]
+    if all(map(setup.lacks, paths)):
+        return f"its interpreter {paths[0] if len(paths) == 1 else words[1]} does not exist"
+    return ""
+
+
+def _second_start(file: OwnFile, setup: Setup) -> Iterator[Notice]:
+    """A drop-in adds to the ExecStart= of the image's unit, unless it first empties the list."""
+    starts = [entry.value for entry in file.entries if entry.key == "ExecStart"]
+    main = setup.units.path(setup.units.real_name(file.unit))
+    if not (file.is_drop_in and starts and all(starts) and main.startswith("/usr/lib/")):
+        return
+    types = setup.units.values(file.unit, "Service", "Type")
+    others = (setup.texts.get(path, "") for path in setup.units.sources(file.unit))
+    if types[-1:] != ["oneshot"] and not any(re.search(r"(?m)^ExecStart=\s*$", t) for t in others):
+        text = (
+            f"{file.unit} cannot start with a second ExecStart=: put an empty ExecStart= before it"
+        )
+        yield file.notice(text, "ExecStart")

@@ -1,0 +1,125 @@
+"""Describes a desired state, as a one-line summary or as JSON without secrets."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any
+
+from services.config.apply.presets import FROM_IGNITION
+from services.config.cloudconfig import services
+from services.config.desired import DesiredState, File, Remote, Unit, User
+from services.config.read import SCRIPTS
+from services.config.redaction import redact_url
+from services.config.ssh_keys import is_public_key
+
+_PLURALS = {"directory": "directories"}
+
+
+def count(number: int, noun: str) -> str:
+    """Return a number with its noun, such as "2 directories"."""
+    return f"{number} {noun if number == 1 else _PLURALS.get(noun, f'{noun}s')}"
+
+
+def summary(desired: DesiredState, source: str = "") -> str:
+    """Count what a config lists. `source`, its text, tells its own files from generated ones."""
+    generated = {FROM_IGNITION}
+    if not desired.first_boot_only:
+        generated |= {path for path in ("/etc/hosts", *services.FILES) if path not in source}
+    paths = {file.path for file in desired.files if not file.path.startswith(f"{SCRIPTS}/")}
+    implied = {name for name in services.IMPLIED_UNITS if name.partition(".")[0] not in source}
+    counts = {
+        "user": len({user.name for user in desired.users if not user.keys_only}),
+        "group": len({group.name for group in desired.groups}),
+        "password": len({entry.user for entry in desired.passwords if entry.secret}),
+        "disk": len(desired.disks),
+        "filesystem": len(desired.filesystems),
+        "directory": len(desired.directories),
+        "file": len(paths - generated),
+        "link": len(desired.links),
+        "unit": len({unit.name for unit in desired.units} - implied),
+    }
+    parts = [f"hostname {desired.hostname}"] if desired.hostname else []
+    parts += [count(number, noun) for noun, number in counts.items() if number]
+    if any(item.path == services.UPDATE_CONF for item in desired.env_files):
+        parts.append("update settings")
+    parts += dict.fromkeys(script.name for script in desired.scripts)
+    if desired.script is not None:
+        parts.append("a script")
+    if not parts and desired.files:
+        parts.append(", ".join(file.path for file in desired.files))
+    when = "on the first boot" if desired.first_boot_only else "on every boot"
+    return f"applied {when}: {', '.join(parts) or 'nothing'}"
+
+
+def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
+    """Return the parsed config.
+
+    Passwords, HTTP headers and the credentials in URLs are never included. The texts of files,
+    units and scripts may hold secrets too, so they are included only with `contents`.
+    """
+
+    def text(data: bytes | str | Remote | None) -> dict[str, Any] | None:
+        if isinstance(data, Remote):
+            return {"url": redact_url(data.url)}
+        if data is None:
+            return None
+        raw = data.encode(errors="replace") if isinstance(data, str) else data
+        shown = {"text": raw.decode(errors="backslashreplace")} if contents else {}
+        return {"bytes": len(raw), **shown}
+
+    def file(item: File) -> dict[str, Any]:
+        return {
+            **_pick(item, "path user group overwrite"),
+            "mode": _octal(item.mode),
+            "content": None if item.keep_existing else text(item.content),
+            "append": list(map(text, item.append)),
+        }
+
+    def unit(item: Unit) -> dict[str, Any]:
+        drop_ins = [{"name": each.name, "content": text(each.content)} for each in item.drop_ins]
+        fields = _pick(item, "name enabled masked runtime command")
+        return {**fields, "content": text(item.content), "drop_ins": drop_ins}
+
+    return {
+        **_pick(desired, "first_boot_only hostname"),
+        "users": [_user(user) for user in desired.users],
+        "groups": [_pick(group, "name gid system exists members") for group in desired.groups],
+        "passwords": [_pick(entry, "user locked expired") for entry in desired.passwords],
+        "disks": [asdict(disk) for disk in desired.disks],
+        "filesystems": [asdict(filesystem) for filesystem in desired.filesystems],
+        "directories": [{**asdict(d), "mode": _octal(d.mode)} for d in desired.directories],
+        "files": [file(item) for item in desired.files if item.path != FROM_IGNITION],
+        "links": [asdict(link) for link in desired.links],
+        "env_files": [
+            {"path": item.path, "variables": [name for name, _ in item.values]}
+            for item in desired.env_files
+        ],
+        "units": list(map(unit, desired.units)),
+        "scripts": [
+            {
+                **_pick(script, "name frequency"),
+                "content": text(script.program or "\n".join(c.text for c in script.commands)),
+            }
+            for script in desired.scripts
+        ],
+        "script": text(desired.script),
+    }
+
+
+def _user(user: User) -> dict[str, Any]:
+    return {
+        **_pick(user, "name uid comment home primary_group groups shell system exists expires"),
+        "sudo_rules": user.sudo_rules,
+        "has_password": bool(user.password and user.password[0] not in "*!"),
+        "keys": [key if is_public_key(key) else "(not a public key)" for key in user.keys],
+        "key_urls": list(map(redact_url, user.key_urls)),
+    }
+
+
+def _pick(item: object, names: str) -> dict[str, Any]:
+    """Return the named fields. A field that is added later stays hidden until it is listed."""
+    return {name: getattr(item, name) for name in names.split()}
+
+
+def _octal(mode: int | None) -> str | None:
+    return None if mode is None else f"{mode:04o}"

@@ -1,0 +1,204 @@
+"""Finds files and links that nothing on the machine reads, or that their users cannot use."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import PurePosixPath
+
+from services.config import writable_paths
+from services.config.apply import quadlets
+from services.config.apply.reloads import EXTENSION_LISTS
+from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.setup import Setup
+from services.config.predict.unit_files import TYPES
+
+_TIME = "systemd-timesyncd sets the time; use /etc/systemd/timesyncd.conf"
+_TIMER = "use a timer unit"
+_UNIT = "use a unit in /etc/systemd/system"
+_PODMAN = "podman runs the containers and reads /etc/containers, unless the docker extension is on"
+_FIREWALL = "use iptables-restore.service"
+_DNS = "systemd-resolved resolves names; use /etc/systemd/resolved.conf"
+_READERS = {
+    "auditd": ("/etc/audit", ""),
+    "chronyd": ("/etc/chrony /etc/chrony.conf /etc/chrony.d /etc/chrony.keys", _TIME),
+    "cloud-init": ("/etc/cloud /var/lib/cloud", "put the settings in this config"),
+    "containerd": ("/etc/containerd", _PODMAN),
+    "crio": ("/etc/crio", "podman runs the containers and reads /etc/containers"),
+    "cron": (
+        "/etc/anacrontab /etc/cron.d /etc/cron.daily /etc/cron.hourly /etc/cron.monthly "
+        "/etc/cron.weekly /etc/crontab /var/spool/cron",
+        _TIMER,
+    ),
+    "dnsmasq": ("/etc/dnsmasq.conf /etc/dnsmasq.d", _DNS),
+    "dockerd": ("/etc/docker/daemon.json /etc/default/docker /etc/sysconfig/docker", _PODMAN),
+    "dracut": ("/etc/dracut.conf /etc/dracut.conf.d", "there is no initrd"),
+    "exportfs": ("/etc/exports /etc/exports.d /etc/nfs.conf /etc/idmapd.conf", ""),
+    "fail2ban-server": ("/etc/fail2ban", ""),
+    "firewalld": ("/etc/firewalld", _FIREWALL),
+    "grub-mkconfig": ("/etc/default/grub /etc/grub.d", "the kernel command line is signed"),
+    "iscsid": ("/etc/iscsi", ""),
+    "loadkeys": ("/etc/vconsole.conf /etc/default/keyboard", "the console has the US layout"),
+    "logrotate": ("/etc/logrotate.conf /etc/logrotate.d", "use /etc/systemd/journald.conf"),
+    "lvm": ("/etc/lvm", ""),
+    "mdadm": ("/etc/mdadm /etc/mdadm.conf", ""),
+    "multipathd": ("/etc/multipath /etc/multipath.conf", ""),
+    "netfilter-persistent": ("/etc/iptables /etc/sysconfig/iptables", _FIREWALL),
+    "ntpd": ("/etc/ntp.conf /etc/ntpsec", _TIME),
+    "polkitd": ("/etc/polkit-1", "use /etc/sudoers.d"),
+    "rkt": ("/etc/rkt", "podman runs the containers"),
+    "rsyslogd": ("/etc/rsyslog.conf /etc/rsyslog.d", "use /etc/systemd/journald.conf"),
+    "sssd": ("/etc/sssd", ""),
+    "systemd-rc-local-generator": ("/etc/rc.local /etc/rc.d", _UNIT),
+    "systemd-sysv-generator": ("/etc/init.d /etc/init", _UNIT),
+    "ufw": ("/etc/ufw /etc/default/ufw", _FIREWALL),
+    "wg-quick": ("/etc/wireguard", "use a .netdev file in /etc/systemd/network"),
+    "zram-generator": ("/etc/systemd/zram-generator.conf", ""),
+}
+"""Programs of other distributions, each with the paths that only it reads, and an alternative."""
+_READER_OF = {path: name for name, (paths, _) in _READERS.items() for path in paths.split()}
+_PROGRAM_DIRECTORIES = (
+    "/usr/bin",
+    "/usr/sbin",
+    "/usr/local/bin",
+    "/usr/local/sbin",
+    "/opt/bin",
+    "/usr/lib/systemd/system-generators",
+)
+_CERTIFICATES = (".crt", ".pem", ".cer", ".der")
+_SUFFIXES = (
+    (r"/(?:etc|run)/(?:sysctl|tmpfiles|sysusers|environment)\.d", (".conf",)),
+    (r"/etc/(?:ssh/sshd?_config|security/limits|containers/\w+\.conf)\.d", (".conf",)),
+    (r"/(?:etc|run)/systemd/(?:system/|user/|network/)?[^/]+\.d", (".conf",)),
+    (r"/(?:etc|run)/systemd/(?:system|user)", tuple(f".{kind}" for kind in TYPES)),
+    (r"/(?:etc|run)/systemd/(?:system|user)-preset", (".preset",)),
+    (r"/(?:etc|run)/systemd/network", (".network", ".netdev", ".link")),
+    (r"/(?:etc|run)/containers/systemd", tuple(f".{kind}" for kind in quadlets.SUFFIXES)),
+    (r"/(?:etc|run)/udev/rules\.d", (".rules",)),
+    (r"/etc/profile\.d", (".sh",)),
+    (r"/etc/ssl/certs", (".pem", ".crt", ".cer", ".0")),
+    (r"/usr/local/share/ca-certificates|/etc/pki/ca-trust/source/\w+", _CERTIFICATES),
+    (r"/(?:etc|var/lib)/extensions", (".raw",)),
+)
+"""Directories in which only files with certain suffixes are read."""
+_DAEMON_USERS = {
+    "/etc/systemd/network": "systemd-network",
+    "/etc/systemd/resolved.conf": "systemd-resolve",
+    "/etc/systemd/timesyncd.conf": "systemd-timesync",
+}
+_USER_DIRECTORIES = (".cache", ".config", ".local")
+_DOCKER_BRIDGE = re.compile(r"(?<![\w.])(?:172\.17\.(?:0|42)\.1(?!\d)|docker0\b)")
+_OWN_BRIDGE = re.compile(r"(?:Address=|[Ss]ubnet\W{1,4}|addr\w* add )172\.17\.|Kind=bridge")
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the problems of the config's files and links."""
+    for path in setup.intent.paths:
+        node = setup.machine.node(path)
+        if node is None or writable_paths.why_ignored(path):
+            continue
+        if reason := _why_unread(path, setup):
+            yield about_file(path, f"{path} has no effect: {reason}")
+        elif node.kind == "link":
+            yield from _link(path, setup)
+    yield from _homes(setup)
+    yield from _extensions(setup)
+    if not setup.has_docker:
+        yield from _docker(setup)
+
+
+def _why_unread(path: str, setup: Setup) -> str:
+    machine = setup.machine
+    places = [path, *map(str, PurePosixPath(path).parents)][:-2]
+    for prefix, name in _DAEMON_USERS.items():
+        user = machine.accounts.users.get(name)
+        if user and path.startswith(prefix) and (obstacle := machine.obstacle(user, path, 4)):
+            return f"the user {name} may not read {obstacle}: use mode 0644, or the group {name}"
+    directory, _, name = path.rpartition("/")
+    if setup.words.intersection((*places, f"./{name}")):
+        return ""  # a container or program of the config reads it
+    program = next((_READER_OF[place] for place in places if place in _READER_OF), "")
+    paths = [f"{place}/{program}" for place in _PROGRAM_DIRECTORIES]
+    is_present = any(machine.stat(each) or each in setup.words for each in paths)
+    if program and not is_present and not setup.extension_may_have(program):
+        advice = _READERS[program][1]
+        return f"the image has no {program}" + (advice and f": {advice}")
+    if name in setup.words:
+        return ""
+    for pattern, suffixes in _SUFFIXES:
+        if re.fullmatch(pattern, directory) and not name.endswith(suffixes):
+            wanted = (
+                " or ".join(suffixes) if len(suffixes) <= 4 else f"a type such as {suffixes[0]}"
+            )
+            return f"in {directory}, only names that end in {wanted} are read"
+    return ""
+
+
+def _link(path: str, setup: Setup) -> Iterator[Notice]:
+    """Name a symlink to something that the read-only image does not have."""
+    machine = setup.machine
+    real = machine.resolve(path)
+    is_unit = path.startswith("/etc/systemd/")
+    if (machine.is_read_only(real) or is_unit) and setup.lacks(real):
+        directory, _, name = real.rpartition("/")
+        close = misspelling_of(name, machine.listdir(directory or "/"))
+        advice = did_you_mean(close and f"{directory}/{close}")
+        yield about_file(path, f"{path} links to {real}, which does not exist{advice}")
+
+
+def _homes(setup: Setup) -> Iterator[Notice]:
+    """Name the directories in a user's home that belong to root, and so break its programs."""
+    machine = setup.machine
+    users = (user for user in machine.accounts.users.values() if 1000 <= user.uid != 65534)
+    homes = {machine.resolve(user.home): user for user in users}
+    found: dict[str, tuple[str, str]] = {}
+    for path in (*setup.intent.paths, *setup.intent.directories):
+        node = machine.node(path)
+        real = machine.resolve(path, follow=False)
+        chain = [(real, node)] if node and node.kind == "directory" else []
+        chain += machine.walk_up(path, follow=False)
+        home = next((name for name, _ in chain if name in homes), "")
+        if node is None or not home:
+            continue
+        user = homes[home]
+        below = [name for name, each in chain if name.startswith(f"{home}/") and each.uid == 0]
+        if below and (node.uid == user.uid or below[-1].endswith(_USER_DIRECTORIES)):
+            found.setdefault(user.home + below[-1].removeprefix(home), (user.name, path))
+    for directory, (name, path) in found.items():
+        text = (
+            f"{directory} belongs to root, so {name} cannot write to it, which breaks programs such as podman: "
+            f"list it and the directories below it as directories that {name} owns"
+        )
+        yield about_file(path, text)
+
+
+def _extensions(setup: Setup) -> Iterator[Notice]:
+    for path in (path for path in EXTENSION_LISTS if path in setup.texts):
+        for name in sorted(setup.extensions - {"docker"}):
+            if name in setup.texts[path]:
+                advice = did_you_mean(misspelling_of(name, ["docker"]))
+                text = (
+                    f"{name} in {path} has no effect, unless your release repository publishes "
+                    f"such an extension; the standard one is docker{advice}"
+                )
+                yield about_file(path, text, name)
+        settings = setup.machine.text("/etc/coreos/update.conf")
+        if setup.extensions and re.search(r"(?m)^SERVER=\W?disabled", settings):
+            yield about_file(path, f"{path} has no effect: SERVER=disabled prevents the download")
+
+
+def _docker(setup: Setup) -> Iterator[Notice]:
+    """Name what only a host with Docker Engine has."""
+    has_bridge = _OWN_BRIDGE.search(setup.everything)
+    for path, text in (*setup.texts.items(), ("", setup.scripts)):
+        code = re.sub(r"(?m)^[ \t]*#.*", "", text)
+        where = path or "the script"
+        if not has_bridge and (match := _DOCKER_BRIDGE.search(code)):
+            message = (
+                f"{where} uses {match[0]}, but this machine does not have Docker's bridge docker0 "
+                "(172.17.0.1): podman's bridge is podman0 (10.88.0.1), and exists only while a "
+                "container runs; listen on 0.0.0.0, and use host.containers.internal in containers"
+            )
+            yield about_file(path, message, match[0])
+        if "/docker.service.d/" in path and "DOCKER_OPTS" in code:
+            yield about_file(path, f"DOCKER_OPTS has no effect: {_PODMAN}", "DOCKER_OPTS")

@@ -1,0 +1,273 @@
+"""Finds what keeps a user of the config from logging in, or from using the account."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from services.config.apply.accounts import KEYS
+from services.config.desired import DEFAULT_USER, Level
+from services.config.predict import keys
+from services.config.predict.accounts import Account, is_number
+from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.setup import Setup
+from services.config.predict.sshd import allows
+from services.config.predict.sshd_config import SshdConfig, matches
+
+_KEYS_COMMAND = "/usr/lib/strake/authorized-keys"
+"""It prints the keys from the platform and the config, whatever AuthorizedKeysFile says."""
+_NO_LOGIN = ("nologin", "false", "true")
+_TOKEN = re.compile("%.")
+_DAY_S = 86400
+_ADMINISTRATORS = ("admin", "admins", "sudoers", "sudoer")
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the problems of the config's users, and of the default user."""
+    config = SshdConfig(setup.machine)
+    users = setup.machine.accounts.users
+    homes = {path.partition("/.ssh/")[0] for path in setup.intent.paths if "/.ssh/" in path}
+    names = (*setup.intent.users, *(user.name for user in users.values() if user.home in homes))
+    logins = [_Login(setup, config, users[n]) for n in dict.fromkeys(names) if n in users]
+    others = any(login.user.name != DEFAULT_USER and login.keys() for login in logins)
+    if DEFAULT_USER in users and DEFAULT_USER not in names and not others:
+        logins.append(_Login(setup, config, users[DEFAULT_USER]))
+    if DEFAULT_USER not in users and not others:
+        text = f"nobody can log in: {DEFAULT_USER} does not exist, and no other user has an SSH key"
+        yield Notice(text, (DEFAULT_USER,))
+    for login in logins:
+        yield from login.check()
+    yield from _groups(setup)
+
+
+@dataclass(frozen=True, slots=True)
+class _Login:
+    setup: Setup
+    config: SshdConfig
+    user: Account
+
+    def check(self) -> Iterator[Notice]:
+        user = self.user
+        yield from self._key_files()
+        has_keys = bool(self.keys()) or self._has_other_keys()
+        if not (has_keys or user.has_password):
+            yield from self._without_credentials()
+            return
+        if reason := self._account_problem():
+            yield Notice(f"{user.name} cannot log in: {reason}", (user.name, user.shell))
+        elif reason := self._sshd_problem():
+            yield Notice(f"{user.name} cannot log in over SSH: {reason}", self._clues(reason))
+        elif not has_keys and not self._may_use_password():
+            text = (
+                f"{user.name} can log in only on the console: it has no SSH key, and sshd does "
+                "not accept passwords"
+            )
+            yield Notice(text, (user.name,))
+
+    def keys(self) -> list[str]:
+        """Return the valid keys in the files that sshd reads for the user."""
+        texts = (self.setup.machine.text(path) for path in self._paths())
+        return [line for text in texts for line in keys.entries(text) if not keys.problem(line)]
+
+    def _clues(self, reason: str) -> tuple[str, ...]:
+        setting = re.search(r'"(\S+)[^"]*" in (\S+)', reason)
+        return (setting[2], setting[1]) if setting else (self.user.name,)
+
+    def _has_other_keys(self) -> bool:
+        """Return whether keys can come from the platform, a download, a CA or a program."""
+        machine = self.setup.machine
+        command = self.config.value("authorizedkeyscommand", "none", self.user)
+        return (
+            self.user.name in (DEFAULT_USER, *self.setup.intent.imported_keys)
+            or any(machine.content(path) and not machine.text(path) for path in self._paths())
+            or any(path.startswith((self.user.home, "/var/lib")) for path in machine.denied)
+            or self.config.first("trustedusercakeys", self.user) is not None
+            or not command.startswith((_KEYS_COMMAND, "none"))
+            or "authorized_keys" in self.setup.scripts
+        )
+
+    def _configured_paths(self) -> list[str]:
+        user = self.user
+        setting = self.config.first("authorizedkeysfile", user)
+        tokens = {"%h": user.home, "%u": user.name, "%U": str(user.uid), "%%": "%"}
+        words = setting.words if setting else (".ssh/authorized_keys", ".ssh/authorized_keys2")
+        paths = (_TOKEN.sub(lambda m: tokens.get(m[0], m[0]), word) for word in words)
+        return [path if path.startswith("/") else f"{user.home}/{path}" for path in paths]
+
+    def _stored_paths(self) -> list[str]:
+        machine, name = self.setup.machine, self.user.name
+        stores = [f"{KEYS}/{store}" for store in machine.listdir(KEYS)]
+        return [p for d in (*stores, "/run/strake/ssh") if machine.stat(p := f"{d}/{name}")]
+
+    def _paths(self) -> list[str]:
+        paths = [*self._configured_paths(), *self._stored_paths()]
+        return [path for path in dict.fromkeys(paths) if self.setup.machine.stat(path)]
+
+    def _key_files(self) -> Iterator[Notice]:
+        machine, name = self.setup.machine, self.user.name
+        stored = self._stored_paths()
+        for path in self._paths():
+            lines = keys.entries(machine.text(path))
+            for line in [line for line in lines if "PRIVATE KEY" in line][:1] or lines:
+                reason = keys.problem(line)
+                # The parser reports a line of the config that does not even look like a key.
+                if reason and not (path in stored and reason == "is not a public key"):
+                    shown = "" if "PRIVATE KEY" in line else f' "{line[:40]}…"'
+                    where = "" if path in stored else f" in {path}"
+                    text = f"{name} cannot log in with the SSH key{shown}{where}: it {reason}"
+                    yield Notice(text, (path if where else "", *line.split()[1:2]))
+            if path not in stored and (reason := self._strict_modes_problem(path)):
+                yield about_file(path, f"{name} cannot log in with the keys in {path}: {reason}")
+        read = {machine.resolve(path) for path in self._paths()}
+        for path in machine.glob(f"{self.user.home}/.ssh/authori[sz]ed?key*"):
+            if machine.resolve(path) not in read and self._is_from_config(path):
+                text = f"sshd does not read {path}: list the keys of {name} in ssh_authorized_keys"
+                yield about_file(path, text)
+
+    def _is_from_config(self, path: str) -> bool:
+        return any(other.startswith(path) for other in self.setup.intent.paths)
+
+    def _strict_modes_problem(self, path: str) -> str:
+        """Return why sshd does not use a key file. It opens the file with the user's rights."""
+        machine, user = self.setup.machine, self.user
+        if obstacle := machine.obstacle(user, path, 4):
+            return f"{user.name} may not read {obstacle}: make {user.name} its owner"
+        file = machine.stat(path)
+        if file is None or self.config.value("strictmodes", "yes") == "no":
+            return ""
+        for name, node in ((path, file), *machine.walk_up(path)):
+            if node.uid not in (0, user.uid):
+                owner = machine.accounts.user_name(node.uid)
+                return f"{name} belongs to {owner}, which sshd's StrictModes rejects"
+            if node.mode & 0o002 or (node.mode & 0o020 and not self._is_private_group(node.gid)):
+                return (
+                    f"others can write to {name} (mode {node.mode:04o}), which sshd's StrictModes "
+                    f"rejects: use mode {node.mode & 0o700:04o}"
+                )
+            if name == machine.resolve(user.home):
+                break
+        return ""
+
+    def _is_private_group(self, gid: int) -> bool:
+        """Debian's sshd allows write access for a group whose only member is the user."""
+        accounts = self.setup.machine.accounts
+        members = [u for u in accounts.users.values() if gid in accounts.groups_of(u).values()]
+        return members == [self.user]
+
+    def _without_credentials(self) -> Iterator[Notice]:
+        """Name an account that nobody can use, unless it is meant for a service."""
+        user = self.user
+        if user.uid < 1000 or user.shell.rpartition("/")[2] in _NO_LOGIN:
+            return
+        linger = self.setup.machine.node(f"/var/lib/systemd/linger/{user.name}")
+        is_for_service = (
+            linger or user.name in self.setup.words or str(user.uid) in self.setup.words
+        )
+        if is_for_service and not self._paths():
+            return
+        password = "a locked password" if user.password.startswith("!$") else "no password"
+        key = "no valid SSH key" if self._paths() else "no SSH key"
+        text = f"{user.name} cannot log in: it has {key} and {password}"
+        if self._paths() or user.name not in self._owners():
+            yield Notice(f"{text}; for a service account, set `system: true`", (user.name,))
+        else:
+            yield Notice(text, (user.name,), Level.INFO)
+
+    def _owners(self) -> set[str]:
+        machine, intent = self.setup.machine, self.setup.intent
+        nodes = (machine.node(path) for path in (*intent.paths, *intent.directories))
+        return {machine.accounts.user_name(uid) for uid in {node.uid for node in nodes if node}}
+
+    def _account_problem(self) -> str:
+        user, machine = self.user, self.setup.machine
+        shell = user.shell or "/bin/sh"
+        if shell.rpartition("/")[2] in _NO_LOGIN:
+            return f"its shell is {shell}"
+        if self.setup.lacks(shell):
+            return f"its shell {shell} does not exist: use /bin/bash or /bin/sh"
+        node = machine.stat(shell)
+        if node and (node.kind != "file" or not node.mode & 0o111):
+            return f"its shell {shell} is not executable"
+        if user.expires is not None and 0 < user.expires <= time.time() // _DAY_S:
+            day = time.strftime("%Y-%m-%d", time.gmtime(user.expires * _DAY_S))
+            return f"the account expired on {day}"
+        if user.must_change_password and not user.has_password:
+            return "it must change its password first, but has no password to enter"
+        return ""
+
+    def _may_use_password(self) -> bool:
+        config, user = self.config, self.user
+        if user.uid == 0 and config.value("permitrootlogin", "", user) != "yes":
+            return False
+        methods = ("passwordauthentication", "kbdinteractiveauthentication")
+        return user.has_password and any(
+            config.value(key, "yes", user) == "yes" or config.is_conditional(key) for key in methods
+        )
+
+    def _sshd_problem(self) -> str:
+        """Return the setting of sshd that rejects the user, with the reason."""
+        config, user = self.config, self.user
+        groups = list(self.setup.machine.accounts.groups_of(user))
+        for kind, names in (("users", [user.name]), ("groups", groups)):
+            for setting in config.all(f"deny{kind}", user):
+                if matches(names, [word for word in setting.words if "@" not in word]):
+                    return f"{setting} rejects it"
+            allowed = config.all(f"allow{kind}", user)
+            patterns = [word.partition("@")[0] for setting in allowed for word in setting.words]
+            if allowed and not matches(names, patterns):
+                return f"{allowed[0]} does not include it"
+        refusals = {"refuseconnection": "yes", "maxauthtries": "0", "maxsessions": "0"}
+        refusals |= {"permitrootlogin": "no"} if user.uid == 0 else {}
+        refusals |= {} if self._may_use_password() else {"pubkeyauthentication": "no"}
+        for key, value in refusals.items():
+            if config.value(key, "", user) == value and not config.is_conditional(key):
+                return f"{config.first(key, user)} rejects it"
+        if config.value("usepam", "yes") == "no" and user.password.startswith("!"):
+            return f"with {config.first('usepam')}, sshd treats it as locked, as it has no password"
+        return self._method_problem()
+
+    def _method_problem(self) -> str:
+        config, user = self.config, self.user
+        methods = config.first("authenticationmethods", user)
+        usable = {"publickey", "any"}
+        usable |= {"password", "keyboard-interactive"} if self._may_use_password() else set()
+        lists = (
+            [{m.partition(":")[0] for m in w.split(",")} for w in methods.words] if methods else []
+        )
+        if lists and not any(required <= usable for required in lists):
+            return f"{methods} requires a method that it cannot use"
+        if self._may_use_password():
+            return ""
+        accepted = config.first("pubkeyacceptedalgorithms", user) or config.first(
+            "pubkeyacceptedkeytypes", user
+        )
+        types = {keys.key_type(line) for line in self.keys()}
+        types |= {"rsa-sha2-256", "rsa-sha2-512"} if "ssh-rsa" in types else set()
+        if accepted and types and not allows(accepted, *types):
+            return f"{accepted} excludes all of its keys"
+        command = config.first("authorizedkeyscommand", user)
+        read = set(self._configured_paths())
+        if command and command.value == "none" and self._paths() and not read & set(self._paths()):
+            return f"with {command}, sshd does not read the keys from the config and the platform"
+        return ""
+
+
+def _groups(setup: Setup) -> Iterator[Notice]:
+    """Name the groups that exist only because a user is to join them."""
+    machine = setup.machine
+    files = (*machine.glob("/usr/lib/sysusers.d/*.conf"), *machine.glob("/etc/sysusers.d/*.conf"))
+    defined = "\n".join(map(machine.text, files))
+    known = set(re.findall(r"^[gu]!?\s+(\S+)", defined, re.MULTILINE))
+    for name in setup.intent.groups:
+        if name in known or is_number(name) or machine.gid(name) is None:
+            continue
+        others = machine.accounts.groups.keys() - set(setup.intent.groups)
+        suggestion = "sudo" if name in _ADMINISTRATORS else misspelling_of(name, known | others)
+        is_used = name in setup.words
+        text = f"the image has no group {name}, so a new group without rights is created"
+        if suggestion and not is_used:
+            yield Notice(text + did_you_mean(suggestion), (name,))
+        elif not is_used:
+            yield Notice(text, (name,), Level.INFO)

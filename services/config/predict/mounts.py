@@ -1,0 +1,56 @@
+"""Finds mount units and fstab lines that cannot be mounted."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+
+from services.config.ignition.unsupported import escape_path
+from services.config.predict import units
+from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.setup import Setup
+
+FSTAB = "/etc/fstab"
+_NO_DRIVER = ("", "auto", "none", "bind", "swap")
+_NETWORK = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the problems of the config's mounts."""
+    for file in units.own_files(setup):
+        stem, _, kind = file.unit.rpartition(".")
+        if kind not in ("mount", "automount"):
+            continue
+        values = {entry.key: entry.value for entry in file.entries}
+        if reason := _type_problem(values.get("Type", ""), values.get("What", ""), setup):
+            yield file.notice(f"{file.unit} fails: {reason}", "Type")
+        where = values.get("Where", "")
+        if where.startswith("/") and "%" not in where:
+            expected = escape_path(posixpath.normpath(where))
+            if stem != expected:
+                text = f"{file.unit} fails: for Where={where}, it must be named {expected}.{kind}"
+                yield file.notice(text, "Where")
+    for line in setup.texts.get(FSTAB, "").split("\n"):
+        what, where, kind, *_ = [*line.partition("#")[0].split(), "", "", ""]
+        reason = _type_problem(kind, what, setup)
+        machine = setup.machine
+        if where.startswith("/") and machine.is_missing(where) and machine.is_read_only(where):
+            reason = "the root file system is read-only: use a mount point below /var or /mnt"
+        if reason:
+            yield about_file(FSTAB, f"{where} in {FSTAB} cannot be mounted: {reason}", where)
+
+
+def _type_problem(kind: str, what: str, setup: Setup) -> str:
+    if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
+        kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
+    known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}
+    if not known or kind in _NO_DRIVER or known & set(kind.split(",")) or "%" in kind:
+        return ""
+    helpers = (f"/usr/sbin/mount.{name}" for name in (kind, kind.partition(".")[0]))
+    if kind not in _NETWORK and not all(map(setup.lacks, helpers)):
+        return ""
+    if kind.startswith("fuse."):
+        return f"the image has no mount helper for {kind}: run the FUSE program in a service"
+    suggestion = "" if kind in (*_NETWORK, "xfs", "btrfs", "zfs") else misspelling_of(kind, known)
+    return f"the kernel has no {kind} file system{did_you_mean(suggestion)}"

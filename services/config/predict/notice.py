@@ -1,0 +1,58 @@
+"""A finding that does not have a line number yet, and the search for its line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from services.config import spelling
+from services.config.desired import Finding, Level
+
+_MAX_CLUE = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A problem of a config.
+
+    `clues` are texts that the config probably contains, from the entry to the detail.
+    """
+
+    text: str
+    clues: tuple[str, ...] = ()
+    level: Level = Level.WARNING
+
+    def __str__(self) -> str:
+        return f"{self.level}: {self.locate('').text}"
+
+    def locate(self, source: str) -> Finding:
+        """Return the finding at the last clue that `source` contains, or else at line 1."""
+        position = 0
+        for clue in filter(None, self.clues):
+            word = re.escape(clue[:_MAX_CLUE])
+            end = r"(?![\w/.-])"
+            entry = re.compile(rf"""(?:name|path|device)["']?: *["']?{word}{end}""")
+            anywhere = re.compile(rf"(?<![\w.-]){word}{end}")
+            found = entry.search(source, position) or anywhere.search(source, position)
+            position = found.start() if found else position
+        printable = re.sub(r"[\x00-\x1f\x7f\ud800-\udfff]", lambda m: ascii(m[0])[1:-1], self.text)
+        return Finding(self.level, source.count("\n", 0, position) + 1, printable)
+
+
+def about_file(path: str, text: str, detail: str = "", level: Level = Level.WARNING) -> Notice:
+    """Return a notice about a file. A config names a unit file or drop-in by its parts."""
+    unit = re.fullmatch(r"/(?:etc|run)/systemd/(?:system|network)/([^/]+?)(?:\.d/([^/]+))?", path)
+    entry = unit.groups("") if unit else ()
+    return Notice(text, (*entry, path, detail), level)
+
+
+def misspelling_of(word: str, known: Iterable[str]) -> str:
+    """Return the known word that `word` is probably a typing error for, or ""."""
+    candidates = [name for name in known if name != word and abs(len(name) - len(word)) <= 2]
+    return spelling.closest(word, candidates)
+
+
+def did_you_mean(suggestion: str) -> str:
+    """Return the end of a message that suggests a correction, or "" if there is none."""
+    return f': did you mean "{suggestion}"?' if suggestion else ""

@@ -1,0 +1,76 @@
+"""Finds the placeholders of a template that were left in a config's files.
+
+`${NAME}` is also a variable of the shell, of systemd and of many programs, so it is reported only
+where nothing would expand it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from services.config.addresses import NAMES
+from services.config.predict.notice import Notice, about_file
+from services.config.predict.setup import Setup
+
+_ALWAYS = re.compile(
+    r"""\{\{-?\s*\.?[A-Za-z_][\w.\[\]'"-]{0,80}\s*(?:\|[^{}]{0,80})?-?\}\}  # Jinja, Go, Mustache
+    |\{%-?\s*(?:if|for|set|include)\b[^{}]{0,200}%\}|%\{~?\s*(?:if|for)\s[^{}]{0,200}\}
+    |<%=[^<>]{1,200}%>                                                      # ERB
+    |\$\{(?:var|local|module|data|each|count|self|aws_\w+)\.[^{}]{1,200}\}  # Terraform
+    |@@[A-Z]\w+@@|%%[A-Z]\w{2,}%%|(?<!\w)__(?!(?:FILE|LINE|DIR|END|DATA)__)[A-Z][A-Z0-9_]+__(?!\w)
+    |<(?:[A-Z]+[_-][A-Z_-]+|(?:your|YOUR|insert|INSERT)[\w\ -]{1,60}|[\w-]{1,60}[_-]here)>
+    |(?<=[=:]\ )<[\w-]{2,60}>$|(?<==)<[\w-]{2,60}>$
+    |\b(?:CHANGE_?ME|REPLACE_?ME)\b""",
+    re.VERBOSE,
+)
+_VARIABLE = re.compile(r"\$\{(\w+)\}")
+_ADDRESS = re.compile(
+    rf"(?<!\\)\$({'|'.join(NAMES)})\b|(?<![$\w])\{{(?:(?:PRIVATE|PUBLIC)_IPV[46]|HOSTNAME)\}}"
+)
+_TEMPLATE_FILE = re.compile(r"\.(?:tmpl|tpl|template|j2|jinja2?|erb|hbs|in|html?)$|/templates?/")
+_OWN_SYNTAX = re.compile(
+    r"--format|--template|\binspect\b|\B-f\b|go-template|\b(?:sed|envsubst|awk)\b|\btag\W{1,4}\{\{"
+    r"|legendFormat|Host\(|(?i:defaultrule)"
+)
+"""Lines that pass a template to a program, or that fill one in."""
+_EXPANDS = re.compile(
+    r"""/systemd/(?:system|user)/|/containers/systemd/|/profile|/bash|/bin/|/sbin/|/\.\w+$|compose
+    |\.(?:sh|bash|env|service|properties|xml|js|py|ya?ml)$|nginx|apache|httpd|haproxy|/default/""",
+    re.VERBOSE,
+)
+"""Paths of files in which `${NAME}` is normal syntax."""
+_FILLS_IN = re.compile(r"(?m)^.*\b(?:sed|envsubst)\b.*")
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the first placeholder of each file."""
+    filled = "\n".join(_FILLS_IN.findall(setup.everything))[:100_000]
+    defined = set(re.findall(r"\b(\w+)=", setup.everything))
+    for path, text in setup.texts.items():
+        if _TEMPLATE_FILE.search(path) or path in filled:
+            continue
+        expands = text.startswith("#!") or _EXPANDS.search(path) is not None
+        for line in text.split("\n"):
+            if line.lstrip().startswith(("#", ";")):
+                continue
+            address = _ADDRESS.search(line)
+            if address and address[1] not in defined and setup.intent.first_boot_only:
+                message = (
+                    f"{address[0]} in {path} is not replaced: only a cloud-config has address "
+                    "variables; use coreos-metadata.service"
+                )
+                yield about_file(path, message, address[0])
+                break
+            found = _placeholder(line, expands, defined)
+            if found and found not in filled:
+                yield about_file(path, f"{path} contains {found}, which was not filled in", found)
+                break
+
+
+def _placeholder(line: str, expands: bool, defined: set[str]) -> str:
+    match = _ALWAYS.search(line)
+    if match and not _OWN_SYNTAX.search(line):
+        return match[0]
+    variables = () if expands else _VARIABLE.finditer(line)
+    return next((match[0] for match in variables if match[1] not in defined), "")

@@ -1,0 +1,211 @@
+"""Finds what keeps the SSH server from starting or from being reached."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from services.config.predict.accounts import is_number
+from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
+from services.config.predict.setup import Setup
+from services.config.predict.sshd_config import Setting, SshdConfig, matches
+
+_FLAGS = """AllowAgentForwarding ChallengeResponseAuthentication DisableForwarding ExposeAuthInfo
+    GSSAPIAuthentication GSSAPICleanupCredentials HostbasedAuthentication IgnoreUserKnownHosts
+    KbdInteractiveAuthentication KerberosAuthentication PasswordAuthentication PermitEmptyPasswords
+    PermitTTY PermitUserRC PrintLastLog PrintMotd PubkeyAuthentication RefuseConnection StrictModes
+    TCPKeepAlive UseDNS UsePAM X11Forwarding X11UseLocalhost""".split()
+_NUMBERS = "ClientAliveCountMax MaxAuthTries MaxSessions Port RequiredRSASize".split()
+_CHOICES = {
+    **dict.fromkeys(_FLAGS, "yes no"),
+    "AddressFamily": "any inet inet6",
+    "AllowTcpForwarding": "yes no all local remote",
+    "Compression": "yes no delayed",
+    "GatewayPorts": "yes no clientspecified",
+    "LogLevel": "quiet silent fatal error info verbose debug debug1 debug2 debug3",
+    "PermitRootLogin": "yes no prohibit-password without-password forced-commands-only",
+}
+_ALGORITHMS = {
+    "Ciphers": r"3des-cbc|aes(128|192|256)-(cbc|ctr)"
+    r"|(aes(128|256)-gcm|chacha20-poly1305)@openssh\.com",
+    "KexAlgorithms": r"""
+        diffie-hellman-group(1-sha1|14-sha(1|256)|1[68]-sha512|-exchange-sha(1|256))
+        |ecdh-sha2-nistp(256|384|521)|curve25519-sha256(@libssh\.org)?
+        |sntrup761x25519-sha512(@openssh\.com)?|mlkem768x25519-sha256""",
+    "MACs": r"hmac-(sha1|md5|sha1-96|md5-96|sha2-256|sha2-512)(-etm@openssh\.com)?"
+    r"|umac-(64|128)(-etm)?@openssh\.com",
+}
+KEYWORDS = (
+    *_CHOICES,
+    *_NUMBERS,
+    *_ALGORITHMS,
+    *"""AcceptEnv AllowGroups AllowStreamLocalForwarding AllowUsers AuthenticationMethods
+    AuthorizedKeysCommand AuthorizedKeysCommandUser AuthorizedKeysFile AuthorizedPrincipalsCommand
+    AuthorizedPrincipalsCommandUser AuthorizedPrincipalsFile Banner CASignatureAlgorithms
+    ChannelTimeout ChrootDirectory ClientAliveInterval DebianBanner DenyGroups DenyUsers
+    FingerprintHash ForceCommand GSSAPIKexAlgorithms GSSAPIKeyExchange GSSAPIStoreCredentialsOnRekey
+    GSSAPIStrictAcceptorCheck HostCertificate HostKey HostKeyAgent HostKeyAlgorithms
+    HostbasedAcceptedAlgorithms HostbasedUsesNameFromPacketOnly IPQoS IgnoreRhosts Include
+    KerberosOrLocalPasswd KerberosTicketCleanup ListenAddress LogVerbose LoginGraceTime Match
+    MaxStartups ModuliFile PAMServiceName PerSourceMaxStartups PerSourceNetBlockSize
+    PerSourcePenalties PerSourcePenaltyExemptList PermitListen PermitOpen PermitTunnel
+    PermitUserEnvironment PidFile PubkeyAcceptedAlgorithms PubkeyAuthOptions RDomain RekeyLimit
+    RevokedKeys SecurityKeyProvider SetEnv SshdAuthPath SshdSessionPath StreamLocalBindMask
+    StreamLocalBindUnlink Subsystem SyslogFacility TrustedUserCAKeys UnusedConnectionTimeout
+    VersionAddendum X11DisplayOffset XAuthLocation
+
+    AFSTokenPassing AuthorizedKeysFile2 CheckMail DSAAuthentication GSSAPICleanupCreds
+    GSSAPIUseSessionCredCache GSSUseSessionCCache HostDSAKey HostbasedAcceptedKeyTypes KeepAlive
+    KerberosGetAFSToken KerberosTGTPassing KeyRegenerationInterval PAMAuthenticationViaKbdInt
+    PermitBlacklistedKeys Protocol PubkeyAcceptedKeyTypes RSAAuthentication ReverseMappingCheck
+    RhostsAuthentication RhostsRSAAuthentication SKeyAuthentication ServerKeyBits UseLogin
+    UsePrivilegeSeparation VerifyReverseMapping""".split(),
+)
+"""The keywords of OpenSSH 10 in Debian. The last block lists obsolete ones that it tolerates."""
+_BY_KEY = {keyword.lower(): keyword for keyword in KEYWORDS}
+_GLOBAL_ONLY = frozenset(
+    """addressfamily ciphers compression hostkey hostkeyalgorithms kexalgorithms listenaddress macs
+    maxstartups permituserenvironment port printlastlog printmotd strictmodes syslogfacility
+    tcpkeepalive usedns usepam""".split()
+)
+_HOST_KEY = "/etc/ssh/ssh_host_ed25519_key"
+"""The only host key that the machine generates."""
+_NO_SSH = "nobody can log in over SSH"
+
+
+def check(setup: Setup) -> Iterator[Notice]:
+    """Yield the problems of the SSH server that affect all users."""
+    config = SshdConfig(setup.machine)
+    for setting in config.settings:
+        if problem := _syntax_problem(setting):
+            text = f"sshd does not start, so {_NO_SSH}: {setting} {problem}"
+            yield about_file(setting.path, text, setting.keyword)
+    yield from _host_keys(setup, config)
+    yield from _listener(setup, config)
+    yield from _switches(setup)
+
+
+def _syntax_problem(setting: Setting) -> str:
+    keyword = _BY_KEY.get(setting.key)
+    if keyword is None:
+        return f"is not a known option{did_you_mean(misspelling_of(setting.keyword, KEYWORDS))}"
+    if not setting.words:
+        return "lacks a value"
+    if setting.match and setting.key in _GLOBAL_ONLY:
+        return "is not allowed after a Match line"
+    if keyword in _CHOICES and setting.value not in _CHOICES[keyword].split():
+        return f"needs one of: {', '.join(_CHOICES[keyword].split())}"
+    if keyword in _NUMBERS and not is_number(setting.value):
+        return "needs a number"
+    if keyword in _ALGORITHMS and not setting.value.startswith("-"):
+        for name in setting.value.lstrip("+^").split(","):
+            if name and not re.fullmatch(_ALGORITHMS[keyword], name, re.VERBOSE):
+                return f"names {name}, which OpenSSH does not support"
+    return ""
+
+
+def _host_keys(setup: Setup, config: SshdConfig) -> Iterator[Notice]:
+    machine = setup.machine
+    named = config.all("hostkey")
+    paths = [word for setting in named for word in setting.words[:1]] or [
+        _HOST_KEY.replace("ed25519", kind) for kind in ("ed25519", "ecdsa", "rsa")
+    ]
+    present = [path for path in paths if path == _HOST_KEY or not setup.lacks(path)]
+    exposed = [path for path in present if (node := machine.stat(path)) and node.mode & 0o077]
+    consequence = f", so {_NO_SSH}" if len(exposed) == len(present) else ""
+    for path in exposed:
+        text = (
+            f"sshd ignores the host key {path}, which others can read{consequence}: use mode 0600"
+        )
+        yield about_file(path, text)
+    if not present:
+        text = f"no host key exists, so {_NO_SSH}: the machine generates only {_HOST_KEY}"
+        yield about_file(named[0].path, text, named[0].keyword)
+    algorithms = config.first("hostkeyalgorithms")
+    if algorithms and present == [_HOST_KEY] and not allows(algorithms, "ssh-ed25519"):
+        text = f"{_NO_SSH}: {algorithms} excludes ssh-ed25519, the type of the only host key"
+        yield about_file(algorithms.path, text, algorithms.keyword)
+
+
+def allows(algorithms: Setting, *names: str) -> bool:
+    """Return whether a list of algorithms includes one of `names`, which are on by default."""
+    if algorithms.value.startswith(("+", "^")):
+        return True
+    patterns = algorithms.value.removeprefix("-").split(",")
+    return any(matches([name], patterns) is not algorithms.value.startswith("-") for name in names)
+
+
+def _listener(setup: Setup, config: SshdConfig) -> Iterator[Notice]:
+    units = setup.units
+    sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
+    standalone = not units.is_masked("ssh.service") and any(
+        units.is_enabled(name) or name in setup.intent.started
+        for name in ("ssh.service", "sshd.service")
+    )
+    listens = [value for name in sockets for value in units.values(name, "Socket", "ListenStream")]
+    clues = tuple(name for name in setup.intent.stopped if name.startswith("ssh"))
+    if not sockets and not standalone:
+        yield Notice(f"{_NO_SSH}: ssh.socket is masked, disabled or stopped", clues)
+    elif sockets and not listens:
+        text = f"{_NO_SSH}: {sockets[0]} has an empty ListenStream= and no port after it"
+        yield Notice(text, ("ListenStream",))
+    elif sockets[:1] == ["ssh.socket"] and units.is_masked("ssh.service"):
+        yield Notice(f"{_NO_SSH}: ssh.service is masked", clues)
+    elif sockets and units.is_masked("sshd.service"):
+        text = "masking sshd.service does not turn SSH off: mask sshd.socket, which listens for it"
+        yield Notice(text, clues)
+    if not listens:
+        return
+    ports = {value.rpartition(":")[2] for value in listens}
+    for setting in (*config.all("port"), *config.all("listenaddress")):
+        if setting.key == "port":
+            effective = setting.value in ports
+        else:
+            effective = setting.value in ("0.0.0.0", "::") or any(
+                setting.value in v for v in listens
+            )
+        if not effective:
+            address = setting.value
+            if setting.key != "port" and not re.search(r"(?:\.\d+|\]):\d+$", address):
+                address = f"[{address}]:22" if ":" in address else f"{address}:22"
+            text = (
+                f"{setting} has no effect, because {sockets[0]} listens on {', '.join(listens)}: "
+                f"add a drop-in to {sockets[0]} with an empty ListenStream= and "
+                f"ListenStream={address}"
+            )
+            yield about_file(setting.path, text, setting.keyword)
+
+
+def _is_listening(name: str, setup: Setup) -> bool:
+    units, intent = setup.units, setup.intent
+    if units.real_name(name) != name or not units.path(name) or units.is_masked(name):
+        return False
+    if any(units.real_name(other) == name for other in _stopped_now(setup)):
+        return False
+    return units.is_enabled(name) or name in intent.started or name == "sshd.socket"
+
+
+def _stopped_now(setup: Setup) -> tuple[str, ...]:
+    """Return the units that are stopped on every boot, although they may be enabled."""
+    return () if setup.intent.first_boot_only else setup.intent.stopped
+
+
+def _switches(setup: Setup) -> Iterator[Notice]:
+    """Yield the files and masks that turn logins off."""
+    for path, consequence in (
+        ("/etc/ssh/sshd_not_to_be_run", _NO_SSH),
+        ("/etc/nologin", "only root can log in"),
+    ):
+        if setup.machine.node(path):
+            yield about_file(path, f"{consequence} while {path} exists")
+    for name, reason in (
+        ("strake-ssh-keys.service", "it generates the host key"),
+        ("systemd-networkd.service", "it configures the network"),
+    ):
+        is_off = setup.units.is_masked(name) or name in _stopped_now(setup)
+        if is_off or (name.startswith("systemd") and not setup.units.is_enabled(name)):
+            yield Notice(f"{_NO_SSH} without {name}: {reason}", (name,))
+    sources = re.search(r"^passwd:(.*)", setup.machine.text("/etc/nsswitch.conf"), re.MULTILINE)
+    if sources and not {"files", "compat"} & set(sources[1].split()):
+        text = 'only root can log in: the line "passwd:" in /etc/nsswitch.conf lacks "files"'
+        yield about_file("/etc/nsswitch.conf", text)

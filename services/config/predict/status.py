@@ -1,0 +1,117 @@
+"""Examines a provisioned machine: whether the config's users can log in and its units run."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from services.config.apply import quadlets
+from services.config.desired import Level
+from services.config.predict import intent, units
+from services.config.predict.notice import Notice
+from services.config.predict.review import review
+from services.config.predict.setup import Setup
+from services.config.predict.simulation import Base, Simulation
+from services.config.predict.unit_files import is_valid_name
+from services.config.redaction import redact
+
+_NOT_STARTED = "/run/motd.d/60-units"
+"""The enabled units that systemd skipped at boot, as `strake-units.service` lists them."""
+_PROPERTIES = (
+    "Id,LoadState,ActiveState,SubState,Result,NRestarts,RestartUSec,ExecMainCode,ExecMainStatus,"
+    "ExecMainStartTimestampMonotonic"
+)
+_TIMEOUT_S = 20
+_SETTLED_S = 30
+"""A restarted unit that has run for this long counts as recovered."""
+_MAX_UNITS = 500
+
+
+def current(machine: Base, root: Path = Path("/")) -> Setup:
+    """Return the machine with the configs that are in effect on it."""
+    return Setup(Simulation(machine), intent.load(root))
+
+
+def warnings(setup: Setup) -> list[Notice]:
+    """Return the settings of the configs that do not work on the machine as it is now."""
+    return review(setup) if setup.intent != intent.Intent() else []
+
+
+def lockouts(machine: Base, root: Path = Path("/")) -> list[str]:
+    """Return what keeps users from logging in, for the console."""
+    setup = current(machine, root)
+    notices = review(setup, access_only=True) if setup.intent != intent.Intent() else []
+    return [str(notice) for notice in notices if notice.level is Level.WARNING]
+
+
+def failing_units(setup: Setup) -> dict[str, str]:
+    """Return a description of each unit of the configs that has failed, loops or was skipped."""
+    names = _watched(setup)
+    if not names:
+        return {}
+    shown = _output("systemctl", "show", f"--property={_PROPERTIES}", "--", *names)
+    failing: dict[str, str] = {}
+    for name, block in zip(names, shown.split("\n\n"), strict=False):
+        state = dict(line.partition("=")[::2] for line in block.splitlines())
+        if problem := unit_problem(state, time.monotonic()):
+            failing.setdefault(state["Id"], f"{name} {problem}{_last_words(state['Id'])}")
+        elif state.get("ActiveState") == "inactive" and state.get("LoadState") == "loaded":
+            pattern = rf"(?m)^Not started: ({re.escape(name)}\b.*)"
+            if skipped := re.search(pattern, setup.machine.text(_NOT_STARTED)):
+                failing.setdefault(state["Id"], f"not started: {skipped[1]}")
+    return failing
+
+
+def unit_problem(state: Mapping[str, str], now: float) -> str:
+    """Describe a unit's trouble from the output of `systemctl show`, or return ""."""
+    restarts = int(state.get("NRestarts") or 0)
+    cause = state.get("Result", "")
+    if cause in ("exit-code", "success"):
+        cause = f"exit status {state.get('ExecMainStatus')}"
+    if state.get("LoadState") in ("bad-setting", "error"):
+        return "has an invalid unit file"
+    if state.get("ActiveState") == "failed":
+        return f"has failed ({cause.replace('exit status 0', 'a command failed')})"
+    count = f"{restarts} restart{'s' * (restarts != 1)} so far"
+    if state.get("SubState", "").startswith("auto-restart"):
+        is_periodic = state.get("Result") == "success" and re.search(
+            r"min|[hdw]", state.get("RestartUSec", "")
+        )
+        return "" if is_periodic else f"keeps restarting ({cause}, {count})"
+    age = now - int(state.get("ExecMainStartTimestampMonotonic") or 0) / 1e6
+    is_starting = state.get("ActiveState") == "activating"
+    is_new = state.get("ActiveState") == "active" and age < _SETTLED_S and restarts > 1
+    return f"keeps restarting ({count})" if restarts and (is_starting or is_new) else ""
+
+
+def _watched(setup: Setup) -> list[str]:
+    def names() -> Iterator[str]:
+        yield from (*setup.intent.enabled, *setup.intent.started)
+        yield from (file.unit for file in units.own_files(setup))
+        yield from (quadlets.unit_name(path, text) for path, text in setup.texts.items())
+        yield from (p.rpartition("/")[2] for p in setup.intent.paths if ".wants/" in p)
+
+    stopped = set(setup.intent.stopped)
+    usable = (n for n in names() if is_valid_name(n) and "@." not in n and n not in stopped)
+    return list(dict.fromkeys(usable))[:_MAX_UNITS]
+
+
+def _last_words(unit: str) -> str:
+    """Return the end of the unit's own output, and the command that shows all of it."""
+    options = ("--boot", "--quiet", "--lines=2", "--output=cat")
+    lines = _output("journalctl", *options, f"_SYSTEMD_UNIT={unit}").splitlines()
+    words = "; ".join(redact(line.strip())[:200] for line in dict.fromkeys(lines))
+    return f"{words and f': {words}'}; see `journalctl -b -u {unit}`"
+
+
+def _output(*argv: str) -> str:
+    try:
+        process = subprocess.run(
+            argv, capture_output=True, text=True, errors="replace", timeout=_TIMEOUT_S, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return process.stdout

@@ -1,0 +1,127 @@
+"""Finds and reads units on a machine, following the load path of systemd.unit(5)."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from services.config.apply import quadlets
+from services.config.predict.simulation import Simulation
+from services.lib.systemd import unit_file
+
+TYPES = "service socket target timer mount automount path slice swap device scope".split()
+_NAME = re.compile(rf"[\w:.\\-]+(?:@[\w:.\\@-]*)?\.(?:{'|'.join(TYPES)})", re.ASCII)
+_IMPLICIT = (".device", ".scope", ".slice")
+"""Units of these types need no unit file."""
+_MAX_NAME = 255
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether systemd accepts `name` as the name of a unit."""
+    return len(name) <= _MAX_NAME and _NAME.fullmatch(name) is not None
+
+
+def template_of(name: str) -> str:
+    """Return the template of an instance, or else `name`."""
+    return re.sub(r"@.*\.", "@.", name)
+
+
+@dataclass(frozen=True, slots=True)
+class UnitFiles:
+    """The units of the system manager, or with `scope` "user", those of all user managers."""
+
+    machine: Simulation
+    scope: str = "system"
+
+    @property
+    def directories(self) -> tuple[str, ...]:
+        """The load path, in order of precedence."""
+        roots = ("/etc", "/run", "/usr/local/lib", "/usr/lib")
+        return tuple(f"{root}/systemd/{self.scope}" for root in roots)
+
+    def path(self, name: str) -> str:
+        """Return the unit file or symlink for a unit or its template, or ""."""
+        paths = (f"{d}/{n}" for n in (name, template_of(name)) for d in self.directories)
+        return next((path for path in paths if self.machine.node(path)), "")
+
+    def real_name(self, name: str) -> str:
+        """Return the name of the unit that `name` is an alias of, or else `name`."""
+        for _ in range(8):
+            path = self.path(name)
+            node = self.machine.node(path) if path else None
+            if not node or node.kind != "link" or "@" in name:
+                break
+            target = self.machine.readlink(path).rpartition("/")[2]
+            if target == name or not is_valid_name(target):
+                break
+            name = target
+        return name
+
+    def is_masked(self, name: str) -> bool:
+        """Return whether the unit file is empty or a symlink to /dev/null."""
+        path = self.path(self.real_name(name))
+        if not path or self.machine.resolve(path) == "/dev/null":
+            return bool(path)
+        return self.machine.stat(path) is not None and not self.machine.content(path)
+
+    def exists(self, name: str) -> bool:
+        """Return whether the unit has a file, is generated, or needs no file."""
+        return bool(self.path(name)) or name.endswith(_IMPLICIT) or self.is_generated(name)
+
+    def is_generated(self, name: str) -> bool:
+        """Return whether a generator or the kernel can provide the unit."""
+        if name.endswith((".mount", ".automount", ".swap")):
+            stem = name.rpartition(".")[0]
+            path = re.sub(r"\\x(\w\w)", _unescape, "/" + stem.replace("-", "/"))
+            mounted = path in ("//", "/etc", "/run", "/state") or self.machine.is_read_only(path)
+            return mounted or path in self.machine.text("/etc/fstab").split()
+        return template_of(name) in self.quadlets() or name.startswith("systemd-fsck@")
+
+    def quadlets(self) -> dict[str, str]:
+        """Return the Quadlet file of each unit that podman generates."""
+        patterns = (f"{d}/{depth}" for d in quadlets.DIRECTORIES for depth in ("*", "*/*"))
+        paths = [path for pattern in patterns for path in self.machine.glob(pattern)]
+        names = {quadlets.unit_name(path, self.machine.text(path)): path for path in paths}
+        return {name: path for name, path in names.items() if name}
+
+    def names(self) -> set[str]:
+        """Return the names of all unit files."""
+        found = (name for d in self.directories for name in self.machine.listdir(d))
+        return {*filter(is_valid_name, found), *self.quadlets()}
+
+    def sources(self, name: str) -> list[str]:
+        """Return the unit file and the drop-ins of a unit, in the order in which they apply."""
+        real = self.real_name(name)
+        aliases = [n for n in self._aliases() if self.real_name(n) == real]
+        drop_ins: dict[str, str] = {}
+        for directory in self.directories:
+            for each in dict.fromkeys((real, template_of(real), *aliases)):
+                for file in self.machine.listdir(f"{directory}/{each}.d"):
+                    if file.endswith(".conf"):
+                        drop_ins.setdefault(file, f"{directory}/{each}.d/{file}")
+        return [*filter(None, [self.path(real)]), *(drop_ins[file] for file in sorted(drop_ins))]
+
+    def values(self, name: str, section: str, key: str) -> list[str]:
+        """Return the values of a list setting. An empty assignment resets the list."""
+        values: list[str] = []
+        for path in self.sources(name):
+            for entry in unit_file.entries(self.machine.text(path)):
+                if (entry.section, entry.key) == (section, key):
+                    values = [*values, entry.value] if entry.value else []
+        return values
+
+    def is_enabled(self, name: str) -> bool:
+        """Return whether a `.wants` or `.requires` directory links to the unit."""
+        patterns = (f"{d}/*.{kind}" for d in self.directories for kind in ("wants", "requires"))
+        directories = (path for pattern in patterns for path in self.machine.glob(pattern))
+        return any(self.machine.node(f"{path}/{name}") for path in directories)
+
+    def _aliases(self) -> list[str]:
+        """Return the names that have drop-ins and are symlinks."""
+        found = (n for d in self.directories for n in self.machine.listdir(d) if n.endswith(".d"))
+        names = (name.removesuffix(".d") for name in found)
+        return [name for name in names if self.real_name(name) != name]
+
+
+def _unescape(match: re.Match[str]) -> str:
+    return chr(int(match[1], 16)) if re.fullmatch("[0-9a-f]{2}", match[1]) else match[0]
