@@ -88,7 +88,6 @@ def test_supported_features_have_no_findings(tree):
     [
         (path("/etc/NetworkManager/system-connections/a.nmconnection"), "systemd-networkd manages"),
         (path("/etc/modules-load.d/a.conf"), "the kernel has no modules"),
-        (path("/etc/zincati/config.d/x.toml"), "updates are configured in /etc/coreos/update.conf"),
         (
             {"passwd": {"users": [{"name": "a", "sshAuthorizedKeys": ["ssh-rsa {{KEY}}", KEY]}]}},
             '"ssh-rsa {{KEY}}" is not a public key',

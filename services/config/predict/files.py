@@ -166,8 +166,8 @@ def _homes(setup: Setup) -> Iterator[Notice]:
             found.setdefault(user.home + below[-1].removeprefix(home), (user.name, path))
     for directory, (name, path) in found.items():
         text = (
-            f"{directory} belongs to root, so {name} cannot write to it, which breaks programs such as podman: "
-            f"list it and the directories below it as directories that {name} owns"
+            f"{directory} belongs to root, so {name} cannot write to it, which breaks programs "
+            f"such as podman: list it and the directories below it as directories that {name} owns"
         )
         yield about_file(path, text)
 
