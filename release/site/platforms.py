@@ -56,7 +56,8 @@ PLATFORMS = (
                 " -nic user,model=virtio-net-pci,hostfwd=tcp:127.0.0.1:2222-:22 \\\n"
                 "  -smbios type=11,value=io.systemd.credential:ssh.authorized_keys.core=\\\n"
                 "\"$(cut -d' ' -f1,2 ~/.ssh/id_ed25519.pub)\"",
-                "Then log in: <code>ssh -p 2222 core@127.0.0.1</code>",
+                "Then log in: <code>ssh -p 2222 core@127.0.0.1</code>. In Proxmox, choose OVMF "
+                "without pre-enrolled keys, and the VirtIO SCSI controller.",
             ),
             InstallMethod(
                 "ova",
@@ -116,7 +117,8 @@ PLATFORMS = (
                 "sh FILE BUCKET REGION DISK\n"
                 "aws ec2 run-instances --region REGION --image-id AMI \\\n"
                 "  --instance-type t3.small --key-name KEY",
-                "The script also needs the raw disk image. It prints the ID to use as AMI.",
+                "The script also needs the raw disk image. It prints the ID to use as AMI. "
+                "Choose a Nitro instance type: t2 and other Xen types cannot boot it.",
             ),
             InstallMethod(
                 "azure",
@@ -124,10 +126,17 @@ PLATFORMS = (
                 "zstd -d FILE -o core.vhd\n"
                 "az storage blob upload --type page --account-name ACCOUNT \\\n"
                 "  --container-name CONTAINER --file core.vhd --name core.vhd\n"
-                "az image create --resource-group GROUP --name core --os-type Linux \\\n"
-                "  --hyper-v-generation V2 \\\n"
-                "  --source https://ACCOUNT.blob.core.windows.net/CONTAINER/core.vhd\n"
-                "az vm create --resource-group GROUP --name core-1 --image core \\\n"
+                "az sig create --resource-group GROUP --gallery-name images\n"
+                "definition=$(az sig image-definition create --resource-group GROUP \\\n"
+                "  --gallery-name images --gallery-image-definition core \\\n"
+                "  --publisher core --offer core --sku core \\\n"
+                "  --os-type Linux --hyper-v-generation V2 --query id --output tsv \\\n"
+                "  --features 'DiskControllerTypes=SCSI,NVMe SecurityType=Standard')\n"
+                "az sig image-version create --resource-group GROUP \\\n"
+                "  --gallery-name images --gallery-image-definition core \\\n"
+                "  --gallery-image-version 1.0.0 --os-vhd-storage-account ACCOUNT \\\n"
+                "  --os-vhd-uri https://ACCOUNT.blob.core.windows.net/CONTAINER/core.vhd\n"
+                'az vm create --resource-group GROUP --name core-1 --image "$definition" \\\n'
                 "  --admin-username core --ssh-key-values ~/.ssh/id_ed25519.pub \\\n"
                 "  --enable-agent false",
             ),

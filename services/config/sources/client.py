@@ -10,6 +10,7 @@ from __future__ import annotations
 import socket
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from errno import EADDRNOTAVAIL, ENETUNREACH
 from urllib.parse import urlsplit
@@ -62,8 +63,8 @@ class _RetryableError(Exception):
 class Client:
     """A client for one metadata service, which may have several base URLs.
 
-    `total_timeout` limits all requests together, and `timeout` limits one attempt. An IPv6
-    link-local address is tried on each of the interfaces whose indexes `zones` returns.
+    `total_timeout` limits all requests together, and `timeout` limits one attempt. `system`
+    provides the interfaces on which link-local addresses are tried.
     """
 
     def __init__(
@@ -74,9 +75,9 @@ class Client:
         timeout: float = 10.0,
         now: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
-        zones: Callable[[], Sequence[int]] = lambda: System().interface_indexes,
+        system: System | None = None,
     ) -> None:
-        self._zones = zones
+        self._system = system or System()
         self._failures = dict.fromkeys(urls, 0)
         self._urls = list(urls)
         self._timeout = timeout
@@ -146,15 +147,33 @@ class Client:
         headers = {"Host": parts.netloc, "Connection": "close", **request.headers}
         data = http_client.encode_request(request.method, f"/{request.path}", headers, request.body)
         deadline = self._now() + self._timeout
-        host = parts.hostname
-        if host.startswith("fe80:"):
-            zones = self._zones()
-            if not zones:
-                raise OSError(ENETUNREACH, "the machine has no network interface")
-            host += f"%{zones[self._failures[url] % len(zones)]}"
-        with socket.create_connection((host, port), self._timeout) as connection:
+        with self._connect(parts.hostname, port, self._failures[url]) as connection:
             connection.sendall(data)
             return http_client.read_response(connection, LIMIT, lambda: self._now() > deadline)
+
+    def _connect(self, host: str, port: int, failures: int) -> socket.socket:
+        """Connect. A link-local address is tried on another interface after each failure."""
+        if host.startswith("fe80:"):
+            zones = self._system.interface_indexes
+            if not zones:
+                raise OSError(ENETUNREACH, "the machine has no network interface")
+            host += f"%{zones[failures % len(zones)]}"
+        elif host.startswith("169.254.") and failures % 2:
+            # An interface without a DHCP server gives itself an address in this network, and its
+            # route then hides the service behind the default route.
+            for interface in self._system.default_interfaces()[:1]:
+                return _connect_through(interface, (host, port), self._timeout)
+        return socket.create_connection((host, port), self._timeout)
+
+
+def _connect_through(interface: str, address: tuple[str, int], timeout: float) -> socket.socket:
+    with ExitStack() as stack:
+        connection = stack.enter_context(socket.socket())
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, interface.encode())
+        connection.settimeout(timeout)
+        connection.connect(address)
+        stack.pop_all()
+    return connection
 
 
 def run_provider(provider: Provider, client: Client) -> Metadata:

@@ -15,7 +15,7 @@ from services.config.sources.link_values import Entry
 from services.config.sources.links import Link, add_global_dns, address, plain_address, route
 
 _ROUTE = re.compile(
-    r"(?:route add -net (\S+)(?: netmask (\S+))? gw|ip (?:-6 )?route add (\S+) via) (\S+)"
+    r"(?:route add (?:-net )?(\S+)(?: netmask (\S+))? gw|ip (?:-6 )?route add (\S+) via) (\S+)"
     r"(?: dev \S+)?(?: \|\| true)?"
 )
 _HOOKS = ("up", "post-up")

@@ -43,6 +43,8 @@ def _link(entry: Entry) -> Link:
             link.mac = entry.require(key, mac_address)
     link.options |= entry.options({"mtu": ("Link.MTUBytes", link_values.mtu)})
     entry.accept("vif_id")
+    if entry.text("name") != link.name and link.kind:
+        entry.ignore("name", "the interface is named after its ID")
     if link.kind == "vlan":
         link.members = (entry.require("vlan_link", str),)
         link.device_options["VLAN.Id"] = entry.require("vlan_id", link_values.vlan_id)

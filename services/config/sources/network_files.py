@@ -11,6 +11,7 @@ from services.config.sources.metadata import Metadata
 Parser = Callable[[list[str]], Iterable[Link]]
 """Returns links and adds notes to the given list. It raises ValueError if the config is invalid."""
 
+_MAX_LINKS = 1000
 _MAX_NOTES = 40
 
 
@@ -22,6 +23,8 @@ def links_to_metadata(parse: Parser, macs: Sequence[str], name: str) -> Metadata
     notes: list[str] = []
     try:
         links = tuple(assign_macs(with_members(tuple(parse(notes))), macs))
+        if len(links) > _MAX_LINKS:
+            raise ValueError(f"it has more than {_MAX_LINKS} interfaces")
         files = networkd.files(links, notes)
     except ValueError as error:
         return Metadata(notes=(f"{name}: {error}: falling back to DHCP",))

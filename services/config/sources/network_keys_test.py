@@ -83,6 +83,10 @@ def routed(route: str) -> str:
         (v1(port("subnets: [{type: dhcp, dns_nameservers: 10.0.0.53}]")), ["DNS=10.0.0.53"]),
         (v1(port("subnets: [{type: dhcp, control: manual}]")), ["ActivationPolicy=manual"]),
         (v1(port("subnets: [{type: manual}]")), ["DHCP=no"]),
+        (
+            v1(port("subnets: [{type: dhcp, mtu: 9000}, {type: ipv6_slaac, mtu: 1480}]")),
+            ["MTUBytes=9000", "IPv6MTUBytes=1480"],
+        ),
         (v1(port("subnets: [{type: static, address: 10.0.0.2}]")), ["Address=10.0.0.2/24"]),
         (
             v1(port("subnets: [{type: static, address: 10.0.0.2, prefix: 8}]")),
@@ -168,6 +172,11 @@ bridges:
     assert "PrimarySlave=yes\nBond=bond0\n" in first["zy-eth1.network"]
     assert "[Bridge]\nCost=50\n" in first["zy-bond0.network"]
     assert "STP=yes\nForwardDelaySec=4s\n" in first["zy-br0.netdev"]
+
+
+def test_a_bond_keeps_the_mtu_of_its_members() -> None:
+    files = clean(v2("mtu: 9000") + "\nbonds: {bond0: {interfaces: [eth0], dhcp4: true}}")
+    assert "MTUBytes=9000" in files["zy-bond0.network"]
 
 
 def test_a_bridge_with_the_name_of_a_container_bridge_is_managed() -> None:

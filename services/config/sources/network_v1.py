@@ -86,6 +86,7 @@ def _link(entry: Entry, kind: str) -> Link:
         accept_ra=entry.flag("accept-ra"),
         options=entry.options(_INTERFACE),
     )
+    entry.accept("id")
     if kind == "physical":
         # Platforms number their interfaces as ethN, which is no request for that name.
         if link.mac and not is_positional(link.name):
@@ -133,6 +134,11 @@ def _add_subnet(link: Link, subnet: Entry) -> None:
         subnet.skip(f"the type {kind!r} is not supported")
         return
     subnet.accept("ipv4", "ipv6")
+    is_ipv6 = "6" in kind or (kind in _STATIC and ":" in subnet.text("address"))
+    if mtu := subnet.get("mtu", link_values.number(1280, 65535) if is_ipv6 else link_values.mtu):
+        key = "Network.IPv6MTUBytes" if is_ipv6 else "Link.MTUBytes"
+        if link.options.setdefault(key, mtu) != mtu:
+            subnet.ignore("mtu", f"the interface has the MTU {link.options[key]}")
     if subnet.text("gateway"):
         link.routes += (route("default", subnet.require("gateway", plain_address), metric),)
     link.routes += tuple(read_routes(subnet, metric))

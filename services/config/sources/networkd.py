@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 
 from services.config.desired import File
 from services.config.sources.link_values import glob, interface_name
@@ -55,9 +56,17 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
         # A config that gives no interface an address leaves the addresses to DHCP.
         uses_dhcp = link.dhcp4 or (says_nothing and not uppers and not link.kind)
         if uppers or not uses_dhcp or _has_settings(link):
-            groups = _network(link, uppers, notes, dhcp4=uses_dhcp)
+            groups = _network(_with_bond_mtu(link, links), uppers, notes, dhcp4=uses_dhcp)
             result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)
+
+
+def _with_bond_mtu(link: Link, links: Sequence[Link]) -> Link:
+    """Give a bond without an MTU that of its members, which it would otherwise reset to 1500."""
+    mtus = [item.options.get("Link.MTUBytes") for item in links if item.name in link.members]
+    if link.kind != "bond" or not any(mtus):
+        return link
+    return replace(link, options={"Link.MTUBytes": min(filter(None, mtus), key=int)} | link.options)
 
 
 def _has_settings(link: Link) -> bool:

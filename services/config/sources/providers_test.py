@@ -22,6 +22,7 @@ from services.config.sources.testkit import FakeSystem
 GIVEN = Instance()
 ROWS = {row.name: row for row in PLATFORMS}
 VMWARE = {"sys_vendor": "VMware, Inc."}
+ROUTES = {"/proc/net/route": b"Iface\neth1\t00000000\t0100070A\t0003\t0\t0\t1024\t00000000\n"}
 IGNITION = b'{"ignition": {"version": "3.4.0"}, "passwd": {"users": [{"name": "secret"}]}}'
 APPLIED = {str(record.APPLIED): json.dumps({"sha256": record.digest(IGNITION)}).encode()}
 
@@ -44,10 +45,7 @@ def test_azure_has_the_addresses_of_the_primary_interface(tmp_path: Path) -> Non
 
 
 def test_azures_primary_interface_has_the_default_route(tmp_path: Path) -> None:
-    files = {
-        "/sys/class/net/eth1/address": GIVEN.second_mac.encode(),
-        "/proc/net/route": b"Iface\neth1\t00000000\t0100070A\t0003\t0\t0\t1024\t00000000\n",
-    }
+    files = {"/sys/class/net/eth1/address": GIVEN.second_mac.encode(), **ROUTES}
     found = query("azure", FakeSystem(tmp_path, files=files), Instance(second_ipv4="10.7.0.4"))
     assert found.addresses == {"private_ipv4": "10.7.0.4", "public_ipv4": "198.51.100.7"}
 
@@ -102,23 +100,36 @@ def test_openstack_configures_a_port_without_dhcp_from_its_service(tmp_path: Pat
     assert second.endswith("Destination=10.9.0.0/16\nScope=link\n")
 
 
-def test_a_link_local_service_is_tried_on_every_interface(monkeypatch: pytest.MonkeyPatch) -> None:
-    hosts, waits = [], []
+def test_a_link_local_service_is_tried_on_every_interface(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    attempts, waits = [], []
 
-    def refuse(address: tuple[str, int], timeout: float) -> None:
-        hosts.append(address[0])
+    def refuse(*arguments: object) -> None:
+        attempts.append(arguments[:-1])
         raise ConnectionRefusedError
 
     monkeypatch.setattr("socket.create_connection", refuse)
+    monkeypatch.setattr("services.config.sources.client._connect_through", refuse)
+    files = {
+        "/sys/class/net/eth1/ifindex": b"5",
+        "/sys/class/net/eth1/device/vendor": b"",
+        **ROUTES,
+    }
     client = Client(
         ROWS["openstack"].metadata_urls,
         now=lambda: sum(waits),
         sleep=waits.append,
-        zones=lambda: [2, 5],
+        system=FakeSystem(tmp_path, files=files),
     )
     with pytest.raises(SourceError):
         client.send(Request("openstack"))
-    assert set(hosts[:4]) == {"169.254.169.254", "fe80::a9fe:a9fe%2", "fe80::a9fe:a9fe%5"}
+    assert attempts[:4] == [
+        (("169.254.169.254", 80),),
+        (("fe80::a9fe:a9fe%2", 80),),
+        ("eth1", ("169.254.169.254", 80)),
+        (("fe80::a9fe:a9fe%5", 80),),
+    ]
 
 
 def test_google_lists_the_addresses_that_need_a_local_route(tmp_path: Path) -> None:

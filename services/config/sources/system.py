@@ -176,11 +176,15 @@ class System:
         """
         return list(dict.fromkeys(map(self._mac, self.interfaces)))
 
-    def macs_by_priority(self) -> list[str]:
-        """Return `macs`, starting with the interface of the preferred IPv4 default route."""
+    def default_interfaces(self) -> list[str]:
+        """Return the interfaces that have an IPv4 default route, the preferred one first."""
         rows = (line.split() for line in self.value("/proc/net/route").splitlines()[1:])
-        defaults = sorted((int(row[6]), row[0]) for row in rows if row[1] == row[7] == "00000000")
-        return list(dict.fromkeys((*(self._mac(name) for _, name in defaults), *self.macs)))
+        defaults = [row for row in rows if row[1] == row[7] == "00000000"]
+        return [row[0] for row in sorted(defaults, key=lambda row: int(row[6]))]
+
+    def macs_by_priority(self) -> list[str]:
+        """Return `macs`, starting with those of `default_interfaces`."""
+        return list(dict.fromkeys((*map(self._mac, self.default_interfaces()), *self.macs)))
 
     def _mac(self, name: str) -> str:
         """Return an interface's own MAC address, which a bond replaces with that of the bond."""
