@@ -95,7 +95,7 @@ release_papers = release_sbom
 """An alias of `release_sbom`, for BUILD files that use this name."""
 
 
-def brand_image(packages=False, kernel=False, debs=("os/packages:image",)):
+def brand_image(packages=False, kernel=False, debs=("os/packages:image",), extensions=()):
     """Define all targets of a brand in the current directory.
 
     The base tree and the kernel are shared with the default brand unless the brand changes them.
@@ -104,6 +104,7 @@ def brand_image(packages=False, kernel=False, debs=("os/packages:image",)):
         packages: whether the brand has its own packages.lock, with a set named `brand`.
         kernel: whether the brand has config fragments in kernel.d, and so needs its own kernel.
         debs: the addresses of the package sets in the image.
+        extensions: the names of the brand's own system extensions, which are in extensions/.
     """
     files(  # noqa: F821
         name="brand",
@@ -150,6 +151,24 @@ def brand_image(packages=False, kernel=False, debs=("os/packages:image",)):
             outputs=["bzImage", "config", "System.map", "kernel.json"],
         )
     image_steps(base, own_kernel, debs)
+    if extensions:
+        files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
+    for name in extensions:
+        strake_step(  # noqa: F821
+            name=f"extension-{name}",
+            program="tools.image.sysext_step",
+            tools="os/packages:mkimage",
+            dependencies=[
+                base,
+                ":brand",
+                ":extensions",
+                "release:version",
+                "os/image:layout.toml",
+                "os/packages:packages.toml",
+            ],
+            params={"name": name},
+            outputs=[f"{name}.raw", f"{name}.json"],
+        )
 
 
 def image_steps(base, kernel, debs):

@@ -1,7 +1,8 @@
 """The list of release artifacts, and the build targets that produce them.
 
 The artifacts are declared in `release/artifacts.toml`, and the disk image formats in
-`os/image/formats/formats.toml`. The release notes are not listed there; `release.cut` adds them.
+`os/image/formats/formats.toml`. A brand adds its own system extensions in brand.toml. The release
+notes are not listed; `release.cut` adds them.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from release.errors import ReleaseError
+from release.manifest import Kind
 from services.lib import textfile, toml
 from services.lib.toml import StringFormat
 from services.lib.version import Version
@@ -98,6 +100,10 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
             specs.append(
                 ArtifactSpec(address, output, names.render(published, str(FORMATS_FILE)), each.name)
             )
+    for name in brand.extensions:
+        address = f"{BRANDS / brand.directory.name}:extension-{name}"
+        published = f"{brand.id}_{version}-{name}.raw"
+        specs.append(ArtifactSpec(address, f"{name}.raw", published, Kind.SYSEXT))
     if brand.directory.name == DEFAULT_BRAND:
         for kind, pattern in packages.items():
             name = names.render(pattern, str(ARTIFACTS_FILE))

@@ -36,6 +36,10 @@ _URL = StringFormat(r"https://[^\s\"'\\$`]+", "a URL such as https://example.org
 _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
+_EXTENSION = StringFormat(
+    r"(?!docker$)[a-z][a-z0-9-]{0,31}",
+    "up to 32 lowercase letters, digits and -, other than docker",
+)
 _KEY_URI = re.compile(r"(file|env|pkcs11):")
 _LICENCE = StringFormat(
     r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
@@ -94,6 +98,7 @@ class Brand:
         packages: Debian packages to add to the image.
         overlay: a directory to copy over the root file system, or None.
         kernel_fragments: kernel config fragments to apply after the base's fragments.
+        extensions: the names of the brand's own system extensions, which are in `extensions/`.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
 
@@ -116,6 +121,7 @@ class Brand:
     kernel_fragments: tuple[Path, ...] = ()
     clean: ScanRules = ScanRules()
     licence: str = ""
+    extensions: tuple[str, ...] = ()
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -158,6 +164,7 @@ def _brand(top: Table, directory: Path) -> Brand:
         kernel_fragments=_paths(add, "kernel_fragments", directory),
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
         licence=top.string("licence", _LICENCE, ""),
+        extensions=tuple(dict.fromkeys(add.strings("extensions", _EXTENSION, ()))),
     )
 
 
@@ -217,7 +224,7 @@ PINNED_ROOT = "usr/lib/strake/trust/root.json"
 
 def render_files(brand: Brand, version: Version) -> dict[str, bytes]:
     """Return the branded files of an image by relative path. Reads the logo and the TUF root."""
-    return {
+    files = {
         "usr/lib/os-release": os_release(brand, version).encode(),
         "etc/issue": render_issue(brand, version).encode(),
         "etc/issue.net": f"{brand.pretty_name(version)}\n".encode(),
@@ -227,6 +234,10 @@ def render_files(brand: Brand, version: Version) -> dict[str, bytes]:
         "usr/share/coreos/release": f"COREOS_RELEASE_VERSION={version}\n".encode(),
         "usr/share/coreos/update.conf": update_settings(brand, version).encode(),
     }
+    if brand.extensions:
+        names = "".join(f"{name}\n" for name in brand.extensions)
+        files["usr/lib/strake/published-extensions"] = names.encode()
+    return files
 
 
 def update_settings(brand: Brand, version: Version) -> str:

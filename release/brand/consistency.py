@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import json
+import re
 from pathlib import Path
 
 from release.brand.packages import FILE, lock_is_stale
 from tools.brand import Brand
 
 _FRAGMENTS = "kernel.d"
+_EXTENSIONS = "extensions"
 _SUFFIX = ".config"
 
 
@@ -24,6 +27,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
     return [
         *_check_packages(root, brand, built="packages=True" in text),
         *_check_kernel(brand, built="kernel=True" in text),
+        *_check_extensions(brand, text),
         *_check_symlinks(brand),
     ]
 
@@ -57,9 +61,29 @@ def _check_kernel(brand: Brand, *, built: bool) -> list[str]:
     return problems
 
 
+def _check_extensions(brand: Brand, build_file: str) -> list[str]:
+    """Report system extensions on which brand.toml, BUILD and the directory disagree."""
+    argument = re.search(r"^[^#\n]*\bextensions\s*=\s*[\[(]([^\])]*)", build_file, re.MULTILINE)
+    built = set(re.findall(r"[\w-]+", argument[1])) if argument else set()
+    listed = set(brand.extensions)
+    present = {path.parent.name for path in brand.directory.glob(f"{_EXTENSIONS}/*/overlay")}
+    problems = []
+    if built != listed:
+        wanted = json.dumps(brand.extensions)
+        problems.append(f"brand.toml and BUILD list different extensions: set extensions={wanted}")
+    for name in sorted(listed - present):
+        problems.append(f"the extension {name} is listed, but has no {_EXTENSIONS}/{name}/overlay")
+    for name in sorted(present - listed):
+        problems.append(
+            f"{_EXTENSIONS}/{name} exists, but is not listed in extensions of brand.toml"
+        )
+    return problems
+
+
 def _check_symlinks(brand: Brand) -> list[str]:
     """Report symlinks in the overlay: the build copies their targets and drops dangling links."""
-    paths = brand.overlay.rglob("*") if brand.overlay else ()
+    paths = list(brand.directory.glob(f"{_EXTENSIONS}/**/*"))
+    paths += brand.overlay.rglob("*") if brand.overlay else ()
     found = sorted(path.relative_to(brand.directory) for path in paths if path.is_symlink())
     return [
         f"{path} is a symlink, which overlays do not support; "

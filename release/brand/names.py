@@ -22,6 +22,7 @@ _FIXED = (
     "etc/strake",
     "var/lib/strake",
     "strake/update",
+    "strake/extensions",
     "/strake.conf",
     "strake.efi",
     "00-strake",

@@ -184,6 +184,8 @@ overlay = ["overlay"]
 packages = []
 # Kernel config fragments in kernel.d. List them here, and set kernel=True in BUILD.
 kernel_fragments = []
+# System extensions in extensions/NAME/overlay. List them here, and in extensions=[...] in BUILD.
+extensions = []
 
 [clean]
 # Cutting a release fails if a published file contains one of these words (case-insensitive).

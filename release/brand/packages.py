@@ -7,6 +7,7 @@ base image keep their locked versions.
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import tempfile
@@ -30,7 +31,9 @@ SET = "brand"
 FILE = "packages.lock"
 
 _EMPTY_LOCK = Lock(0, (), (), {})
-_PLAIN_CALL = re.compile(r"^brand_image\((?:\s*(?:packages|kernel)=\w+,?)*\s*\)", re.MULTILINE)
+_PLAIN_CALL = re.compile(
+    r"^brand_image\((?:\s*(?:(?:packages|kernel)=\w+|extensions=\[[^\]]*\]),?)*\s*\)", re.MULTILINE
+)
 _DEPENDENCY = re.compile(r"([a-z0-9][a-z0-9.+-]*)(?::\w+)?(?: \((<<|<=|=|>=|>>) ([^)]+)\))?")
 _RELATIONS = {"<<": lt, "<=": le, "=": eq, ">=": ge, ">>": gt}
 
@@ -94,7 +97,9 @@ def _update_build_file(brand: Brand) -> None:
     """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
     path = brand.directory / "BUILD"
     added = {"packages": brand.packages, "kernel": brand.kernel_fragments}
-    call = f"brand_image({', '.join(f'{name}=True' for name in added if added[name])})"
+    arguments = [f"{name}=True" for name in added if added[name]]
+    arguments += [f"extensions={json.dumps(brand.extensions)}"] if brand.extensions else []
+    call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
     if (after := _PLAIN_CALL.sub(call, before)) != before:
         settings.rewrite(path, after)

@@ -2,7 +2,8 @@
 
 Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `base` (to check that
 no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
-`tree.toml` for the extension.
+`tree.toml` for the extension. For a brand's own extension, that directory is in the input
+`extensions`.
 
 Parameter: `name`.
 
@@ -72,9 +73,12 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
     versions = {package["name"]: package["version"] for package in step.packages}
     tree = merge.merge(debs.read_all(step.debs, versions, spool, step.jobs), {})
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
-    if name in step.inputs:
-        source = step.inputs[name]
+    source = (
+        step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
+    )
+    if source is not None:
         overlay = list(from_directory(source / "overlay", "overlay"))
+        check_overlay(overlay, name)
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
@@ -95,6 +99,16 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
         )
     check_merged(tree, {path: entry.node for path, entry in present.items()}, name)
     return tree
+
+
+def check_overlay(overlay: Iterable[Node], name: str) -> None:
+    """Raise ImageError for a file that the image would omit, or for which systemd rejects it."""
+    for path in (node.path for node in overlay if node.kind is not Kind.DIRECTORY):
+        if not path.startswith("usr/") or path.startswith(("usr/local/", "usr/lib/os-release")):
+            raise ImageError(
+                f"{name}: an extension cannot contain /{path}",
+                "it can only add files below /usr, except /usr/local and os-release",
+            )
 
 
 def divert(tree: dict[str, Node], overlay: Iterable[Node], name: str) -> None:

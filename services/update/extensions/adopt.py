@@ -29,7 +29,7 @@ def adopt(survey: Survey, other: Version | None) -> Iterator[str]:
     store = Store(host)
     for image in sorted(survey.copies, key=_level, reverse=True):
         name = copied_extension(host, image)
-        if name not in survey.managed:
+        if name not in survey.managed or store.owns(image.path):
             continue
         if name not in lists.load(host).enabled:
             lists.add(host, name, lists.ADOPTED)
@@ -54,8 +54,6 @@ def _releases(level: int, survey: Survey, other: Version | None) -> list[Version
 def _replace(store: Store, image: Image, name: str, fallback: Version | None) -> None:
     """Remove the copy, and leave a fallback link to the build of `fallback` in its place."""
     link, path = store.fallback_link(name), image.path
-    if not os.path.lexists(path) or store.owns(path):
-        return
     if fallback is not None:
         # Two names for one image would make systemd merge it twice. /etc is another file system.
         with suppress(OSError):

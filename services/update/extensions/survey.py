@@ -91,7 +91,8 @@ def copied_extension(host: Host, image: Image) -> str:
         and release.fields.get("ID") == host.os_release().get("ID")
         and release.fields.get("SYSEXT_LEVEL", "").isdecimal()
         and image.kind is SYSEXT
-        and image.path.is_file()
+        and image.path.suffix == ".raw"
+        and not (image.content.is_dir() or image.content.is_block_device())
         and not image.path.is_relative_to(host.path("/run"))
     ):
         return release.name

@@ -1,0 +1,52 @@
+"""The order of systemd's jobs when Docker Engine takes podman's place, and gives it back."""
+
+from dataclasses import replace
+
+from services.update.extensions import lists, manage
+
+MERGE = "systemctl reload-or-restart systemd-sysext.service"
+
+
+def with_units(world, properties):
+    """Answer `systemctl show` from a table of (unit, property)."""
+    run = world.host.run
+
+    def answering(*argv, **options):
+        if argv[1:2] == ("show",):
+            return properties.get((argv[-1], argv[3].partition("=")[2]), "")
+        return run(*argv, **options)
+
+    world.host = replace(world.host, run=answering)
+
+
+def test_running_users_of_docker_move_to_the_engine_and_back(world):
+    active = {(unit, "ActiveState"): "active" for unit in ("docker.service", "web.service")}
+    with_units(world, {**active, ("docker.service", "RequiredBy"): "web.service idle.service"})
+    start = "systemctl start --no-block -- docker.service web.service"
+    for switch in (world.enable, lambda name: manage.disable(world.host, name)):
+        world.calls.clear()
+        switch("docker")
+        order = [world.calls.index(c) for c in ("systemctl stop docker.service", MERGE, start)]
+        assert order == sorted(order)
+    assert str(world.host.path("/run/docker.sock").readlink()) == "/run/podman/podman.sock"
+
+
+def test_the_start_job_that_waits_at_boot_is_not_cancelled(world):
+    world.write(lists.OWN, "docker\n")
+    manage.sync(world.host, world.connect)
+    assert not [call for call in world.calls if " stop " in call]
+    assert "systemctl restart --no-block docker-restart.service" in world.calls
+
+
+def test_a_late_download_starts_the_units_that_the_boot_left_out(world):
+    world.write(lists.OWN, "docker\n")
+    properties = {
+        ("docker.service", "ActiveState"): "failed",
+        ("docker.service", "RequiredBy"): "web.service manual.service",
+        ("web.service", "WantedBy"): "multi-user.target",
+        ("web.service", "InactiveExitTimestampMonotonic"): "0",
+        ("manual.service", "InactiveExitTimestampMonotonic"): "0",
+    }
+    with_units(world, properties)
+    manage.sync(world.host, world.connect)
+    assert "systemctl start --no-block -- docker.service web.service" in world.calls
