@@ -9,6 +9,7 @@ tools/formats/table_test.py checks that the two lists match.
 
 IMAGE_SERVICES = (
     "services/config",
+    "services/config/cloud",
     "services/etcd/ctl",
     "services/etcd/server",
     "services/etcmerge",
@@ -17,6 +18,8 @@ IMAGE_SERVICES = (
     "services/update/agent",
     "services/update/ctl",
     "services/update/extensions",
+    "services/update/locksmith",
+    "services/update/locksmith/ctl",
 )
 """The Python packages that every brand's image ships, together with their imports."""
 
