@@ -14,7 +14,6 @@ import datetime
 import socket
 import sys
 import time
-import types
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,9 +40,6 @@ GRACE = datetime.timedelta(seconds=10)
 
 REQUESTED = Path("/run/strake/reboot-requested")
 """Exists after `locksmithctl send-need-reboot`, which asks for a reboot without an update."""
-
-BLOCKED_REASON = Path("/run/strake/update-held")
-LOCK = types.SimpleNamespace(release=lambda: None)
 
 _RECHECK_S = 5
 _WRITING = (Operation.DOWNLOADING, Operation.VERIFYING, Operation.FINALIZING)
@@ -79,7 +75,7 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     """Describe the pending reboot and the reboot lock, for `strakectl status`."""
     pending = need(state)
     at = None
-    if pending is not None and not (pending.version and getattr(state, "reboot_is_futile", False)):
+    if pending is not None and not (pending.version and state.reboot_is_futile):
         at = next_reboot(config, now, pending.since)
     window = ""
     if at is not None and at > now and config.window is not None:

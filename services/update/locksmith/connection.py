@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
+from urllib.parse import urlsplit
 
 from services.lib.errors import StrakeError
 from services.update.locksmith.errors import LockError
@@ -50,6 +53,14 @@ class Connection:
             return asyncio.run(connected())
         except EtcdError as error:
             raise self._explain(error) from error
+
+    def is_listening(self) -> bool:
+        """Return whether anything accepts connections at one of the endpoints, which are URLs."""
+        for url in map(urlsplit, self.endpoints):
+            with contextlib.suppress(OSError):
+                socket.create_connection((url.hostname, url.port or 2379), TIMEOUT_S).close()
+                return True
+        return False
 
     def _config(self) -> ClientConfig:
         from services.etcd.client import ClientConfig, Credentials, Tls

@@ -52,10 +52,12 @@ def cancel(boot: str) -> None:
     current = claim.load()
     if current is None or current.boot_id != boot:
         return
-    current = _uncordon(current)
     earlier = current.earlier
-    if current.lock is not None and (earlier is None or not _same(earlier.lock, current.lock)):
-        _release(replace(current, version=""))
+    try:
+        _uncordon(current)
+    finally:
+        if current.lock is not None and (earlier is None or not _same(earlier.lock, current.lock)):
+            _release(replace(current, version=""))
     downgrade.remove()
     claim.save(earlier and replace(earlier, cordoned=False))
 

@@ -8,7 +8,7 @@ import re
 import signal
 import socket
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from services.update.locksmith import claim, departure, discovery, host, locks, 
 from services.update.locksmith.connection import Connection
 from services.update.locksmith.ctl import output
 from services.update.locksmith.ctl.flags import Invocation
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update.locksmith.locks import Lock
@@ -29,6 +29,7 @@ from services.update.locksmith.semaphore import Holder, semaphore_key
 
 _RELEASE_UNIT = Path("/usr/lib/systemd/system", release.SERVICE)
 """Exists on a machine of the OS, as opposed to any other host."""
+_BY_HAND = "locked by hand"
 
 Result = tuple[Mapping[str, object], str]
 
@@ -56,7 +57,7 @@ def lock(call: Invocation) -> Result:
     else:
         name = socket.gethostname()
         is_own = not call.arguments or (_on_machine() and machine == host.machine_id())
-        state = "locked by hand" if is_own else f"locked by hand from {name}"
+        state = _BY_HAND if is_own else f"{_BY_HAND} from {name}"
         target.lock(Holder(machine, name if is_own else "", utc_now(), state, os.urandom(16).hex()))
     return {"group": target.group, "locked": machine}, ""
 
@@ -93,25 +94,31 @@ def reboot_now(call: Invocation) -> Result:
         return _reboot_other_host(call)
     for ending in (signal.SIGHUP, signal.SIGTERM):  # They release the lock, as Ctrl-C does.
         signal.signal(ending, signal.default_int_handler)
+    config = settings.load()
+    etcd = discovery.discover(config.values)
     target = _lock(call, own_group=True)
-    etcd = discovery.discover(settings.load().values)
+    needed: Lock | None = target
+    if isinstance(target, EtcdLock):
+        expected = call.connection.endpoints or etcd.cluster or locks.choose(config, etcd)
+        if not expected and not target.connection.is_listening():
+            print("etcd is neither configured nor running, so no lock is taken", file=sys.stderr)
+            needed = None
+        elif _is_held_by_hand(target):
+            print("The lock was taken by hand, and stays held until unlock", file=sys.stderr)
+            needed = None
     pending = reboot.need(agent_status.load())
     version = pending.version if pending else ""
     if not any(hooks.hooks(hooks.DRAIN)):
         departure.check_inhibitors(LockError)
-    # Progress goes to stderr, because stdout is for the result.
-    with claim.exclusive(wait=False) as alone, contextlib.redirect_stdout(sys.stderr):
-        if not alone:
-            raise WaitError(
-                "an automatic reboot is being prepared",
-                "wait for it, or stop it",
-                command="sudo systemctl stop update-reboot",
-            )
-        with departure.departing(target, etcd, host.running(), version, boot_id()) as leaving:
-            leaving.drain()
-            hooks.drain(hooks.DRAIN)
-            leaving.confirm()
-            leaving.reboot()
+    with (
+        _taking_over(),
+        contextlib.redirect_stdout(sys.stderr),  # stdout is for the result.
+        departure.departing(needed, etcd, host.running(), version, boot_id()) as leaving,
+    ):
+        leaving.drain()
+        hooks.drain(hooks.DRAIN)
+        leaving.confirm()
+        leaving.reboot()
     return {"group": target.group, "rebooting": True}, ""
 
 
@@ -187,6 +194,29 @@ def _named_machine(call: Invocation) -> str:
     if not call.arguments[0].strip():
         raise CommandError("The machine ID is empty.")
     return call.arguments[0]
+
+
+def _is_held_by_hand(target: EtcdLock) -> bool:
+    mine = (host.machine_id(), socket.gethostname(), _BY_HAND)
+    return any(
+        (h.machine, h.hostname, h.state) == mine for h in target.read().holders(target.group)
+    )
+
+
+@contextlib.contextmanager
+def _taking_over() -> Iterator[None]:
+    """Get the claim, interrupting an automatic reboot that is, for example, warning users."""
+    with claim.exclusive(wait=False) as alone:
+        if alone:
+            yield
+            return
+    run(["systemctl", "stop", reboot.SERVICE])
+    try:
+        with claim.exclusive(wait=True):
+            yield
+    except BaseException:
+        run(["systemctl", "start", "--no-block", reboot.SERVICE], check=False)
+        raise
 
 
 def _forget(released: FleetLock) -> None:

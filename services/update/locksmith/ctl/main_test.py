@@ -114,6 +114,20 @@ def test_reboot_uses_the_machines_group_and_is_released_afterwards(ctl, machine)
     assert MACHINE not in ctl("-group", "lb", "status")[1]
 
 
+def test_reboot_under_a_lock_taken_by_hand_leaves_it_held(ctl, machine):
+    ctl("lock")
+    assert (ctl("reboot")[0], machine.rebooted) == (0, True)
+    machine.start()
+    release.main()
+    assert MACHINE in ctl("status")[1]
+
+
+def test_reboot_without_etcd_takes_no_lock(ctl, machine, monkeypatch):
+    machine.etcd = Etcd()
+    monkeypatch.setattr(Connection, "is_listening", lambda _: False)
+    assert ("no lock is taken" in ctl("reboot")[2], machine.rebooted) == (True, True)
+
+
 def test_reboots_need_root(ctl, monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 500)
     assert ctl("reboot") == (1, "", "Must be root to initiate reboot.\n")
