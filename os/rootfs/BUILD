@@ -1,4 +1,4 @@
-files(name="data", sources=["overlay/**", "tree.toml", "setuid.toml"])
+files(name="data", sources=["overlay/**", "tree.toml", "setuid.toml", "maintainer-scripts.toml"])
 
 # The same files as separate targets, for use as inputs of other brands' build steps.
 files(name="overlay", sources=["overlay/**"])

@@ -11,7 +11,7 @@ step is idempotent and the base is replaced last, so the next boot completes an 
     command                                 what the two commands share
     merge                                   the steps of a merge, in order
     accounts, selection, lines, plan        the rules, as pure functions
-    certificates                            the CA store
+    certificates, units                     the CA store, and units that must stay disabled
     machine, snapshot, record               the local files, the image's files, and stored state
     legacy                                  the base of releases that did not store one
 """

@@ -105,6 +105,7 @@ class _Merger:
         self.base, self.image, self.local = base, image, local
         self.history = History(history.offered | _optional(base), set(history.own))
         self.notes: dict[str, list[str]] = {}
+        self._groups_changed = local[GROUP].text() != image[GROUP].text()
         self._created: set[tuple[str, str]] = set()
 
     def run(self) -> None:
@@ -138,7 +139,7 @@ class _Merger:
             return
         new = list(row)
         if holder := next((other for other in table if other[_ID] == wanted), None):
-            new[_ID] = self._free_id(REGULAR_IDS if is_regular(row) else _SYSTEM_IDS)
+            new[_ID] = self._free_id(name, REGULAR_IDS if is_regular(row) else _SYSTEM_IDS)
             self.notes.setdefault(path, []).append(
                 f"The release's {kind} {name} got {id_kind} {new[_ID]}, because your {kind} "
                 f"{holder[0]} has {id_kind} {wanted}."
@@ -148,13 +149,12 @@ class _Merger:
         table.add(new)
         self._created.add((path, name))
 
-    def _free_id(self, candidates: range) -> str:
+    def _free_id(self, name: str, candidates: range) -> str:
+        """Return an ID that no account has. A user gets that of its own group, if it can."""
         files = (side[path] for side in (self.local, self.image) for path in (PASSWD, GROUP))
-        used = {row[_ID] for table in files for row in table}
+        used = {row[_ID] for table in files for row in table if row[0] != name}
         used |= {row[_GID] for row in self.local[PASSWD]}
-        return next(
-            str(number) for number in (*candidates, *REGULAR_IDS) if str(number) not in used
-        )
+        return next(str(free) for free in (*candidates, *REGULAR_IDS) if str(free) not in used)
 
     def _user_fields(self, row: Row) -> None:
         local, old = self.local[PASSWD].get(row[0]), self.base[PASSWD].get(row[0])
@@ -187,7 +187,7 @@ class _Merger:
                     member = False
                     self.history.offered.discard(key)
             elif key not in self.history.offered or (GROUP, group) in self._created:
-                if member and row != self.image[GROUP].get(group):
+                if member and self._groups_changed:
                     self.history.own.add(key)
                 member = True
             for entry in filter(None, (row, self.local[GSHADOW].get(group))):

@@ -78,6 +78,7 @@ def update(
     own += _adopt(machine, previous, base, [*shipped, *own, *blocked], report)
     if at_boot:
         own += _unreachable(machine, previous)
+    own.sort(key=lambda source: source.path)
     sources = list(_without([*shipped, *own], _fingerprints(blocked)))
 
     _write_links(machine, store, sources)

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from services.etcmerge import accounts, certificates, legacy, plan, record
+from services.etcmerge import accounts, certificates, legacy, plan, record, units
 from services.etcmerge.machine import RUNTIME, Machine
 from services.etcmerge.record import Record
 from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode
 from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.proc import run
 
 FAILURE_NOTES = f"{RUNTIME}/notes"
 """/usr/lib/strake/merge-etc creates this file, and a merge that succeeds removes it."""
@@ -86,13 +85,16 @@ class _Merger:
 
     def files(self) -> None:
         base, stored = self.base or self.image, self.record
-        result = plan.make(base, self.image, self.machine, stored.bases, stored.departed)
+        added = self.image.keys() - {*base, *stored.departed}
+        unwanted = units.unwanted_links(self.machine, base, added)
+        result = plan.make(
+            base, self.image, self.machine.read, stored.bases, stored.departed, unwanted
+        )
         for path, entry in result.changes.items():
             try:
                 self._change(path, entry)
             except (FileExistsError, NotADirectoryError):
                 self.messages.append(f"{path} is left out, because its directory was replaced")
-        self._apply_presets(result.new_units - plan.units(stored.departed))
         stored.bases, stored.conflicts = result.bases, result.conflicts
         departed = {*stored.departed, *base} - {*self.image, *result.changes}
         stored.departed = {path for path in departed if not plan.is_generated(path)}
@@ -103,15 +105,6 @@ class _Merger:
         if entry is None or entry.kind is Kind.SYMLINK:
             self.machine.attempt(lambda: files.sync_directory(self.machine.path(path).parent))
         self.messages.append(f"{'updated' if entry else 'removed'} {path}")
-
-    def _apply_presets(self, units: Collection[tuple[str, str]]) -> None:
-        """Disable the new units that the administrator's preset files disable."""
-        for scope, option in (("system", "--system"), ("user", "--global")):
-            names = sorted(name for unit_scope, name in units if unit_scope == scope)
-            if names and any(self.machine.path(f"/etc/systemd/{scope}-preset").glob("*.preset")):
-                command = ["systemctl", f"--root={self.machine.root}", option, "preset"]
-                done = run([*command, "--preset-mode=disable-only", "--", *names], check=False)
-                self.messages += done.stderr.decode(errors="replace").splitlines()
 
 
 def _account_texts(entries: Snapshot) -> dict[str, str]:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Protocol
 
 from services.etcmerge import accounts, lines
 from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode, same_content
@@ -20,15 +19,6 @@ _TABLES = re.compile(
 _BANNERS = frozenset({"/etc/issue", "/etc/issue.net", "/etc/motd"})
 _NOT_LINE_BASED = (".json", ".conflist", ".xml", ".yaml", ".yml", ".pem", ".crt")
 _MASK = Entry.symlink("/dev/null")
-_UNIT_LINK = re.compile(r"/etc/systemd/(system|user)/[^/]+\.(?:wants|requires|upholds)/([^/]+)")
-
-
-class Local(Protocol):
-    """The machine's /etc."""
-
-    def read(self, path: str) -> Entry | None: ...
-
-    def is_deleted(self, path: str) -> bool: ...
 
 
 @dataclass(slots=True)
@@ -40,14 +30,11 @@ class Plan:
         bases: the base of each file that stays behind the image, for the next merge. None means
             that the file was not derived from the image's.
         conflicts: the paths among `bases` that the administrator should look at.
-        new_units: the scope ("system" or "user") and name of each unit that the release enables
-            for the first time.
     """
 
     changes: dict[str, Entry | None] = field(default_factory=dict)
     bases: dict[str, Entry | None] = field(default_factory=dict)
     conflicts: list[str] = field(default_factory=list)
-    new_units: set[tuple[str, str]] = field(default_factory=set)
 
 
 def is_generated(path: str) -> bool:
@@ -55,34 +42,32 @@ def is_generated(path: str) -> bool:
     return path in GENERATED or path.startswith(f"{ca_store.STORE}/")
 
 
-def units(paths: Collection[str]) -> set[tuple[str, str]]:
-    """Return the scope and name of the units that symlinks at `paths` enable."""
-    return {unit for path in paths if (unit := _unit(path))}
-
-
 def make(
     base: Snapshot,
     image: Snapshot,
-    files: Local,
+    read: Callable[[str], Entry | None],
     older: Mapping[str, Entry | None],
     departed: Collection[str] = (),
+    unwanted: Collection[str] = (),
 ) -> Plan:
-    """Plan the merge of the local files.
+    """Plan the merge of the local files, which `read` returns.
 
     Args:
         older: `Plan.bases` of the last merge.
         departed: the paths that an earlier image had and `base` lacks. If one of them is back in
             `image` but is missing locally, the administrator deleted it before a rollback.
+        unwanted: new paths of `image` to leave out.
     """
     plan = Plan()
     for path in sorted({*base, *image, *older}):
         old, new = older.get(path, base.get(path)), image.get(path)
         if old == new or is_generated(path):
             continue
-        local = files.read(path)
-        if old is None and new is not None and _follow_unit(plan, path, base, files):
-            continue
-        if local is None:
+        local = read(path)
+        if path in unwanted:
+            if local == new:
+                plan.changes[path] = None
+        elif local is None:
             # A directory that was deleted hides even the files that are added to it later.
             # `systemctl disable` deletes a .wants directory together with its last symlink.
             if old is None and path not in departed:
@@ -90,27 +75,6 @@ def make(
         elif local != new:
             _merge_file(plan, path, old, new, local)
     return plan
-
-
-def _follow_unit(plan: Plan, path: str, base: Snapshot, files: Local) -> bool:
-    """Handle a new symlink that enables a unit. Return True if the unit must stay disabled."""
-    unit = _unit(path)
-    if unit is None:
-        return False
-    earlier = [other for other in base if _unit(other) == unit]
-    if not earlier:
-        plan.new_units.add(unit)
-        return False
-    if not all(map(files.is_deleted, earlier)):
-        return False
-    if files.read(path) is not None:
-        plan.changes[path] = None
-    return True
-
-
-def _unit(path: str) -> tuple[str, str] | None:
-    match = _UNIT_LINK.fullmatch(path)
-    return (match[1], match[2]) if match else None
 
 
 def _merge_file(plan: Plan, path: str, old: Entry | None, new: Entry | None, local: Entry) -> None:

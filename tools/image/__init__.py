@@ -2,7 +2,7 @@
 
 Each `*_step` module is a build step that runs in the sandbox:
 
-    base_step      locked packages → base.tar, merged and trimmed, with bytecode and CA store
+    base_step      locked packages → base.tar, merged and trimmed, with bytecode
     tree_step      base.tar + overlay, brand, users, presets, services → root.tar, checked
     slot_step      root.tar → root.slot, an EROFS image with its dm-verity hash tree appended
     uki_step       kernel + root hash → strake.efi, a signed unified kernel image (UKI)
@@ -14,7 +14,9 @@ The steps are built from these modules:
 
     nodes, tarball                       the in-memory file tree, and its tar serialization
     debs, merge                          unpacking of packages, in place of dpkg
-    apply, bytecode, certificates        the work of maintainer scripts
+    apply, bytecode, certificates,       the work of maintainer scripts
+    linker_cache
+    etc_snapshot                         the copy of /etc that machines merge into theirs
     sysusers, presets, units             systemd-sysusers and `systemctl preset-all`
     tree_checks, unit_checks, ordering   checks of the finished tree
     config, layout, cmdline              parsers of the TOML files
@@ -25,5 +27,6 @@ The steps are built from these modules:
 GPT and dm-verity are implemented in `services.lib.disk`.
 
 The output is reproducible and does not depend on the number of CPUs. No step needs root, a mount or
-a loop device. Maintainer scripts are never run.
+a loop device. Maintainer scripts are never run. os/rootfs/maintainer-scripts.toml says what
+replaces each of them.
 """

@@ -4,14 +4,14 @@ Inputs: `packages.toml` (for the files to omit) and the image's Debian packages.
 
 Outputs: base.tar and its index base.json (see `tarball`).
 
-This step does the slow work whose inputs rarely change: decompressing packages, compiling bytecode
-and building the CA store. Maintainer scripts are not run.
+This step does the slow work whose inputs rarely change: decompressing packages and compiling
+bytecode. Maintainer scripts are not run.
 """
 
 from __future__ import annotations
 
 from services.lib import textfile
-from tools.image import bytecode, certificates, config, debs, merge, tarball
+from tools.image import bytecode, config, debs, merge, tarball
 from tools.image.nodes import add_node, directory
 from tools.sandbox import guest
 
@@ -32,8 +32,6 @@ def build(step: guest.Step) -> None:
         bytecode.check_interpreter(python)
         for node in list(bytecode.nodes(tree, PYTHON_ROOTS)):
             add_node(tree, node)
-    for node in list(certificates.nodes(tree, step.build / "certificates")):
-        add_node(tree, node)
     guest.progress(f"write {len(tree)} paths")
     archive = tarball.write(tree, step.out / "base.tar", step.epoch)
     (step.out / "base.json").write_text(tarball.dump_index(archive))

@@ -1,46 +1,59 @@
-"""The system CA store, laid out as update-ca-certificates would create it."""
+"""The system CA store and /etc/ca-certificates.conf, which the package's postinst would create."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
-from services.lib.proc import run
+from services.lib import ca_store
 from tools.image.errors import ImageError
-from tools.image.nodes import Node, content, file, symlink
+from tools.image.nodes import Kind, Node, content, file, symlink
 
-SOURCE = "usr/share/ca-certificates/"
-TARGET = "etc/ssl/certs"
 ORIGIN = "ca-certificates"
+_SHIPPED, _STORE, _BUNDLE, _SELECTION = (
+    path.lstrip("/")
+    for path in (ca_store.SHIPPED, ca_store.STORE, ca_store.BUNDLE, ca_store.SELECTION)
+)
+_ANCHORS = "etc/pki/ca-trust/source/anchors"
+_HEADER = """\
+# The CA certificates in /usr/share/ca-certificates. To distrust one, put ! before its name and run
+# update-ca-certificates. Updates add and remove lines, and keep your choices.
+"""
 
 
-def bundle(certificates: Mapping[str, bytes]) -> bytes:
-    """Concatenate the certificates, sorted by name."""
-    return b"".join(certificates[name].rstrip(b"\n") + b"\n" for name in sorted(certificates))
+def nodes(tree: Mapping[str, Node]) -> Iterator[Node]:
+    """Yield the selection, the bundle and the symlinks for all certificates in the tree.
 
-
-def nodes(tree: Mapping[str, Node], scratch: Path) -> Iterator[Node]:
-    """Yield the CA bundle, a symlink per certificate, and OpenSSL's subject hash symlinks.
+    An overlay can add certificates where an administrator would, and can distrust shipped ones with
+    `!` lines in its own /etc/ca-certificates.conf.
 
     Raises:
         ImageError: the tree has no certificates.
-        ProgramError: openssl cannot read a certificate.
+        CertificateError: a certificate is invalid.
     """
-    sources = {
-        path.rpartition("/")[2].removesuffix(".crt") + ".pem": path
-        for path in sorted(tree)
-        if path.startswith(SOURCE) and path.endswith(".crt")
-    }
-    if not sources:
-        raise ImageError(f"no certificates in /{SOURCE}", "add ca-certificates to the image")
-    texts = {name: content(tree, path) for name, path in sources.items()}
-    yield file(f"{TARGET}/ca-certificates.crt", bundle(texts), ORIGIN)
-    scratch.mkdir(parents=True)
-    for name, text in texts.items():
-        (scratch / name).write_bytes(text)
-        yield symlink(f"{TARGET}/{name}", f"/{sources[name]}", ORIGIN)
-    run(["openssl", "rehash", scratch])
-    for entry in sorted(os.scandir(scratch), key=lambda entry: entry.name):
-        if entry.is_symlink():
-            yield symlink(f"{TARGET}/{entry.name}", os.readlink(entry.path), ORIGIN)
+    names = [path.removeprefix(f"{_SHIPPED}/") for path in _certificate_files(tree, _SHIPPED)]
+    if not names:
+        raise ImageError(f"no certificates in /{_SHIPPED}", "add ca-certificates to the image")
+    given = content(tree, _SELECTION).decode().splitlines() if _SELECTION in tree else []
+    denied = {line.strip()[1:] for line in given if line.lstrip().startswith("!")}
+    if unknown := sorted(denied - set(names)):
+        raise ImageError(f"/{_SELECTION} distrusts {unknown[0]}, which is not in /{_SHIPPED}")
+    lines = "".join(f"{'!' * (name in denied)}{name}\n" for name in names)
+    yield file(_SELECTION, (_HEADER + lines).encode(), ORIGIN)
+
+    in_store = _certificate_files(tree, _STORE)
+    paths = [f"{_SHIPPED}/{name}" for name in names if name not in denied]
+    paths += [*_certificate_files(tree, _ANCHORS), *in_store]
+    sources = [ca_store.parse(f"/{path}", content(tree, path)) for path in paths]
+    yield file(_BUNDLE, ca_store.bundle(sources), ORIGIN)
+    taken = {path.rpartition("/")[2] for path in in_store}
+    for name, target in ca_store.links(sources, taken).items():
+        yield symlink(f"{_STORE}/{name}", target, ORIGIN)
+
+
+def _certificate_files(tree: Mapping[str, Node], directory: str) -> list[str]:
+    return sorted(
+        path
+        for path, node in tree.items()
+        if path.startswith(f"{directory}/") and path.endswith(ca_store.STORE_SUFFIXES)
+        if node.kind in (Kind.FILE, Kind.HARDLINK) and path != _BUNDLE
+    )

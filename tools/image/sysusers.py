@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from tools.image.errors import DataError
 
 NOLOGIN = "/usr/sbin/nologin"
+REGULAR_IDS = range(1000, 60001)
+"""The UIDs and GIDs of accounts that are not system accounts (login.defs(5))."""
 _DAY = 86400
 _NAME = re.compile(r"[a-z_][a-z0-9_-]{0,30}\Z", re.IGNORECASE)
 
@@ -99,6 +101,24 @@ def apply(accounts: Accounts, files: Mapping[str, str], ids: Mapping[str, int]) 
     for line in lines:
         if line.kind == "m":
             _add_member(accounts, line)
+
+
+def without_removable(text: str, accounts: Accounts) -> str:
+    """Comment out the memberships and the regular accounts in a sysusers.d file.
+
+    An administrator may remove these, and systemd-sysusers on the machine would add them again.
+    """
+
+    def is_removable(line: _Line) -> bool:
+        if line.kind == "m":
+            return True
+        number = accounts.groups[line.name] if line.kind == "g" else accounts.users[line.name].uid
+        return number in REGULAR_IDS
+
+    return "".join(
+        f"# Applied at build time: {raw}" if any(map(is_removable, _parse("", raw))) else raw
+        for raw in text.splitlines(keepends=True)
+    )
 
 
 def _parse(name: str, text: str) -> Iterable[_Line]:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import pytest
 
+from tools.image import sysusers
 from tools.image.errors import DataError
 from tools.image.sysusers import Accounts, User, apply
 
@@ -88,3 +89,11 @@ def test_files_are_read_in_name_order() -> None:
 def test_shadow_has_nine_fields() -> None:
     text, _ = accounts("u a 1\nu! b 2").files(0)["etc/shadow"]
     assert [line.count(":") for line in text.splitlines()] == [8, 8]
+
+
+def test_removable_entries_are_commented_out() -> None:
+    text = "g docker 112\nu bus 9\nu core 1000\nm core docker\n"
+    accounts = sysusers.Accounts()
+    sysusers.apply(accounts, {"a.conf": text}, {})
+    lines = sysusers.without_removable(text, accounts).splitlines()
+    assert [line for line in lines if not line.startswith("#")] == ["g docker 112", "u bus 9"]

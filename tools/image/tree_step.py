@@ -16,7 +16,19 @@ from services.lib import textfile
 from services.lib.version import load_version
 from tools.brand import Brand, load_brand, rebrand, render_files
 from tools.elf.policy import Policy, parse_policy
-from tools.image import apply, bytecode, config, merge, sysusers, tarball, tree_checks, units
+from tools.image import (
+    apply,
+    bytecode,
+    certificates,
+    config,
+    etc_snapshot,
+    linker_cache,
+    merge,
+    sysusers,
+    tarball,
+    tree_checks,
+    units,
+)
 from tools.image.nodes import Blob, Kind, Node, content, directory, file, from_directory
 from tools.sandbox import guest
 
@@ -43,7 +55,10 @@ def build(step: guest.Step) -> None:
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     _add_accounts(tree, rules, step.epoch)
+    apply.overlay(tree, list(certificates.nodes(tree)))
+    apply.overlay(tree, list(linker_cache.nodes(tree, step.build / "libraries")))
     _clear_setid_bits(tree, policy)
+    apply.overlay(tree, list(etc_snapshot.nodes(tree, step.build / "etc.tar", step.epoch)))
     guest.progress("check libraries, links and privileges")
     elf_report = tree_checks.report(tree, policy)
     (step.out / "elf.json").write_text(
@@ -90,6 +105,10 @@ def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -
         if path.startswith(_SYSUSERS) and path.endswith(".conf")
     }
     sysusers.apply(accounts, files, rules.ids)
+    for name, text in files.items():
+        if (shipped := sysusers.without_removable(text, accounts)) != text:
+            path = _SYSUSERS + name
+            tree[path] = replace(tree[path], blob=Blob.of(shipped.encode()))
     shadow = accounts.groups.get("shadow", 0)
     for path, (text, mode) in accounts.files(epoch).items():
         node = file(path, text.encode(), "sysusers.d", mode)

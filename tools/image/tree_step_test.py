@@ -11,12 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from services.etcmerge.testkit import authority
 from tools.image import bytecode, tarball, tree_step
 from tools.image.errors import TreeError
 from tools.image.nodes import Node, add_node, directory, file, symlink
 from tools.sandbox.guest import Step
 
 EPOCH = 1_700_000_000
+CA = authority("test")
 SYSUSERS = "g root 0\nu root 0:0 - /root /bin/sh\ng shadow 42\ng bus 9\nu bus 9:9\n"
 
 
@@ -27,6 +29,7 @@ def step(folder: Path, *extra: Node, tree_toml: str = "", payload: bool = False)
         file("usr/bin/tool", b"#!/bin/sh\n", "tools", 0o4755),
         replace(file("etc/bus.key", b"k", "bus", 0o640), uid=77, owner=("root", "bus")),
         file("usr/lib/systemd/system/a.service", b"[Install]\nWantedBy=m.target\n", "a"),
+        file("usr/share/ca-certificates/test.crt", CA, "ca-certificates"),
         symlink("bin", "usr/bin", "base-files"),
         *extra,
     ):
@@ -75,6 +78,9 @@ def test_builds_the_tree(tmp_path: Path) -> None:
     assert "bus:x:9:9::/:/usr/sbin/nologin\n" in read(build, "etc/passwd")
     assert read(build, "etc/shadow").startswith("root:!*:19675:")
     assert 'ID="strake"\n' in read(build, "usr/lib/os-release")
+    assert read(build, "etc/ssl/certs/ca-certificates.crt").endswith(CA.decode())
+    assert found["usr/lib/strake/etc.tar"].mode == 0o600
+    assert "system_users='root bus'\n" in read(build, "usr/lib/strake/etc.env")
     manifest = {row["path"]: row for row in json.loads((build.out / "tree.json").read_text())}
     assert manifest["usr/bin/tool"]["origin"] == "tools"
     assert set(manifest) == set(found) - {"."} | {""}

@@ -1,3 +1,3 @@
 python_sources()
 
-python_tests(name="tests", dependencies=["os/image:data", "os/rootfs:data"])
+python_tests(name="tests", dependencies=["os/image:data", "os/packages:lock", "os/rootfs:data"])

@@ -168,6 +168,14 @@ def test_state_on_the_boot_disk_is_preferred(tmp_path: Path) -> None:
     assert preinit(tmp_path, FIND).text == "vdb5\n"
 
 
+def test_installed_system_does_not_take_the_state_of_another_disk(tmp_path: Path) -> None:
+    partition(tmp_path, "vda", 5, "STATE", 0, 1)
+    partition(tmp_path, "vdb", 2, "ROOT-A", 0, 1)
+    partition(tmp_path, "vdb", 3, "ROOT-B", 0, 1)
+    root_on(tmp_path, "vdb", 2)
+    assert preinit(tmp_path, FIND).returncode == 1
+
+
 def test_no_state(tmp_path: Path) -> None:
     partition(tmp_path, "vda", 1, "STATEFUL", 0, 1)
     assert preinit(tmp_path, FIND).returncode == 1
@@ -243,7 +251,7 @@ DISK = {
     "dd": """case $* in *seek=*) cat >second ;; *skip=*) cat second ;; *) cat >marker ;; esac""",
     "wipefs": "rm -r fs",
     "sync": ":",
-    "blkdiscard": "[ -e no-discard -a $1 = --offset -a $# = 3 ] || rm secret second",
+    "blkdiscard": "[ ! -e broken ] && { [ -e no-discard -a $# = 3 ] || rm -f secret second; }",
     "mkfs.ext4": "rm marker; mkdir fs",
     "head": "if [ $# = 2 ]; then cat; elif [ -e marker ]; then cat marker; fi",
     "od": "if [ -d fs ]; then echo 53 ef; else echo 00 00; fi",
@@ -297,6 +305,18 @@ def test_disk_that_ignores_discard_is_overwritten(tmp_path: Path) -> None:
         (disk / name).touch()
     boot_fake_disk(tmp_path)
     assert sorted(path.name for path in disk.rglob("*")) == ["fs", "no-discard"]
+
+
+def test_state_is_not_formatted_until_it_was_erased(tmp_path: Path) -> None:
+    disk = tmp_path / "disk"
+    (disk / "fs").mkdir(parents=True)
+    for name in ("secret", "broken", "fs/start-over"):
+        (disk / name).touch()
+    boot_fake_disk(tmp_path)
+    assert not (disk / "fs").exists()
+    (disk / "broken").unlink()
+    boot_fake_disk(tmp_path)
+    assert [path.name for path in disk.rglob("*")] == ["fs"]
 
 
 def test_state_is_kept_without_a_reset_request(tmp_path: Path) -> None:

@@ -1,0 +1,21 @@
+"""Every package's maintainer scripts must have been reviewed, because the build skips them."""
+
+from __future__ import annotations
+
+import json
+import tomllib
+from pathlib import Path
+
+REVIEWS = "os/rootfs/maintainer-scripts.toml"
+
+
+def test_every_package_is_reviewed_once():
+    lock = json.loads(Path("os/packages/packages.lock").read_text())
+    packages = {row["name"] for row in lock["packages"] if {"image", "docker"} & set(row["sets"])}
+    reviewed = [
+        name for names in tomllib.loads(Path(REVIEWS).read_text()).values() for name in names
+    ]
+    new, gone = sorted(packages - set(reviewed)), sorted(set(reviewed) - packages)
+    assert not new, f"read their preinst and postinst, and add them to {REVIEWS}: {new}"
+    assert not gone, f"remove them from {REVIEWS}: {gone}"
+    assert len(reviewed) == len(packages)
