@@ -7,7 +7,7 @@ attacks, and `MinimumRate` guards against slow retrieval attacks.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Mapping
 from http import HTTPStatus
 
 from tuf.api.exceptions import DownloadError
@@ -40,6 +40,7 @@ class HttpFetcher(FetcherInterface):
         timeout: the limit for each socket operation, in seconds.
         pace: the lowest rate of a download as a whole.
         login: a user name and password for HTTP basic authentication.
+        proxies: defaults for the proxy variables, keyed as by `urllib.request.getproxies`.
         rate_limit: the highest rate in bytes per second, or 0 for no limit.
     """
 
@@ -51,10 +52,11 @@ class HttpFetcher(FetcherInterface):
         agent: str = "services.lib.trust",
         login: tuple[str, str] | None = None,
         *,
+        proxies: Mapping[str, str] | None = None,
         rate_limit: int = 0,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        self._client = Client(timeout, agent, login)
+        self._client = Client(timeout, agent, login, proxies or {})
         self._pace = pace or MinimumRate()
         self._rate_limit = rate_limit
         self._clock = clock

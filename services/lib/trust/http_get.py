@@ -49,10 +49,13 @@ class Client:
     As with curl, `login` follows a redirect only within the same server.
     """
 
-    def __init__(self, timeout: float, agent: str, login: tuple[str, str] | None) -> None:
+    def __init__(
+        self, timeout: float, agent: str, login: tuple[str, str] | None, proxies: Mapping[str, str]
+    ) -> None:
         self._timeout = timeout
         self._agent = agent
         self._login = login
+        self._proxies = proxies
         self._tls = functools.cache(client_context)
 
     @contextmanager
@@ -100,7 +103,7 @@ class Client:
         progress: Progress,
     ) -> Iterator[Response]:
         shown = urlsplit(without_secrets(url.geturl()))
-        route = Route(shown, proxy_for(url), self._timeout, self._tls, progress)
+        route = Route(shown, proxy_for(url, self._proxies), self._timeout, self._tls, progress)
         default_port = PORTS[url.scheme]
         host = authority(url.hostname or "", url.port or default_port)
         host = host.removesuffix(f":{default_port}")

@@ -11,7 +11,7 @@ import io
 import socket
 import ssl
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -49,9 +49,9 @@ class Proxy:
         return f"{self.scheme}://{authority(self.host, self.port)}"
 
 
-def proxy_for(url: SplitResult) -> Proxy | None:
-    """Return the proxy that the environment selects for a URL. Raises FetchError."""
-    variables = urllib.request.getproxies()
+def proxy_for(url: SplitResult, defaults: Mapping[str, str]) -> Proxy | None:
+    """Return the proxy for a URL. The environment overrides `defaults`. Raises FetchError."""
+    variables = {**defaults, **urllib.request.getproxies()}
     name = url.scheme if variables.get(url.scheme) else "all"
     text = variables.get(name, "").strip()
     if not text or is_direct(url.geturl(), variables.get("no", "")):

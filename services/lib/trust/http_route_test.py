@@ -121,3 +121,8 @@ def test_tls_errors_name_their_cause(tls_server, proxy, monkeypatch) -> None:
     assert "https://" in failure(f"https://{proxy.address}")
     monkeypatch.delenv("SSL_CERT_FILE")
     assert "sudo update-ca-certificates" in failure(tls_server.url)
+
+
+def test_configured_proxies_apply_without_variables(server, proxy) -> None:
+    fetcher = HttpFetcher(proxies={"all": f"socks5h://{proxy.address}"})
+    assert (b"".join(fetcher.fetch(server.url)), proxy.hosts) == (BODY, ["127.0.0.1"])

@@ -10,7 +10,7 @@ A request passes through these modules, from top to bottom:
     download       downloads and verifies the release
     machine        applies the steps to the disk, writing slots through `write_behind`
 
-`settings` parses update.conf, and `status` stores state.json and status.json. `reboot` schedules
-the reboot within the reboot window (`windows`) and runs the drain `hooks`. `published` downloads
-other artifacts of a release.
+`settings` merges the owner's settings, `system_disk` finds the disk, and `status` stores state.json
+and status.json. `reboot` schedules the reboot within the reboot window (`windows`) and runs the
+drain `hooks`. `published` downloads other artifacts of a release.
 """

@@ -66,9 +66,9 @@ class ThisMachine:
 
 
 def fetcher(settings: Settings) -> trust.HttpFetcher:
-    """Return an HTTP fetcher that uses the configured credentials and rate limit."""
+    """Return an HTTP fetcher that uses the configured credentials, proxies and rate limit."""
     login = (settings.user, settings.password) if settings.user else None
-    return trust.HttpFetcher(login=login, rate_limit=settings.rate_limit)
+    return trust.HttpFetcher(login=login, proxies=settings.proxies, rate_limit=settings.rate_limit)
 
 
 def this_machine() -> ThisMachine:

@@ -154,6 +154,8 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "automatic_updates": not snapshot.settings.updates_off_reason,
         "automatic_reboots": snapshot.settings.strategy is not Strategy.OFF
         and not state.reboot_is_futile,
+        "strategy": snapshot.settings.strategy,
+        "window": str(snapshot.settings.window or "") or None,
         "rate_limit": snapshot.settings.rate_limit or None,
         "extensions": snapshot.extensions.as_json(),
         "notes": [*snapshot.notes, *(problem.message for problem in snapshot.errors)],
@@ -182,6 +184,8 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
         ),
     )
     yield from snapshot.reboot.lines()
+    if snapshot.settings.window is not None and not snapshot.reboot.window:
+        yield "window", str(snapshot.settings.window)
     yield "pin", f"{state.pin} (remove with: strakectl unpin)" if state.pin else ""
     yield "failed", ", ".join(f"{version}" for version in sorted(state.failed))
     yield "last check", _when(state.last_check) if state.last_check else "never"

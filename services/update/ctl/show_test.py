@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import subprocess
 from dataclasses import replace
+from datetime import UTC
 
 import pytest
 
@@ -11,6 +12,7 @@ from services.update.agent.reboot_report import Report
 from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status, resting_status
 from services.update.agent.testkit import NOW, ONE, THREE, TWO
+from services.update.agent.windows import parse_window
 from services.update.ctl import show
 from services.update.ctl.show import Snapshot
 from services.update.errors import UpdateError
@@ -72,6 +74,10 @@ def test_idle_status() -> None:
         ),
         (replace(PLAIN, errors=(UpdateError("state.json is damaged"),)), "state.json is damaged"),
         (replace(PLAIN, settings=replace(SETTINGS, notes=("a note",))), "note:       a note"),
+        (
+            replace(PLAIN, settings=replace(SETTINGS, window=parse_window("23:00", "1h", UTC))),
+            "window:     23:00 (UTC), for 1:00 h",
+        ),
         (replace(PLAIN, machine_notes=("/dev/sdb is a copy",)), "note:       /dev/sdb is a copy"),
         (replace(PLAIN, settings=replace(SETTINGS, rate_limit=2048)), "rate limit: 2,048 bytes"),
     ],

@@ -101,7 +101,7 @@ def _merged(
     values = {key: value for key, (value, _) in (second | first).items()}
     for key in sorted(first.keys() & second.keys()):
         (value, name), (other, other_name) = first[key], second[key]
-        if not value:
+        if not value or key in update_conf.PROXY_KEYS:
             values[key] = other
         elif other and value != other:
             cause = f"{name} and {other_name} set {key} differently"
@@ -133,6 +133,11 @@ def from_values(
         values=values,
         user=values.get("DOWNLOAD_USER") or user,
         password=values.get("DOWNLOAD_PASSWORD") or password,
+        proxies={
+            key.removesuffix("_PROXY").lower(): values[key]
+            for key in update_conf.PROXY_KEYS
+            if values.get(key)
+        },
         wariness=fragments.values.get("rollout_wariness"),
         check_interval_s=fragments.values.get("steady_interval_secs", 0),
     )

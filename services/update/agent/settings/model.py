@@ -66,6 +66,8 @@ class Settings:
         updates_off_reason: why the periodic check does not run, or "" if it does.
         fleet_lock_url: the base URL of the FleetLock server, if that strategy was requested.
         values: the merged keys of all sources, in uppercase.
+        proxies: the proxy variables of the update agent, keyed as by `urllib.request.getproxies`.
+            Commands that download outside the agent's unit need them too.
         rate_limit: the highest download rate in bytes per second, or 0 for no limit.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
@@ -85,6 +87,7 @@ class Settings:
     values: Mapping[str, str] = field(default_factory=dict, repr=False)
     user: str = ""
     password: str = field(default="", repr=False)
+    proxies: Mapping[str, str] = field(default_factory=dict, repr=False)
     rate_limit: int = 0
     wariness: float | None = None
     check_interval_s: int = 0

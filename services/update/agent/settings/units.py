@@ -136,7 +136,11 @@ def _failed_conditions(host: Host, unit: _Unit, changes: unit_files.Changes) -> 
 def _read_environment(
     host: Host, unit: _Unit, changes: unit_files.Changes, found: UnitSettings
 ) -> None:
-    found.variables += (unit_files.environment(*each) for each in changes.lists["Environment"])
+    def own(source: Source) -> Source:
+        """A unit that only reboots has its proxy for the lock, and not for downloads."""
+        return source if unit.stops_updates else source.without_proxies()
+
+    found.variables += (own(unit_files.environment(*each)) for each in changes.lists["Environment"])
     for path, value in changes.lists["EnvironmentFile"]:
         name = value.removeprefix("-")
         if _UPDATE_CONF.fullmatch(name):
@@ -148,7 +152,7 @@ def _read_environment(
         matches = sorted(host.root.glob(name.lstrip("/"))) if re.search(r"[*?[]", name) else []
         for each in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
             if (text := host.read(each)) is not None:
-                found.overrides.append(update_conf.read(each, text, shared=True))
+                found.overrides.append(own(update_conf.read(each, text, shared=True)))
             elif name == value:
                 found.limits.append(Limit(f"{each} is missing", f"{path} requires it"))
     for path, command in changes.lists["ExecStart"] if unit.is_switch else ():

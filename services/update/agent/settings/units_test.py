@@ -133,3 +133,14 @@ def test_the_environment_of_update_engine(host: FakeHost) -> None:
     proxy = "[Service]\nEnvironment=ALL_PROXY=http://a:b%%40c@proxy NO_PROXY=update.example.org\n"
     assert not host.with_files({path: proxy}).notes
     assert host.with_files({path: f"{proxy}Environment=SERVER=disabled\n"}).disabled
+
+
+def test_downloads_use_the_proxy_of_the_agent_and_not_that_of_the_lock(host: FakeHost) -> None:
+    found = host.with_files(
+        {
+            CONF: "no_proxy=.example.org",
+            DROP_IN: "[Service]\nEnvironment=ALL_PROXY=http://lock ftp_proxy=http://old",
+            f"{UNITS}/update-engine.service.d/a.conf": "[Service]\nEnvironment=all_proxy=socks5://a",
+        }
+    )
+    assert (found.proxies, found.notes) == ({"all": "socks5://a", "no": ".example.org"}, ())

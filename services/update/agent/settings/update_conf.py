@@ -21,6 +21,8 @@ RELEASE_KEYS = tuple(
 )
 """What a machine reports to an Omaha server. Users override it to stay on a release."""
 
+PROXY_KEYS = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
+
 _DOWNLOAD_KEYS = (
     "GROUP",
     "SERVER",
@@ -35,6 +37,7 @@ _LOCK_OPTIONS = (
 KEYS = frozenset(
     {
         *_DOWNLOAD_KEYS,
+        *PROXY_KEYS,
         "DOWNLOAD_USER",
         "DOWNLOAD_PASSWORD",
         "MACHINE_ALIAS",
@@ -60,6 +63,11 @@ class Source:
     name: str
     values: Mapping[str, str]
     limits: tuple[Limit, ...] = ()
+
+    def without_proxies(self) -> Source:
+        """Return the source without its proxy variables."""
+        values = {key: value for key, value in self.values.items() if key not in PROXY_KEYS}
+        return Source(self.name, values, self.limits)
 
 
 def parse(text: str) -> dict[str, str]:
@@ -98,6 +106,8 @@ def checked(name: str, values: Mapping[str, str], *, shared: bool = False) -> So
 def is_about_updates(text: str) -> bool:
     """Return whether a variable's name, or a line, seems to be meant for updates or reboots."""
     text = text.upper()
+    if text.partition("=")[0].endswith("_PROXY"):
+        return False
     return bool(_ABOUT_UPDATES.search(text) or difflib.get_close_matches(text, KEYS, 1, 0.85))
 
 
