@@ -42,7 +42,7 @@ def activate(host: Host, *, replaced: bool = False) -> None:
     for name in sorted(ready):
         if not host.is_loaded(name):
             raise ExtensionError(
-                f"the extension {name} is enabled and downloaded, but systemd did not load it",
+                f"the extension {name} is enabled, but not loaded: {survey.why_not_merged()}",
                 "check the log",
                 command="journalctl -b -u systemd-sysext",
             )

@@ -166,6 +166,13 @@ def test_the_boot_waits_for_a_limited_time_and_only_once(world):
         assert sum(pauses) == expected
 
 
+def test_a_damaged_image_of_the_owner_is_named(world):
+    junk = world.write("/var/lib/extensions/junk.raw", "")
+    with pytest.raises(ExtensionError, match=f"{junk} may be damaged"):
+        world.enable("docker")
+    assert str(junk) in entry(world, "docker").problem
+
+
 def test_an_unreadable_list_deletes_nothing(world):
     world.enable("docker")
     world.write(lists.OWN, "docker".encode("utf-16"))

@@ -125,7 +125,7 @@ def _why_not_loaded(survey: Survey, name: str) -> tuple[str, str]:
     enable = f"sudo strakectl extension enable {name}"
     if store.has(running, name):
         return (
-            "systemd has not merged it",
+            survey.why_not_merged(),
             f"see `journalctl -b -u systemd-sysext`, or run: {enable}",
         )
     if store.has(running, name, "absent"):

@@ -55,6 +55,13 @@ class Survey:
         built_in = lists.BUILT_IN - lists.published(self.host)
         return frozenset(names - built_in - {each.name for each in self.own if each.kind is SYSEXT})
 
+    def why_not_merged(self) -> str:
+        """Return why systemd has not merged an image that fits, as far as that is known."""
+        for image in self.own:
+            if image.kind is SYSEXT and image.release is None:
+                return f"{image.path} may be damaged, and one such image keeps all from loading"
+        return "systemd has not merged it"
+
     def losses(self, old: Fields, new: Fields) -> Iterator[Loss]:
         """Yield the own extensions that `old` loads and `new` does not, and that have no successor.
 

@@ -232,15 +232,17 @@ class World:
                 if path.exists():
                     found.setdefault(path.name.removesuffix(".raw"), path)
         self.loaded, names = {}, []
-        for name, path in found.items():
-            with suppress(OSError):
+        with suppress(OSError):  # One damaged image fails the whole merge.
+            loaded = {}
+            for name, path in found.items():
                 release = (
                     mounting.read_directory(path / SYSEXT.release_directory, name)
                     if path.is_dir()
                     else read_image(self.host, path)
                 )
                 if not mismatch(release.fields, self.host.os_release(), SYSEXT):
-                    assert release.name not in self.loaded, "one extension is merged twice"
-                    self.loaded[release.name] = path.resolve()
+                    assert release.name not in loaded, "one extension is merged twice"
+                    loaded[release.name] = path.resolve()
                     names.append(name)
-        self.write("/usr/.systemd-sysext/extensions", "\n".join(names))
+            self.loaded = loaded
+        self.write("/usr/.systemd-sysext/extensions", "\n".join(names) if self.loaded else "")
