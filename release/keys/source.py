@@ -2,7 +2,8 @@
 
     file:PATH                a PEM file (PKCS#8); prompts for the passphrase if it is encrypted;
                              a relative path is resolved against the keyring's directory
-    env:NAME                 the same PEM text in an environment variable
+    env:NAME                 the same PEM text in an environment variable, even if a secret store
+                             has turned its line breaks into spaces or escapes
     pkcs11:token=LABEL;id=%02?module-path=/usr/lib/….so
                              an ECDSA key on a smart card, HSM or SoftHSM (RFC 7512);
                              prompts for the PIN, or reads it with pin-source=env:NAME
@@ -38,6 +39,7 @@ from pkcs11.exceptions import PinIncorrect, PinLenRange, PinLocked, PKCS11Error
 from securesystemslib.exceptions import Error as SslibError
 from securesystemslib.signer import Key, Signer, SSlibKey
 
+from release.keys import pem_text
 from release.keys.errors import KeysError, WrongKeyError
 from release.keys.signers import SCHEME, PemSigner, TokenSigner
 from release.keys.testkeys import make_test_signer
@@ -133,7 +135,7 @@ def load_public_key(path: Path) -> Key:
         WrongKeyError: the file does not contain a supported public key.
     """
     try:
-        return SSlibKey.from_crypto(load_pem_public_key(_read(path)))
+        return SSlibKey.from_crypto(load_pem_public_key(pem_text.restore_lines(_read(path))))
     except (ValueError, UnsupportedAlgorithm) as error:
         raise WrongKeyError(
             f"{path} contains no readable public key",
@@ -177,6 +179,12 @@ def write_private(path: Path, pem: bytes) -> None:
 
 
 def _load_pem(pem: bytes, where: str, prompt: Prompt) -> PrivateKeyTypes:
+    pem = pem_text.restore_lines(pem)
+    if b"-----BEGIN" in pem and b"-----END" not in pem:
+        raise WrongKeyError(
+            f"{where} contains only the beginning of a private key",
+            "it was cut off, probably at a line break; store all of its lines",
+        )
     password = prompt(f"passphrase of {where}").encode() if b"ENCRYPTED" in pem else None
     try:
         return load_pem_private_key(pem, password)

@@ -3,7 +3,8 @@
 Everything that needs no network is applied first, and then the service notifies systemd that it is
 ready. Where necessary, `strake-config-first` delays the boot until that point. The rest is applied
 as soon as the network is up: instance metadata, and user data that refers to remote files or to the
-machine's IP addresses. Unit commands run last, in config order.
+machine's IP addresses. A config with `bootcmd` waits for the network too, as in cloud-init. Unit
+commands run last, in config order, followed by `runcmd`.
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ from pathlib import Path
 
 from services.config import sources
 from services.config.addresses import NAMES
+from services.config.apply import record
 from services.config.apply.machine import DEVICE_TIMEOUT_S, LocalMachine
 from services.config.desired import Remote
 from services.config.provision import Provisioner
-from services.config.read import is_first_boot_only
+from services.config.read import has_boot_commands, is_first_boot_only
 from services.config.sources import azure
 from services.config.sources.client import Client
 from services.config.sources.metadata import Metadata, SourceError, nonempty_addresses
@@ -44,16 +46,24 @@ class _OfflineError(Exception):
 def main() -> int:
     """Provision this machine. Return the exit status, which is 1 if there were problems."""
     system = sources.System()
-    current = sources.platform(system)
-    metadata = _persist_user_data(sources.local(current, system))
-    online = sources.is_online(current, system)
     machine = LocalMachine(device_timeout=DEVICE_TIMEOUT_S)
-    provisioner = Provisioner(machine, _log, system.value("/proc/cmdline"))
+    provisioner = Provisioner(
+        machine, _log, system.value("/proc/cmdline"), publish=record.Report.save
+    )
+    try:
+        record.note_adoption()
+    except OSError as error:
+        provisioner.fail([f"cannot write to {record.APPLIED.parent}: {error.strerror}"])
+    record.SCRIPT_FAILED.unlink(missing_ok=True)
+    current = sources.platform(system)
+    metadata = _persist_user_data(sources.local(current, system), provisioner)
+    online = sources.is_online(current, system)
     provisioner.apply_metadata(metadata)
     applied = (metadata.user_data is not None or not online) and _apply_offline(
         provisioner, metadata
     )
-    provisioner.report.save()
+    waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
+    (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
     if online:
         metadata = metadata.merge(sources.network(current, system, Client(current.metadata_urls)))
@@ -72,9 +82,10 @@ def main() -> int:
         _report_to_azure(provisioner)
     if not applied:
         provisioner.apply_user_data(metadata)
-    provisioner.report.save()  # a unit command may block indefinitely
+    provisioner.fail(sources.erase_applied_config(current, system))
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
+    _log_lockouts(machine)
     provisioner.run_commands()
     provisioner.report.save()
     return 1 if provisioner.report.problems else 0
@@ -86,7 +97,8 @@ def _apply_offline(provisioner: Provisioner, metadata: Metadata) -> bool:
     def fetch(remote: Remote) -> bytes:
         raise _OfflineError
 
-    if _uses_unknown_address(metadata):
+    configs = [data for data in (metadata.vendor_data, metadata.user_data) if data]
+    if any(has_boot_commands(data) or _uses_unknown_address(data, metadata) for data in configs):
         return False
     try:
         provisioner.apply_user_data(metadata, fetch)
@@ -95,9 +107,8 @@ def _apply_offline(provisioner: Provisioner, metadata: Metadata) -> bool:
     return True
 
 
-def _uses_unknown_address(metadata: Metadata) -> bool:
+def _uses_unknown_address(data: bytes, metadata: Metadata) -> bool:
     """Return whether the user data uses an address variable whose value is not known yet."""
-    data = metadata.user_data or b""
     decoded = decode(data)
     text = (
         "" if is_first_boot_only(data) else "".join(part.text for part in (decoded, *decoded.parts))
@@ -114,13 +125,18 @@ def _wait_for_addresses(system: sources.System) -> dict[str, str]:
     return {}
 
 
-def _persist_user_data(metadata: Metadata) -> Metadata:
+def _persist_user_data(metadata: Metadata, provisioner: Provisioner) -> Metadata:
     """Save user data that is provided only on the first boot, or restore it on later boots."""
     if metadata.user_data is None and SAVED_USER_DATA.exists():
         return replace(metadata, user_data=SAVED_USER_DATA.read_bytes())
     if metadata.user_data is not None and metadata.first_boot_only:
-        SAVED_USER_DATA.parent.mkdir(parents=True, exist_ok=True)
-        files.write(SAVED_USER_DATA, metadata.user_data, mode=0o600)
+        # This is synced before the platform is told that it can take the user data away.
+        try:
+            SAVED_USER_DATA.parent.mkdir(parents=True, exist_ok=True)
+            files.write(SAVED_USER_DATA, metadata.user_data, mode=0o600)
+            files.sync_directory(SAVED_USER_DATA.parent.parent)
+        except OSError as error:
+            provisioner.fail([f"cannot save the user data for later boots: {error.strerror}"])
     return metadata
 
 
@@ -129,6 +145,15 @@ def _report_to_azure(provisioner: Provisioner) -> None:
         azure.report_ready(Client(azure.WIRE_SERVER))
     except SourceError as error:
         provisioner.fail([error.message])
+
+
+def _log_lockouts(machine: LocalMachine) -> None:
+    """Show on the console what keeps a user from logging in: `config status` is out of reach."""
+    # Imported lazily: it is large, and the boot does not wait for this point.
+    from services.config.predict.status import lockouts
+
+    for line in lockouts(machine):
+        _log(line)
 
 
 def _log(text: str) -> None:

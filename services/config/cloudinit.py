@@ -11,12 +11,13 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from services.config import addresses, fetching, sources
+from services.config import addresses, fetching, limits, sources
 from services.config.apply.accounts import MANUAL
 from services.config.apply.machine import LocalMachine
 from services.config.desired import Remote
 from services.config.provision import Provisioner
 from services.config.read import is_first_boot_only, validate
+from services.config.redaction import redact
 from services.config.sources import guestinfo, online, ovf
 from services.config.sources.client import Client
 from services.config.sources.drives import config_drive
@@ -83,7 +84,7 @@ def parse_flags(argv: Sequence[str]) -> dict[str, str]:
         if name in ("h", "help"):
             raise UsageError(USAGE)
         if not word.startswith("-") or name not in defined:
-            raise UsageError(f"flag provided but not defined: {word}")
+            raise UsageError(f"flag provided but not defined: {redact(word)}")
         if name not in BOOLEAN_FLAGS and not has_value:
             value = next(words, "")
             if not value:
@@ -102,12 +103,12 @@ def _read_datasource(flags: dict[str, str], system: sources.System) -> Metadata 
         read: Callable[[str], bytes | None] = _reader(Path(value))
         match name:
             case "from-file":
-                return Metadata(user_data=Path(value).read_bytes())
+                return Metadata(user_data=_read_file(Path(value)))
             case "from-url":
-                return Metadata(user_data=fetching.fetch(Remote(value)))
+                return Metadata(user_data=_download(value))
             case "from-proc-cmdline":
                 if url := system.arguments.get("cloud-config-url"):
-                    return Metadata(user_data=fetching.fetch(Remote(url)))
+                    return Metadata(user_data=_download(url))
             case "from-configdrive" if Path(value).is_dir():
                 return config_drive(read, system.macs)
             case "from-waagent" if data := read("CustomData"):
@@ -120,10 +121,19 @@ def _read_datasource(flags: dict[str, str], system: sources.System) -> Metadata 
     return None
 
 
+def _read_file(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return limits.read_bounded(file)
+
+
+def _download(url: str) -> bytes:
+    return fetching.fetch(Remote(url, max_bytes=limits.MAX_BYTES), progress=print)
+
+
 def _reader(directory: Path) -> Callable[[str], bytes | None]:
     def read(name: str) -> bytes | None:
         path = directory / name
-        return path.read_bytes() if path.is_file() else None
+        return _read_file(path) if path.is_file() else None
 
     return read
 
@@ -151,7 +161,7 @@ def _query_service(name: str, url: str, system: sources.System) -> Metadata:
         raise StrakeError(
             f"{url} is the {name} metadata service, but this machine is not on {name}"
         )
-    return online.query_service(name, Client([url.rstrip("/")]))
+    return online.query_service(name, Client([url.rstrip("/")]), system)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -365,5 +365,3 @@ class Context:
     """The known values of `private_ipv4`, `public_ipv4`, `private_ipv6` and `public_ipv6`."""
     cmdline: str = ""
     """The kernel command line. It is signed, so `kernelArguments` must already be satisfied."""
-    units: frozenset[str] | None = None
-    """The names of all units in the release, used to warn about unknown units."""

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import binascii
 import re
-import zlib
 
+from services.config import compression
 from services.config.desired import Finding, Level
+from services.config.limits import MAX_BYTES, Allowance, Budget, LimitError
 
-MAX_LENGTH = 64 << 20
-"""The maximum decompressed size. Cloud user data is at most 256 KiB, but files can be larger."""
+_MAX_LAYERS = 8
 
 
 class DecodeError(Exception):
@@ -29,7 +29,10 @@ def warning(text: str, line: int = 1) -> Finding:
     return Finding(Level.WARNING, line, text)
 
 
-_BASE64 = re.compile(rb"[A-Za-z0-9+/_\s-]{8,}={0,2}\s*")
+_BASE64 = re.compile(rb"[A-Za-z0-9+/_\s-]{8,}+={0,2}\s*+")
+_URL_SAFE = bytes.maketrans(b"-_", b"+/")
+_WHITESPACE = b" \t\n\r\v\f"
+_CONTROL = re.compile(r"[\0-\x08\x0e-\x1a]")
 _BINARY_FORMATS = (
     (b"\xfd7zXZ\0", "compressed with xz"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd"),
@@ -44,20 +47,16 @@ _BYTE_ORDER_MARKS = (
     (b"\xfe\xff", "utf-16"),
 )
 
-_SPACES = {0xA0: " ", 0x2007: " ", 0x202F: " ", 0x3000: "  ", 0x200B: "", 0xFEFF: ""}
-_UNICODE_SPACES = "\xa0\u2007\u202f\u3000\u200b\ufeff"
-_UNICODE_INDENT = re.compile(
-    rf"(?:^[ \t]*|(?<=[:-]))[{_UNICODE_SPACES}][ \t{_UNICODE_SPACES}]*", re.MULTILINE
-)
 
-
-def unwrap(data: bytes, notes: list[Finding]) -> bytes:
-    """Remove up to eight nested layers of gzip and base64. Raises DecodeError."""
+def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
+    """Remove nested layers of gzip and base64. Raises DecodeError or LimitError."""
     encoded = 0
-    for _ in range(8):
-        if data.startswith(b"\x1f\x8b"):
-            data = gunzip(data)
-        elif inner := _decode_base64(data):
+    size = min(MAX_BYTES, budget.text.remaining)
+    unpacked = Allowance(size, f"longer than {MAX_BYTES >> 20} MiB in total after decompression")
+    for _ in range(_MAX_LAYERS):
+        if data.startswith(compression.MAGIC):
+            data = gunzip(data, unpacked)
+        elif len(data) <= MAX_BYTES and (inner := _decode_base64(data)):
             data = inner
             encoded += 1
         else:
@@ -68,23 +67,21 @@ def unwrap(data: bytes, notes: list[Finding]) -> bytes:
     return data
 
 
-def gunzip(data: bytes) -> bytes:
-    """Decompress one or more concatenated gzip members. Raises DecodeError."""
-    result = b""
-    while data.startswith(b"\x1f\x8b"):
-        decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)
-        try:
-            result += decompressor.decompress(data, MAX_LENGTH - len(result) + 1)
-        except zlib.error as error:
-            raise DecodeError("compressed with gzip, but corrupt: compress it again") from error
-        if len(result) > MAX_LENGTH:
-            raise DecodeError(f"longer than {MAX_LENGTH >> 20} MiB after decompression")
-        if not decompressor.eof:
-            raise DecodeError(
-                "compressed with gzip, but truncated: it may exceed the cloud's size limit"
-            )
-        data = decompressor.unused_data
-    return result
+def gunzip(data: bytes, allowance: Allowance | None = None) -> bytes:
+    """Decompress user data. Raises DecodeError, or LimitError if `allowance` is exceeded."""
+    try:
+        return compression.gunzip(data, allowance or Budget().text)
+    except compression.GzipError as error:
+        raise DecodeError(str(error)) from error
+    except LimitError as error:
+        if allowance:
+            raise
+        raise DecodeError(error.message) from error
+
+
+def from_base64(data: bytes) -> bytes:
+    """Decode base64 that may contain whitespace. Raises ValueError."""
+    return binascii.a2b_base64(data.translate(None, _WHITESPACE), strict_mode=True)
 
 
 def _decode_base64(data: bytes) -> bytes:
@@ -94,17 +91,21 @@ def _decode_base64(data: bytes) -> bytes:
     data = data.removeprefix(b"\xef\xbb\xbf")
     if not _BASE64.fullmatch(data):
         return b""
-    joined = b"".join(data.split()).translate(bytes.maketrans(b"-_", b"+/")).rstrip(b"=")
     try:
-        result = binascii.a2b_base64(joined + b"=" * (-len(joined) % 4))
+        # The decoder ignores padding that is not needed.
+        result = binascii.a2b_base64(data.translate(_URL_SAFE, _WHITESPACE + b"=") + b"==")
     except binascii.Error:
         return b""
-    if result.startswith((b"\x1f\x8b", *(mark for mark, _ in _BYTE_ORDER_MARKS))) or _decode_base64(
-        result
-    ):
+    marks = (compression.MAGIC, *(mark for mark, _ in _BYTE_ORDER_MARKS))
+    if result.startswith(marks) or _decode_base64(_sample(result)):
         return result
     start = result[:512].replace(b"\0", b"").removeprefix(b"\xef\xbb\xbf").lstrip()
     return result if re.match(rb"[#{]|---|[\w\"'-]+ *:", start) else b""
+
+
+def _sample(data: bytes) -> bytes:
+    """Return enough of the start of possible base64 text to recognize what it encodes."""
+    return data[:16384].translate(None, _WHITESPACE + b"\0")[:4096]
 
 
 def to_text(data: bytes, notes: list[Finding]) -> str:
@@ -124,22 +125,15 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
     try:
         result = data.decode(encoding or "utf-8")
     except UnicodeDecodeError as error:
+        if encoding:
+            raise DecodeError(f"not valid {encoding[:6].upper()}: save it as UTF-8") from error
         result = _decode_cp1252(data, error, notes)
     if result.startswith("\ufeff"):
         notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))
-    if control := re.search(r"[\0-\x08\x0e-\x1a]", result):
+    if control := _CONTROL.search(result):
         line = result.count("\n", 0, control.start()) + 1
         raise DecodeError(f"not text: it contains the character U+{ord(control[0]):04X}", line)
-    return _normalize_spaces(re.sub(r"\r\n?", "\n", result.removeprefix("\ufeff")), notes)
-
-
-def _normalize_spaces(text: str, notes: list[Finding]) -> str:
-    """Normalize the Unicode spaces that web pages and word processors put in indentation."""
-    if not (match := _UNICODE_INDENT.search(text)):
-        return text
-    line = text.count("\n", 0, match.end()) + 1
-    notes.append(warning("contains non-ASCII whitespace: replace it with plain spaces", line))
-    return _UNICODE_INDENT.sub(lambda match: match[0].translate(_SPACES), text)
+    return result.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
 
 
 def _decode_cp1252(data: bytes, error: UnicodeDecodeError, notes: list[Finding]) -> str:

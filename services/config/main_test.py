@@ -5,6 +5,7 @@ import pytest
 
 from services.config import __main__ as program
 from services.config import fetching
+from services.config.apply import record
 from services.config.apply.machine import LocalMachine
 from services.config.apply.record import Report
 from services.config.provision import Provisioner
@@ -48,6 +49,7 @@ def test_user_data_is_applied_before_or_after_the_network(
             name="test", metadata_urls=("http://127.0.0.1",) * service
         ),
         local=lambda *_: Metadata("test", text),
+        erase_applied_config=lambda *_: [],
         is_online=lambda *_: service,
         network=lambda *_: Metadata("test", TEXT % b"served", addresses={"private_ipv4": SERVICE}),
     )
@@ -58,11 +60,14 @@ def test_user_data_is_applied_before_or_after_the_network(
         "SAVED_USER_DATA": tmp_path / "user-data",
         "sd_notify": lambda _: seen.append(file.read_text() if file.exists() else None),
         "_log": pytest.fail,
+        "_log_lockouts": lambda _: None,
     }.items():
         monkeypatch.setattr(program, name, value)
+    monkeypatch.setattr(record, "note_adoption", lambda: None)
+    monkeypatch.setattr(record, "SCRIPT_FAILED", tmp_path / "script-failed")
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(LocalMachine, "uid", lambda *_: 1000)
-    monkeypatch.setattr(fetching, "fetch", lambda _: b"fetched")
+    monkeypatch.setattr(fetching, "fetch", lambda *_, **__: b"fetched")
     monkeypatch.setattr(Report, "save", lambda _: None)
     assert program.main() == 0
     assert [*seen, file.read_text()] == [early, late]

@@ -6,25 +6,39 @@ configs are all or nothing. A cloud-config is applied best effort.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.config import addresses, afterburn
-from services.config.apply import record
-from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, KeyStore
+from services.config import addresses, afterburn, downloads
+from services.config.apply import first_boot, nodes, record, scripts
+from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, MANUAL, KeyStore
 from services.config.apply.machine import Machine
 from services.config.apply.perform import perform
-from services.config.apply.plan import HOSTNAME, plan
+from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
-from services.config.apply.steps import Run, Write
-from services.config.desired import Context, DesiredState, File, Level, ParseResult, Remote, User
+from services.config.apply.steps import Remove, Run, Step, Write
+from services.config.desired import (
+    DEFAULT_USER,
+    Context,
+    DesiredState,
+    File,
+    Instance,
+    Level,
+    ParseResult,
+    Remote,
+    User,
+)
+from services.config.downloads import Fetch
 from services.config.errors import ConfigError
-from services.config.read import Fetch, fetch_remote_content, is_first_boot_only, merge_states, read
-from services.config.sources.decoding import get_list, get_str, parse_json
-from services.config.sources.metadata import Metadata, valid_keys
+from services.config.hostnames import HOSTNAME
+from services.config.imported_keys import with_imported_keys
+from services.config.predict import intent
+from services.config.read import is_first_boot_only, merge_states, read
+from services.config.redaction import redact
+from services.config.sources.metadata import Metadata
 
-DEFAULT_USER = "core"
 PLATFORM_HOSTNAME = "/var/lib/strake/config/hostname"
 """The last hostname from the platform.
 
@@ -35,28 +49,23 @@ MOTD = "/run/motd.d/55-config"
 _PLATFORM_KEYS = KeyStore("platform")
 
 
-def download(remote: Remote) -> bytes:
-    """Download remote content. Raises ConfigError."""
-    # Imported lazily: urllib and ssl are large, and most configs download nothing.
-    from services.config import fetching
-
-    return fetching.fetch(remote)
-
-
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Input:
-    """The vendor data or the user data, parsed and with its remote content fetched."""
+    """The vendor data or the user data, parsed."""
 
     data: bytes
     parsed: ParseResult
-    state: DesiredState | None
-    """None if the config was rejected or a download failed."""
+
+
+def _refuse_download(remote: Remote) -> bytes:
+    raise ConfigError("not downloaded")
 
 
 class Provisioner:
     """One provisioning run on the machine under `root`.
 
-    Problems are not raised. They are passed to `log` and collected in `report`.
+    Problems are not raised. They are passed to `log` and collected in `report`. `publish` gets
+    an interim report before a wait that can be long.
     """
 
     def __init__(
@@ -65,12 +74,18 @@ class Provisioner:
         log: Callable[[str], object],
         cmdline: str = "",
         root: Path = Path("/"),
+        publish: Callable[[Report], object] = lambda _: None,
     ) -> None:
         self._machine = machine
         self._log = log
         self._cmdline = cmdline
         self._root = root
+        self._publish = publish
         self._commands: list[Run] = []
+        self._recurring = DesiredState()
+        self._instance = Instance()
+        self._ends_adoption = False
+        self._rescue_keys: Callable[[], object] = lambda: None
         self._keeps_environment = True
         self.report = Report()
 
@@ -80,6 +95,11 @@ class Provisioner:
         `final` means that all datasources have been queried and the addresses are known.
         """
         self.report = replace(self.report, platform=metadata.platform)
+        self._instance = Instance(
+            metadata.instance_id,
+            tuple(metadata.addresses.values()),
+            adopted=self._machine.node(str(record.ADOPTED)) is not None,
+        )
         if metadata.complete:
             self._note(metadata.notes)
         else:
@@ -100,86 +120,83 @@ class Provisioner:
         )
 
     def apply_user_data(
-        self, metadata: Metadata, fetch: Fetch = download, keys: KeyStore = EVERY_BOOT
+        self, metadata: Metadata, fetch: Fetch | None = None, keys: KeyStore = EVERY_BOOT
     ) -> None:
-        """Apply the vendor data, then the user data. All downloads precede the first write."""
-        context = Context(metadata.hostname, metadata.addresses, self._cmdline)
-        marker = self._root / record.APPLIED.relative_to("/")
-        candidates = (metadata.vendor_data, metadata.user_data or b"")
-        provided = [data for data in candidates if data is not None]
-        pending = [
-            data
-            for data in provided
-            if not (record.was_applied(marker) and is_first_boot_only(data))
-        ]
-        inputs = self._load(pending, context, fetch)
-        findings = tuple(str(finding) for item in inputs for finding in item.parsed.findings)
-        self.report = replace(self.report, findings=findings)
+        """Apply the vendor data, then the user data.
 
-        outcome = self._apply_recurring(
-            inputs, replace(keys, prune=keys.prune and metadata.complete)
-        )
-        for item in inputs:
-            self.fail(
-                str(finding) for finding in item.parsed.findings if finding.level is Level.ERROR
-            )
-            if item.state is None:
-                outcome = Outcome.FAILED if item.parsed.desired else Outcome.REFUSED
-            elif item.state.first_boot_only:
-                outcome = self._apply(item.state, FIRST_BOOT)
-                if outcome in (Outcome.APPLIED, Outcome.PARTLY_APPLIED):
-                    # Applying the config a second time would wipe its disks again.
-                    record.mark_applied(item.data, marker)
-        if outcome in (Outcome.REFUSED, Outcome.FAILED):
-            # Install the SSH keys anyway, so that the user can log in and investigate.
-            owner = User(
-                DEFAULT_USER, keys=tuple(key for item in inputs for key in item.parsed.keys)
-            )
-            self._apply(DesiredState(users=(owner,)), replace(keys, prune=False))
-        if pending != provided:
-            outcome = Outcome.APPLIED_EARLIER
-        self.report = replace(self.report, outcome=outcome)
-
-    def _load(self, configs: Iterable[bytes], context: Context, fetch: Fetch) -> list[_Input]:
-        """Parse all configs, then fetch their remote content."""
-        results = [(data, read(data, context, fetch)) for data in configs]
-        return [
-            _Input(data, parsed, parsed.desired and self._fetch_remote(parsed.desired, fetch))
-            for data, parsed in results
-        ]
-
-    def _apply_recurring(self, inputs: Sequence[_Input], keys: KeyStore) -> Outcome:
-        """Merge and apply the configs that run on every boot.
-
-        If there are none, an empty state is applied to prune stale SSH keys, unless an input could
-        not be loaded.
+        All downloads precede the first write, unless there is a `bootcmd` or a server is down.
         """
-        recurring = [item.state for item in inputs if item.state and not item.state.first_boot_only]
-        if not recurring and any(item.state is None for item in inputs):
-            return Outcome.NOTHING
-        desired = merge_states(recurring)
-        paths = {file.path for file in desired.files}
-        self._keeps_environment = not recurring or addresses.ENVIRONMENT in paths
-        outcome = self._apply(desired, keys)
-        return outcome if any(item.data for item in inputs) else Outcome.NOTHING
+        context = Context(metadata.hostname, metadata.addresses, self._cmdline)
+        provided = [data for data in (metadata.vendor_data, metadata.user_data) if data]
+        was_applied = self._machine.node(str(record.APPLIED)) is not None
+        pending = [data for data in provided if not (was_applied and is_first_boot_only(data))]
+        self._rescue_keys = lambda: self._install_keys(
+            [read(data, context, _refuse_download) for data in pending], keys
+        )
+        fetch = fetch or self._download
+        inputs = [_Input(data, read(data, context, fetch)) for data in pending]
+        findings = [finding for item in inputs for finding in item.parsed.findings]
+        self.report = replace(self.report, findings=tuple(map(str, findings)))
+        first = {
+            item: self._fetched(state, fetch, FIRST_BOOT)
+            for item in inputs
+            if (state := item.parsed.desired) and state.first_boot_only
+        }
+        is_whole = metadata.complete and all(i.parsed.desired and i.parsed.complete for i in inputs)
+        store = replace(keys, prune=keys.prune and is_whole and None not in first.values())
+        recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
+
+        outcomes = [Outcome.APPLIED_EARLIER] * (len(provided) - len(pending))
+        for item in inputs:
+            errors = [str(f) for f in item.parsed.findings if f.level is Level.ERROR]
+            self.fail(errors)
+            if item.parsed.desired is None:
+                outcomes.append(Outcome.REFUSED)
+            elif item not in first:
+                outcomes.append(recurring.degraded() if errors else recurring)
+            elif state := first[item]:
+                outcomes.append(self._apply_first_boot(state, item.data, item is [*first][-1]))
+            else:
+                outcomes.append(Outcome.FAILED)
+        is_rejected = Outcome.REFUSED in outcomes or Outcome.FAILED in outcomes
+        if is_rejected:
+            self._install_keys([item.parsed for item in inputs], keys)
+        if keys != MANUAL:
+            is_lost = not (metadata.complete or metadata.user_data)
+            self._record(is_rejected=is_rejected or is_lost, is_whole=is_whole)
+        self.report = replace(self.report, outcome=record.overall(outcomes))
 
     def run_commands(self) -> None:
-        """Run the queued unit commands and the script, in order.
+        """Run the queued unit commands, the script and `runcmd`, in order.
 
         Call this only when systemd is able to start units.
         """
-        while self._commands:
-            self.fail(perform([self._commands.pop(0)], atomic=False))
+        # The instance ID may have become known only after the config was applied.
+        desired = replace(self._recurring, instance=self._instance)
+        script_plan = scripts.plan(desired, self._machine, early=False)
+        self._note(script_plan.notes)
+        steps: list[Step] = [*self._commands, *script_plan.steps]
+        steps += [Remove(str(record.ADOPTED))] * self._ends_adoption
+        self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
+        for step in steps:
+            if script_plan.steps:
+                self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
+            else:  # a unit command may block for as long as the machine runs
+                self._publish(self.report)
+            if not self._perform([step]):
+                self.report = replace(self.report, outcome=self.report.outcome.degraded())
 
     def fail(self, problems: Iterable[str]) -> None:
         """Log each new problem and add it to the report."""
-        for problem in problems:
+        for problem in map(redact, problems):
             if problem not in self.report.problems:
                 self.report = replace(self.report, problems=(*self.report.problems, problem))
                 self._log(problem)
 
     def _note(self, notes: Iterable[str]) -> None:
-        self.report = replace(self.report, notes=tuple(dict.fromkeys((*self.report.notes, *notes))))
+        self.report = replace(
+            self.report, notes=tuple(dict.fromkeys((*self.report.notes, *map(redact, notes))))
+        )
 
     def _hostname(self, name: str) -> DesiredState:
         """Return the state that sets the platform's hostname, unless the user has set one."""
@@ -191,41 +208,129 @@ class Provisioner:
             return DesiredState()
         return DesiredState(hostname=name, files=(File(PLATFORM_HOSTNAME, f"{name}\n".encode()),))
 
-    def _fetch_remote(self, desired: DesiredState, fetch: Fetch) -> DesiredState | None:
-        """Fetch remote files and SSH keys. Return None if a file cannot be downloaded."""
-        users = tuple(self._with_imported_keys(user, fetch) for user in desired.users)
+    def _download(self, remote: Remote) -> bytes:
+        # Imported lazily: urllib and ssl are large, and most configs download nothing.
+        from services.config import fetching
+
+        return fetching.fetch(remote, max_retry_s=math.inf, progress=self._show_progress)
+
+    def _show_progress(self, text: str) -> None:
+        """Say what provisioning waits for, and let the user log in to find out why."""
+        self._log(text)
+        notes = (*self.report.notes, text)
+        self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS, notes=notes))
+        rescue, self._rescue_keys = self._rescue_keys, lambda: None
+        rescue()
+
+    def _install_keys(self, results: Sequence[ParseResult], store: KeyStore) -> None:
+        """Add the SSH keys of `core` ahead of, or in place of, the rest of their configs."""
+        path = f"{store.directory}/{DEFAULT_USER}"
+        stored = (
+            self._machine.content(path).decode().splitlines() if self._machine.node(path) else ()
+        )
+        if keys := [key for result in results for key in result.keys]:
+            owner = User(DEFAULT_USER, keys=(*stored, *keys))
+            self._apply(DesiredState(users=(owner,)), replace(store, prune=False))
+
+    def _fetched(self, desired: DesiredState, fetch: Fetch, store: KeyStore) -> DesiredState | None:
+        """Fetch remote files and SSH keys. Return None if the config cannot do without them."""
+        users = []
+        for user in desired.users:
+            user, problems = with_imported_keys(user, fetch, self._machine, store)
+            users.append(user)
+            self.fail(problems)
         try:
-            return fetch_remote_content(replace(desired, users=users), fetch)
+            files = nodes.pending_files(desired, self._machine)
+            desired = replace(desired, users=tuple(users), files=files)
+            fetched = downloads.resolve(desired, fetch, self._machine, downloads.memory_limit())
         except ConfigError as error:
             self.fail([error.message])
             return None
+        except (OSError, ValueError) as error:
+            self.fail([f"the config contains an invalid name: {error}"])
+            return None
+        self.fail(fetched.problems)
+        self._note(fetched.notes)
+        return fetched.desired
 
-    def _with_imported_keys(self, user: User, fetch: Fetch) -> User:
-        """Add the keys from `key_urls`. If a download fails, keep the keys of the previous boot."""
-        lines: list[str] = []
-        problems: list[str] = []
-        for url in user.key_urls:
-            try:
-                lines += [
-                    get_str(entry, "key")
-                    for entry in get_list(parse_json(fetch(Remote(url)), problems))
-                ]
-            except ConfigError as error:
-                problems.append(error.message)
-        self.fail(f"keys of {user.name}: {problem}" for problem in problems)
-        stored = f"{EVERY_BOOT.directory}/{user.name}"
-        if problems and self._machine.node(stored):
-            lines += self._machine.content(stored).decode().splitlines()
-        return replace(user, keys=(*user.keys, *valid_keys(lines)[0]))
+    def _apply_recurring(
+        self,
+        inputs: Sequence[_Input],
+        metadata: Metadata,
+        context: Context,
+        fetch: Fetch,
+        store: KeyStore,
+    ) -> Outcome:
+        """Merge and apply the configs that run on every boot.
 
-    def _apply(self, desired: DesiredState, keys: KeyStore) -> Outcome:
+        Without any user data, an empty config is applied. It sets the addresses in
+        /etc/environment and prunes stale SSH keys.
+        """
+        results = [item.parsed for item in inputs]
+        results += [] if metadata.user_data else [read(b"", context, fetch)]
+        states = [r.desired for r in results if r.desired and not r.desired.first_boot_only]
+        desired = replace(merge_states(states), instance=self._instance)
+        replaced = {file.path for file in desired.files if not file.keep_existing}
+        self._keeps_environment = not states or addresses.ENVIRONMENT in replaced
+        if desired.default_user:
+            owner = User(desired.default_user, keys=metadata.keys)
+            desired = replace(desired, users=(*desired.users, owner))
+        known = len(self.report.problems)
+        if early := scripts.plan(desired, self._machine, early=True).steps:
+            self._install_keys(results, store)
+            self._publish(replace(self.report, outcome=Outcome.IN_PROGRESS))
+            self._perform(early)
+        if (fetched := self._fetched(desired, fetch, store)) is None:
+            return Outcome.FAILED
+        outcome = self._apply(fetched, store)
+        if outcome is not Outcome.FAILED and states and store.name != MANUAL.name:
+            self.fail(intent.save(desired, self._root))
+        if outcome is not Outcome.FAILED:
+            self._recurring = DesiredState(scripts=desired.scripts)
+        return outcome.degraded() if len(self.report.problems) > known else outcome
+
+    def _apply_first_boot(self, desired: DesiredState, data: bytes, is_last: bool) -> Outcome:
+        def with_markers(steps: Sequence[Step]) -> Sequence[Step]:
+            return first_boot.with_markers(steps, desired, data, is_last=is_last)
+
+        outcome = self._apply(
+            first_boot.remaining(desired, self._machine), FIRST_BOOT, with_markers
+        )
+        if outcome in (Outcome.APPLIED, Outcome.PARTLY_APPLIED):
+            self.fail(intent.save(desired, self._root))
+        return outcome
+
+    def _record(self, *, is_rejected: bool, is_whole: bool) -> None:
+        """Update the files that tell later boots and the update agent about this run."""
+        steps: list[Step] = [*first_boot.cleanup(self._machine)]
+        if is_rejected:
+            text = b"the config was not applied: see `strakectl config status`\n"
+            steps.append(Write(str(record.FAILED), text, 0o644))
+        elif self._machine.node(str(record.FAILED)):
+            steps.append(Remove(str(record.FAILED)))
+        self._perform(steps)
+        self._ends_adoption = is_whole and self._instance.adopted
+
+    def _perform(self, steps: Iterable[Step]) -> bool:
+        """Perform steps best effort. Return whether all of them succeeded."""
+        failures = perform(steps, atomic=False, root=self._root)
+        self.fail(failures)
+        return not failures
+
+    def _apply(
+        self,
+        desired: DesiredState,
+        keys: KeyStore,
+        adapt: Callable[[Sequence[Step]], Sequence[Step]] = lambda steps: steps,
+    ) -> Outcome:
         """Plan and perform a desired state, and queue its commands."""
         try:
             change_plan = plan(desired, self._machine, keys)
             self.fail(change_plan.refusals)
             if desired.first_boot_only and change_plan.refusals:
                 return Outcome.REFUSED
-            failures = perform(change_plan.steps, atomic=desired.first_boot_only, root=self._root)
+            steps = adapt(change_plan.steps)
+            failures = perform(steps, atomic=desired.first_boot_only, root=self._root)
         except ConfigError as error:
             self.fail([error.message])
             return Outcome.FAILED

@@ -220,4 +220,5 @@ def test_outcomes_are_stored_as_plain_strings(tmp_path: Path) -> None:
         Report(outcome=outcome).save(path)
         stored.append(json.loads(path.read_text())["outcome"])
         assert Report.load(path) == Report(outcome=outcome)
-    assert stored == ["nothing", "applied", "partly applied", "refused", "failed", "earlier"]
+    released = ["nothing", "applied", "partly applied", "refused", "failed", "earlier"]
+    assert stored == [*released, "in progress"]

@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Sequence
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
-from services.config import addresses, userdata
-from services.config.desired import Context, DesiredState, File, Finding, Level, ParseResult, Remote
+from services.config import addresses, downloads, userdata
+from services.config.apply.machine import Machine
+from services.config.desired import (
+    DEFAULT_USER,
+    Context,
+    DesiredState,
+    File,
+    Finding,
+    Frequency,
+    Level,
+    ParseResult,
+    Script,
+    User,
+)
+from services.config.downloads import Fetch
+from services.config.errors import ConfigError
+from services.config.limits import Budget, LimitError
 from services.config.userdata import UNRECOGNISED, Kind, UserData
 
-Fetch = Callable[[Remote], bytes]
+MAX_FINDINGS = 200
+_BOOTCMD = re.compile(r"""(?:^[ \t]*+|[{,] ?)["']?bootcmd["']?[ \t]*+:""", re.MULTILINE)
 
 SCRIPTS = "/run/strake/config/scripts"
 """The directory for scripts, if the user data contains more than one."""
@@ -31,13 +48,35 @@ def read(data: bytes, context: Context, fetch: Fetch, files: Path | None = None)
     allowed.
     """
     user_data = userdata.decode(data)
-    result = _read(user_data, context, fetch, files)
-    return replace(result, findings=(*user_data.findings, *result.findings))
+    try:
+        result = _read(user_data, context, fetch, files, Budget())
+    except LimitError as error:
+        return ParseResult(None, (Finding(Level.ERROR, error.line, error.message),))
+    return replace(result, findings=_abridged((*user_data.findings, *result.findings)))
+
+
+def _abridged(findings: tuple[Finding, ...]) -> tuple[Finding, ...]:
+    """Keep at most `MAX_FINDINGS` findings, and prefer errors."""
+    if len(findings) <= MAX_FINDINGS:
+        return findings
+    ranked = sorted(findings, key=lambda finding: finding.level is not Level.ERROR)
+    omitted = ranked[MAX_FINDINGS:]
+    more = replace(omitted[0], text=f"{len(omitted)} more findings are not shown")
+    return (*sorted(ranked[:MAX_FINDINGS], key=lambda finding: finding.line), more)
 
 
 def is_first_boot_only(data: bytes) -> bool:
     """Return whether the user data is in a format that is applied on the first boot only."""
     return userdata.decode(data).kind in _FIRST_BOOT_KINDS
+
+
+def has_boot_commands(data: bytes) -> bool:
+    """Return whether the user data has a `bootcmd`, which runs only once the network is up."""
+    decoded = userdata.decode(data)
+    return any(
+        part.kind is Kind.CLOUD_CONFIG and _BOOTCMD.search(part.text)
+        for part in (decoded, *decoded.parts)
+    )
 
 
 def validate(data: bytes) -> tuple[Finding, ...]:
@@ -47,7 +86,7 @@ def validate(data: bytes) -> tuple[Finding, ...]:
         # Imported lazily, as in `_read`.
         from services.config import cloudconfig
 
-        return (*user_data.findings, *cloudconfig.validate(user_data.text))
+        return (*user_data.findings, *_abridged(cloudconfig.validate(user_data.text)))
     if user_data.kind in (Kind.BUTANE, Kind.CONTAINER_LINUX_CONFIG, Kind.MULTIPART):
         reason = f"{UNRECOGNISED}: this is {_NAMES[user_data.kind]}"
         return (Finding(Level.ERROR, 1, reason),)
@@ -63,8 +102,10 @@ _NAMES = {
 }
 
 
-def _read(user_data: UserData, context: Context, fetch: Fetch, files: Path | None) -> ParseResult:
-    """Pass decoded user data to the parser for its format."""
+def _read(
+    user_data: UserData, context: Context, fetch: Fetch, files: Path | None, budget: Budget
+) -> ParseResult:
+    """Pass decoded user data to the parser for its format. Raises LimitError."""
     # The parsers are imported lazily: they are large, and a boot rarely needs more than one.
     match user_data.kind:
         case Kind.UNKNOWN:
@@ -72,51 +113,62 @@ def _read(user_data: UserData, context: Context, fetch: Fetch, files: Path | Non
         case Kind.IGNITION:
             from services.config import ignition
 
-            return ignition.read(user_data.text, context, fetch)
+            return ignition.read(user_data.text, context, fetch, budget)
         case Kind.BUTANE | Kind.CONTAINER_LINUX_CONFIG:
             from services.config import butane
 
-            return butane.read(user_data.text, context, fetch, files=files)
+            return butane.read(user_data.text, context, fetch, files=files, budget=budget)
         case Kind.MULTIPART:
-            return _parts(user_data.parts, context, fetch)
+            return _parts(user_data.parts, context, fetch, budget)
         case Kind.CLOUD_CONFIG:
             from services.config import cloudconfig
 
-            return cloudconfig.read(user_data.text, context)
-    return _script(user_data.text, context)
+            return cloudconfig.read(user_data.text, context, budget)
+    return _script(user_data, context)
 
 
-def _script(text: str, context: Context) -> ParseResult:
+def _script(user_data: UserData, context: Context) -> ParseResult:
     """Return the state for a script or for empty user data.
 
     Both set the addresses in /etc/environment, because existing units may read them.
     """
     findings: list[Finding] = []
-    text = addresses.substitute(text, context.addresses, findings)
+    text = addresses.substitute(user_data.text, context.addresses, findings)
     environment = addresses.environment(context.addresses)
-    desired = DesiredState(env_files=(environment,) if environment else (), script=text or None)
-    return ParseResult(desired, tuple(findings))
+    desired = DesiredState(env_files=(environment,) if environment else ())
+    if user_data.frequency is Frequency.BOOT or not text:
+        return ParseResult(replace(desired, script=text or None), tuple(findings))
+    name = "per-instance" if user_data.frequency is Frequency.INSTANCE else "per-once"
+    script = Script(name, user_data.frequency, program=text)
+    return ParseResult(replace(desired, scripts=(script,)), tuple(findings))
 
 
-def _parts(parts: Sequence[UserData], context: Context, fetch: Fetch) -> ParseResult:
+def _parts(
+    parts: Sequence[UserData], context: Context, fetch: Fetch, budget: Budget
+) -> ParseResult:
     """Parse the parts of a multipart message, and merge the valid parts in order."""
     states: list[DesiredState] = []
     findings: list[Finding] = []
     keys: list[str] = []
+    complete = True
     for part in parts:
         findings += part.findings
         if part.kind in _FIRST_BOOT_KINDS:
             reason = f"{_NAMES[part.kind]} cannot be part of a multipart message"
             result = ParseResult(None, (Finding(Level.ERROR, 1, reason),))
         else:
-            result = _read(part, context, fetch, None)
+            result = _read(part, context, fetch, None, budget)
         findings += [
             replace(finding, text=f"{finding.text} ({part.name})") for finding in result.findings
         ]
         keys += result.keys
+        complete = complete and result.desired is not None
         if result.desired:
             states.append(result.desired)
-    return ParseResult(merge_states(states) if states else None, tuple(findings), tuple(keys))
+        elif result.keys:
+            states.append(DesiredState(users=(User(DEFAULT_USER, keys=result.keys),)))
+    desired = merge_states(states) if states else None
+    return ParseResult(desired, tuple(findings), tuple(keys), complete)
 
 
 def merge_states(states: Sequence[DesiredState]) -> DesiredState:
@@ -142,14 +194,11 @@ def merge_states(states: Sequence[DesiredState]) -> DesiredState:
     return DesiredState(**result)
 
 
-def fetch_remote_content(desired: DesiredState, fetch: Fetch) -> DesiredState:
-    """Replace all remote content in a state with its bytes. Errors from `fetch` propagate."""
-
-    def content(item: bytes | Remote) -> bytes:
-        return fetch(item) if isinstance(item, Remote) else item
-
-    def file(item: File) -> File:
-        parts = tuple(map(content, item.append))
-        return replace(item, content=content(item.content), append=parts)
-
-    return replace(desired, files=tuple(map(file, desired.files)))
+def fetch_remote_content(
+    desired: DesiredState, fetch: Fetch, machine: Machine | None = None
+) -> DesiredState:
+    """Replace all remote content with its bytes. Raises ConfigError if any is missing."""
+    fetched = downloads.resolve(desired, fetch, machine)
+    if fetched.problems:
+        raise ConfigError(fetched.problems[0])
+    return fetched.desired

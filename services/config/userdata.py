@@ -14,9 +14,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import lru_cache
+from itertools import islice
 
-from services.config import encodings
-from services.config.desired import Finding, Level
+from services.config import encodings, spaces
+from services.config.desired import Finding, Frequency, Level
+from services.config.limits import MAX_VALUES, Budget, LimitError
 
 UNRECOGNISED = 'must be "#cloud-config" or begin with "#!"'
 """coreos-cloudinit's message for a bad header line. Other programs match on it."""
@@ -45,30 +48,36 @@ class UserData:
     parts: tuple[UserData, ...] = ()
     name: str = ""
     """The name of a MIME part."""
+    frequency: Frequency = Frequency.BOOT
+    """How often a script runs, according to its MIME type."""
 
 
+@lru_cache(maxsize=2)  # a boot asks several times about its user data and its vendor data
 def decode(data: bytes) -> UserData:
     """Decode raw user data and detect its format."""
     notes: list[Finding] = []
+    budget = Budget()
     try:
-        data = encodings.unwrap(data, notes)
-    except encodings.DecodeError as error:
-        return _refused(str(error))
-    if _MIME.match(data):
-        return UserData(Kind.MULTIPART, findings=tuple(notes), parts=tuple(_parts(data)))
-    return _read(data, notes)
-
-
-def _read(data: bytes, notes: list[Finding], expected: Kind | None = None) -> UserData:
-    """Decode a single document. `expected` is the format that its MIME type declares."""
-    try:
-        return _detect_format(encodings.to_text(data, notes), notes, expected)
-    except encodings.DecodeError as error:
+        data = encodings.unwrap(data, notes, budget)
+        if _MIME.match(data):
+            Budget().spend_text(data)
+            return UserData(Kind.MULTIPART, findings=tuple(notes), parts=(*_parts(data, budget),))
+        budget.spend_text(data)
+        text = encodings.to_text(data, notes)
+        del data  # it can be large, and detecting the format may copy the text
+        return _detect_format(text, notes)
+    except (encodings.DecodeError, LimitError) as error:
         return _refused(str(error), error.line)
 
 
-_HEADER = re.compile(r"#+\s*cloud[-_ ]?config(?![-\w])", re.IGNORECASE)
-_KEY = re.compile(r"""^["']?([A-Za-z][\w-]*)["']?[ \t]*:(?=\s|$)""", re.MULTILINE)
+_HEADER = re.compile(
+    r"^[^\S\n]*+#++[^\S\n]*+cloud[-_ ]?config(?![-\w])", re.IGNORECASE | re.MULTILINE
+)
+_KEY = re.compile(r"""^["']?([A-Za-z][\w-]*+)["']?[ \t]*+:(?=\s|$)""", re.MULTILINE)
+_TEMPLATE = re.compile(r"\{[{%#]")
+_FIRST_LINE = re.compile(r"\s*+(.{0,200})")
+_CONTENT = re.compile(r"^[^\S\n]*+(?!---[^\S\n]*+$)[^#\s]", re.MULTILINE)
+_FENCE = re.compile(r"^(?:```|~~~)[\w -]{0,20}$", re.MULTILINE)
 _IGNITION = re.compile(r'"ignition(?:Version)?"\s*:')
 _CLOUD_CONFIG = frozenset(
     "coreos hostname manage_etc_hosts ssh_authorized_keys users write_files"
@@ -89,20 +98,25 @@ _UNSUPPORTED_FORMATS = {
 
 
 def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None) -> UserData:
-    """Detect the format of decoded text."""
-    if not text.strip():
+    """Detect the format of decoded text. `expected` is the format that its MIME type declares."""
+    if not text or text.isspace():
         return UserData(Kind.EMPTY)
-    text = _unindented(text, notes)
-    first = text.lstrip().partition("\n")[0].rstrip()
+    text = _unindented(_with_plain_spaces(text, notes), notes)
+    first = _first_line(text)
     if first.startswith("#!"):
-        kind, text = Kind.SCRIPT, text.lstrip()
-    elif reason := _unsupported_format(first, text):
+        return UserData(Kind.SCRIPT, text.lstrip(), tuple(notes))
+    if fence := _FENCE.search(text):
+        reason = f"found the Markdown code fence {fence[0]}: remove the fences and any text outside"
+        return _refused(reason, text.count("\n", 0, fence.start()) + 1)
+    if reason := _unsupported_format(first, text):
         return _refused(reason)
-    elif header := _header(text):
+    content = _CONTENT.search(text)
+    if header := _HEADER.search(text, 0, content.start() if content else len(text)):
         kind = Kind.CLOUD_CONFIG
-        if text.partition("\n")[0].rstrip() != "#cloud-config":
-            notes.append(encodings.warning(f"{UNRECOGNISED}: line {header} is used as the header"))
-    elif not re.search(r"^\s*[^#\s]", text, re.MULTILINE):
+        if first != "#cloud-config" or not text.startswith(first):
+            line = text.count("\n", 0, header.start()) + 1
+            notes.append(encodings.warning(f"{UNRECOGNISED}: line {line} is used as the header"))
+    elif not content:
         kind, text = Kind.EMPTY, ""
     elif (kind := expected or _kind(text)) is Kind.CLOUD_CONFIG and not expected:
         notes.append(encodings.warning(f"{UNRECOGNISED}: the first line is missing"))
@@ -113,13 +127,34 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
     return UserData(kind, text, tuple(notes))
 
 
+def _first_line(text: str) -> str:
+    """Return the start of the first line that is not blank."""
+    match = _FIRST_LINE.match(text)
+    return match[1].rstrip() if match else ""
+
+
+def _with_plain_spaces(text: str, notes: list[Finding]) -> str:
+    """Replace Unicode spaces in a config's syntax. A script is never changed."""
+    if not spaces.has_odd_spaces(text):
+        return text
+    first = _first_line(text)
+    if first.startswith("#!"):
+        line = spaces.odd_indentation(text)
+    else:
+        text, line = (spaces.repair_json if first.startswith("{") else spaces.repair_yaml)(text)
+    if line:
+        reason = "contains non-ASCII whitespace: replace it with plain spaces"
+        notes.append(encodings.warning(reason, line))
+    return text
+
+
 def _refused(text: str, line: int = 1) -> UserData:
     return UserData(Kind.UNKNOWN, findings=(Finding(Level.ERROR, line, text),))
 
 
 def _unsupported_format(first: str, text: str) -> str:
     """Return an error message if the first line indicates an unsupported format, or else ""."""
-    if first.startswith("## template:") and not re.search(r"\{[{%#]", text):
+    if first.startswith("## template:") and not _TEMPLATE.search(text):
         return ""
     return next(
         (reason for start, reason in _UNSUPPORTED_FORMATS.items() if first.startswith(start)), ""
@@ -128,23 +163,11 @@ def _unsupported_format(first: str, text: str) -> str:
 
 def _unindented(text: str, notes: list[Finding]) -> str:
     """Remove indentation that all lines share, as left by embedding the config in a template."""
-    start = text.lstrip("\n")
-    indent = start[: len(start) - len(start.lstrip(" \t"))]
-    lines = text.split("\n")
-    if not indent or any(line.strip() and not line.startswith(indent) for line in lines):
+    match = re.match(r"\n*+([ \t]{1,200})", text)
+    if not match or re.search(rf"^(?!{match[1]})[^\S\n]*+\S", text, re.MULTILINE):
         return text
     notes.append(encodings.warning("every line is indented: start in the first column"))
-    return "\n".join(line.removeprefix(indent) for line in lines)
-
-
-def _header(text: str) -> int:
-    """Return the line number of the `#cloud-config` header among the leading comments, or 0."""
-    for number, line in enumerate(text.split("\n"), 1):
-        if _HEADER.match(line.strip()):
-            return number
-        if line.strip() not in ("", "---") and not line.lstrip().startswith("#"):
-            break
-    return 0
+    return text.removeprefix(match[1]).replace(f"\n{match[1]}", "\n")
 
 
 def _kind(text: str) -> Kind:
@@ -152,7 +175,7 @@ def _kind(text: str) -> Kind:
     keys = _keys(text)
     if "variant" in keys:
         return Kind.BUTANE
-    if text.lstrip().startswith(("{", "//", "/*", "```")) and _IGNITION.search(text):
+    if _first_line(text).startswith(("{", "//", "/*")) and _IGNITION.search(text):
         return Kind.IGNITION  # even if malformed: the parser reports the position
     if keys & _CLOUD_CONFIG:
         return Kind.CLOUD_CONFIG
@@ -163,37 +186,56 @@ def _kind(text: str) -> Kind:
 
 def _keys(text: str) -> set[str]:
     """Return the top-level keys of a YAML or JSON document."""
-    keys = set(_KEY.findall(text))
-    if text.lstrip().startswith("{"):
-        with suppress(ValueError):
+    keys = {match[1] for match in islice(_KEY.finditer(text), MAX_VALUES)}
+    if _first_line(text).startswith("{") and text.count(",") <= MAX_VALUES:
+        with suppress(ValueError, RecursionError):
             keys = set(json.loads(text))
     return {key.replace("-", "_") for key in keys}
 
 
-_MIME = re.compile(rb"\s*(?:mime-version|content-type: *multipart/\S+).*\n", re.IGNORECASE)
+_MIME = re.compile(rb"\s*+(?:mime-version|content-type: *+multipart/)", re.IGNORECASE)
+_FREQUENCIES = {
+    "text/x-shellscript-per-instance": Frequency.INSTANCE,
+    "text/x-shellscript-per-once": Frequency.MACHINE,
+}
+_UNSUPPORTED_TYPES = {
+    "text/cloud-config-archive": _UNSUPPORTED_FORMATS["#cloud-config-archive"],
+    "text/cloud-config-jsonp": _UNSUPPORTED_FORMATS["#cloud-config-jsonp"],
+    "text/part-handler": _UNSUPPORTED_FORMATS["#part-handler"],
+    "text/upstart-job": "Upstart jobs are not supported: use a systemd unit",
+    "text/x-include-once-url": _UNSUPPORTED_FORMATS["#include"],
+    "text/x-include-url": _UNSUPPORTED_FORMATS["#include"],
+}
+"""The payload of such a part may look like a script or a config, but it means something else."""
 
 
-def _parts(data: bytes) -> Iterator[UserData]:
-    """Yield the parts of a MIME multipart message, as cloud-init's tools create them."""
-    import email  # imported lazily: it is large, and multipart user data is rare
+def _parts(data: bytes, budget: Budget) -> Iterator[UserData]:
+    """Decode the parts of a MIME multipart message. Raises LimitError."""
+    from services.config import mime  # imported lazily: it is large, and multipart data is rare
 
-    message = email.message_from_bytes(data.lstrip())
-    for number, part in enumerate((p for p in message.walk() if not p.is_multipart()), 1):
-        name = part.get_filename() or f"part {number}"
-        is_config = part.get_content_type() == "text/cloud-config"
-        payload = part.get_payload(decode=True)
-        user_data = _part(
-            payload if isinstance(payload, bytes) else b"", Kind.CLOUD_CONFIG if is_config else None
-        )
+    for number, part in enumerate(mime.parts(data), 1):
+        name = part.filename or f"part {number}"
+        if problem := part.problem or _UNSUPPORTED_TYPES.get(part.content_type):
+            user_data = _refused(problem)
+        else:
+            reason = "the closing MIME boundary is missing, so the part may be truncated"
+            notes = [encodings.warning(reason)] if part.unterminated else []
+            user_data = _part(part.payload, part.content_type, notes, budget)
         findings = tuple(
             replace(finding, text=f"{finding.text} ({name})") for finding in user_data.findings
         )
-        yield replace(user_data, name=name, findings=findings)
+        frequency = _FREQUENCIES.get(part.content_type, Frequency.BOOT)
+        yield replace(user_data, name=name, findings=findings, frequency=frequency)
 
 
-def _part(payload: bytes, expected: Kind | None) -> UserData:
-    notes: list[Finding] = []
+def _part(payload: bytes, content_type: str, notes: list[Finding], budget: Budget) -> UserData:
     try:
-        return _read(encodings.unwrap(payload, notes), notes, expected)
+        payload = encodings.unwrap(payload, notes, budget)
+        budget.spend_text(payload)
+        text = encodings.to_text(payload, notes)
     except encodings.DecodeError as error:
-        return _refused(str(error))
+        return _refused(str(error), error.line)
+    if content_type == "text/jinja2" and _TEMPLATE.search(text):
+        return _refused(_UNSUPPORTED_FORMATS["## template:"])
+    is_config = content_type == "text/cloud-config"
+    return _detect_format(text, notes, Kind.CLOUD_CONFIG if is_config else None)

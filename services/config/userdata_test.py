@@ -7,7 +7,7 @@ from email.mime.text import MIMEText
 import pytest
 
 from services.config.desired import Level
-from services.config.encodings import MAX_LENGTH
+from services.config.limits import MAX_BYTES
 from services.config.userdata import Kind, decode
 
 CONFIG = "#cloud-config\nhostname: küche\n"
@@ -127,7 +127,7 @@ def test_a_script_begins_at_its_first_character():
         (b"test", 'must be "#cloud-config" or begin with "#!"'),
         (gzip.compress(PLAIN)[:-12], "truncated"),
         (gzip.compress(PLAIN * 99)[:20] + b"x" * 40, "corrupt"),
-        (gzip.compress(bytes(MAX_LENGTH + 1)), "longer than 64 MiB"),
+        (gzip.compress(bytes(MAX_BYTES + 1)), "longer than 64 MiB"),
         (b"\xfd7zXZ\0\0", "compressed with xz: "),
         (b"PK\x03\x04...", "a ZIP archive: "),
         (b"\x7fELF\x02\x01\x01\0\0", "an executable: "),

@@ -4,33 +4,35 @@ Scalars are not resolved: `off`, `0644` and `1.10` remain strings, and the calle
 according to its schema. Only `!!binary` is decoded. Aliases and merge keys (`<<`) are expanded.
 Duplicate keys are preserved, because the config formats treat them differently.
 
-Errors use libyaml's familiar wording, followed by the likely cause if it is a common one. The size
-limits only guard against memory exhaustion.
+Errors use libyaml's familiar wording, followed by the likely cause if it is a common one. An alias
+counts against the limits as a copy of its value.
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import yaml
 
+from services.config.encodings import from_base64
+from services.config.limits import MAX_BYTES, MAX_DEPTH, Budget, LimitError
 from services.lib.errors import StrakeError
-
-MAX_LENGTH = 64 << 20
-MAX_DEPTH = 100
-MAX_VALUES = 500_000
-"""The maximum number of nodes after alias expansion."""
 
 _Loader = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
-_BINARY = "tag:yaml.org,2002:binary"
-_PLACEHOLDER = re.compile(
-    r"\{\{.*?\}\}|\{%.*?%\}|%%?\w{2,}%%?|\$\{\w+\}|@@?\w+@@?|<%.*?%>|<\w[\w -]*>|__[A-Z]\w*__"
+_STANDARD_TAG = "tag:yaml.org,2002:"
+_BINARY = f"{_STANDARD_TAG}binary"
+_KNOWN_TAGS = frozenset(
+    (None, "!", *(_STANDARD_TAG + name for name in "str int bool float null timestamp".split()))
 )
+_PLACEHOLDER = re.compile(
+    r"\{\{.{0,200}?\}\}|\{%.{0,200}?%\}|%%?\w{2,}+%%?|\$\{\w++\}|@@?\w++@@?|<%.{0,200}?%>"
+    r"|<\w[\w -]*+>|__[A-Z]\w{0,200}__"
+)
+_PLACEHOLDER_RANGE = 4096
 _QUOTED_CHARACTER = re.compile(r"found character '.*' that")
 
 
@@ -52,6 +54,8 @@ class Scalar:
     """Whether the scalar is unquoted. Only then can `off` be a boolean, or an empty value null."""
     data: bytes | None = None
     """The decoded content of a `!!binary` scalar."""
+    tag: str = ""
+    """A tag of another tool, such as `!Ref` or `!vault`. The text is then not the real value."""
 
     @property
     def null(self) -> bool:
@@ -114,34 +118,58 @@ class Document:
 
 def placeholder(text: str) -> str:
     """Return the first unexpanded template placeholder in `text`, such as `{{ name }}`, or ""."""
-    match = _PLACEHOLDER.search(text)
+    match = _PLACEHOLDER.search(text, 0, _PLACEHOLDER_RANGE)
     return match[0] if match else ""
 
 
-def parse(text: str) -> Document:
+def parse(text: str, budget: Budget | None = None) -> Document:
     """Parse the first YAML document in `text`.
 
     Raises:
-        YamlError: the text is not valid YAML, or exceeds a limit.
+        YamlError: the text is not valid YAML, or exceeds a limit and no `budget` was given.
+        LimitError: the text exceeds `budget`.
     """
-    if len(text) > MAX_LENGTH:
-        raise YamlError(1, f"longer than {MAX_LENGTH >> 20} MiB")
+    if len(text) > MAX_BYTES:
+        raise YamlError(1, f"longer than {MAX_BYTES >> 20} MiB")
     try:
-        return _Builder(text).document()
+        return _Builder(text, budget or Budget()).document()
+    except LimitError as error:
+        if budget:
+            raise
+        raise YamlError(error.line, error.message) from error
     except yaml.MarkedYAMLError as error:
         raise _convert_error(error, text) from error
     except yaml.reader.ReaderError as error:
         raise _unreadable(error, text) from error
 
 
+class _Size(NamedTuple):
+    """The size of a node with its aliases expanded."""
+
+    values: int = 1
+    characters: int = 0
+    lines: int = 0
+    depth: int = 0
+
+
+class _Reader:
+    """Hands a text to the parser in pieces. Given the whole text, the parser would copy it."""
+
+    def __init__(self, text: str) -> None:
+        self._text, self._offset = text, 0
+
+    def read(self, size: int = 1 << 16, /) -> str:
+        self._offset += size
+        return self._text[self._offset - size : self._offset]
+
+
 class _Builder:
     """Builds nodes from parser events. It is iterative, because the input controls the depth."""
 
-    def __init__(self, text: str) -> None:
-        self._parser = _Loader(text)
-        self._anchors: dict[str, Node | None] = {}
-        self._sizes: dict[int, int] = {}
-        self._values = 0
+    def __init__(self, text: str, budget: Budget) -> None:
+        self._parser = _Loader(_Reader(text))
+        self._budget = budget
+        self._anchors: dict[str, tuple[Node, _Size] | None] = {}
 
     def document(self) -> Document:
         root: Node = Scalar(1, "")
@@ -158,49 +186,59 @@ class _Builder:
 
     def _tree(self) -> Node:
         """Consume the events of one node and return the node."""
-        open_events: list[tuple[yaml.CollectionStartEvent, int]] = []
-        parts: list[list[Node]] = [[]]
+        starts: list[yaml.CollectionStartEvent] = []
+        parts: list[list[tuple[Node, _Size]]] = [[]]
         while True:
             event = self._parser.get_event()
+            line = _line(event)
             if isinstance(event, yaml.CollectionStartEvent):
-                if len(parts) > MAX_DEPTH:
-                    raise YamlError(_line(event), f"nested deeper than {MAX_DEPTH} levels")
+                self._spend(_Size(depth=1), len(starts), line)
                 if event.anchor:
                     self._anchors[event.anchor] = None
-                open_events.append((event, self._values))
+                starts.append(event)
                 parts.append([])
                 continue
             if isinstance(event, yaml.CollectionEndEvent):
-                start, before = open_events.pop()
-                node = _collection(start, parts.pop())
-                anchor, size = start.anchor, self._values - before + 1
+                start, children = starts.pop(), parts.pop()
+                node = _collection(start, [child for child, _ in children])
+                anchor, size = start.anchor, _total([size for _, size in children])
             elif isinstance(event, yaml.AliasEvent):
-                node = self._alias(event)
-                anchor, size = None, self._sizes[id(node)]
+                anchor, (node, size) = None, self._alias(event)
+                self._spend(size, len(starts), line)
             else:
                 node = _scalar(event)
-                anchor, size = event.anchor, 1
+                anchor, size = event.anchor, _Size(1, len(event.value), event.value.count("\n"))
+                self._budget.values.spend(1, line)
             if anchor:
-                self._anchors[anchor] = node
-                self._sizes[id(node)] = size
-            self._values += 1 if isinstance(event, yaml.CollectionEndEvent) else size
-            if self._values > MAX_VALUES:
-                raise YamlError(_line(event), f"more than {MAX_VALUES} values")
-            parts[-1].append(node)
-            if not open_events:
+                self._anchors[anchor] = node, size
+            parts[-1].append((node, size))
+            if not starts:
                 return node
 
-    def _alias(self, event: yaml.AliasEvent) -> Node:
+    def _spend(self, size: _Size, depth: int, line: int) -> None:
+        if depth + size.depth > MAX_DEPTH:
+            raise LimitError(f"nested deeper than {MAX_DEPTH} levels", line)
+        self._budget.values.spend(size.values, line)
+        self._budget.content.spend(size.characters, line)
+        self._budget.lines.spend(size.lines, line)
+
+    def _alias(self, event: yaml.AliasEvent) -> tuple[Node, _Size]:
         if event.anchor not in self._anchors:
             raise YamlError(
                 _line(event),
                 f"Unknown anchor '{event.anchor}' referenced",
                 "quote a value that begins with *",
             )
-        node = self._anchors[event.anchor]
-        if node is None:
+        anchored = self._anchors[event.anchor]
+        if anchored is None:
             raise YamlError(_line(event), f"anchor '{event.anchor}' value contains itself")
-        return node
+        return anchored
+
+
+def _total(sizes: list[_Size]) -> _Size:
+    """Return the size of a collection whose children have the given sizes."""
+    values, characters, lines, depths = zip(_Size(), *sizes, strict=True)
+    return _Size(sum(values), sum(characters), sum(lines), max(depths) + 1)
 
 
 def _line(event: yaml.Event) -> int:
@@ -210,10 +248,13 @@ def _line(event: yaml.Event) -> int:
 def _scalar(event: yaml.ScalarEvent) -> Scalar:
     line = _line(event)
     if event.tag != _BINARY:
-        return Scalar(line, event.value, plain=not event.style and event.tag in (None, "!"))
+        plain = not event.style and event.tag in (None, "!")
+        return Scalar(
+            line, event.value, plain, tag="" if event.tag in _KNOWN_TAGS else str(event.tag)
+        )
     try:
-        data = base64.b64decode("".join(event.value.split()), validate=True)
-    except (binascii.Error, ValueError) as error:
+        data = from_base64(event.value.encode())
+    except ValueError as error:
         raise YamlError(line, "!!binary value contains invalid base64 data") from error
     return Scalar(line, data.decode("utf-8", "replace"), plain=False, data=data)
 
@@ -273,7 +314,7 @@ def _convert_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
         mark = error.context_mark
     lines = text.split("\n")
     line = min(mark.line + 1 if mark else 1, len(lines))
-    return YamlError(line, problem, _cause(lines[line - 1]))
+    return YamlError(line, problem, _cause(lines[line - 1][:_PLACEHOLDER_RANGE]))
 
 
 def _cause(line: str) -> str:

@@ -136,7 +136,7 @@ def test_limits():
     laughs = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n" + "".join(
         f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]\n" for n in range(1, 12)
     )
-    with pytest.raises(YamlError, match="more than 500000 values") as caught:
+    with pytest.raises(YamlError, match="more than 100000 values") as caught:
         parse(laughs)
     assert caught.value.line == 6
 

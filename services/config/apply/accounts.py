@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, fields, replace
 
+from services.config.apply import privileges
 from services.config.apply.machine import Machine
-from services.config.apply.steps import Remove, Run, Step, Write
+from services.config.apply.steps import MakeDirectory, Remove, Run, Step, Write
 from services.config.desired import DesiredState, Group, User
 
 KEYS = "/var/lib/strake/keys"
@@ -39,20 +41,67 @@ MANUAL = KeyStore("manual")
 def steps(
     desired: DesiredState, machine: Machine, refusals: list[str], store: KeyStore
 ) -> Iterator[Step]:
-    """Yield the steps for groups (including implicitly needed ones), then users, then keys."""
-    planned = {group.name for group in desired.groups}
+    """Yield the steps for groups, users, memberships, passwords, sudo rules and keys."""
+    users = _folded(desired.users)
+    new_groups: set[str] = set()
+    new_users: set[str] = set()
+
+    def exists(name: str) -> bool:
+        return name in new_users or machine.uid(name) is not None
+
     for group in desired.groups:
-        yield from _group_steps(group, machine)
-    for name in _member_groups(desired, machine):
-        if name not in planned and not name.isdigit() and machine.gid(name) is None:
-            planned.add(name)
-            yield Run(("groupadd", "--system", name), undo=("groupdel", name))
-    for user in desired.users:
-        yield from _user_steps(user, machine, first_boot_only=desired.first_boot_only)
-    keys: dict[str, list[str]] = {}
-    for user in desired.users:
-        if user.exists and user.keys:
-            keys.setdefault(user.name, []).extend(user.keys)
+        if group.name not in new_groups:
+            yield from _group_steps(group, machine)
+        if group.exists:
+            new_groups.add(group.name)
+    for user in users:
+        is_new = not exists(user.name)
+        if user.keys_only or (is_new and not user.exists):
+            continue
+        if user.exists and (is_new or desired.first_boot_only):
+            missing = _missing_groups(user, machine, new_groups)
+            if missing and not user.create_groups:
+                refusals.append(f"cannot create {user.name}: no group {missing[0]}")
+                continue
+            yield from (Run(("groupadd", "--system", n), undo=("groupdel", n)) for n in missing)
+            new_groups.update(missing)
+        if is_new:
+            yield from _creation_steps(user, machine, new_groups)
+            new_users.add(user.name)
+        else:
+            yield from _change_steps(user, machine, first_boot_only=desired.first_boot_only)
+    for group in desired.groups:
+        for member in group.members:
+            if exists(member):
+                yield Run(("usermod", "--append", "--groups", group.name, member))
+            else:
+                refusals.append(f"{member} is not added to {group.name}: no such user")
+    users = [user for user in users if user.exists and exists(user.name)]
+    yield from privileges.password_steps(desired, machine, exists, refusals)
+    yield from privileges.sudo_steps(users, machine, store.name, prune=store.prune)
+    yield from _key_steps(users, machine, refusals, store)
+
+
+def _folded(users: Iterable[User]) -> list[User]:
+    """Merge the entries of each user. Lists are concatenated, and otherwise the later value wins."""
+    result: dict[str, User] = {}
+    for user in users:
+        if earlier := result.get(user.name):
+            changes = {}
+            for field in fields(User):
+                old, new = getattr(earlier, field.name), getattr(user, field.name)
+                if new != field.default:
+                    changes[field.name] = (*(old or ()), *new) if isinstance(new, tuple) else new
+            changes["keys_only"] = earlier.keys_only or user.keys_only
+            user = replace(earlier, **changes)
+        result[user.name] = user
+    return list(result.values())
+
+
+def _key_steps(
+    users: Sequence[User], machine: Machine, refusals: list[str], store: KeyStore
+) -> Iterator[Step]:
+    keys = {user.name: user.keys for user in users if user.keys}
     directory = store.directory
     for name, lines in keys.items():
         content = "".join(f"{line}\n" for line in dict.fromkeys(lines)).encode()
@@ -67,18 +116,14 @@ def steps(
                 yield Remove(f"{directory}/{name}")
 
 
-def _member_groups(desired: DesiredState, machine: Machine) -> Iterator[str]:
-    """Yield the groups that the configured users belong to, without duplicates."""
-    seen = {
-        user.name for user in desired.users if user.create_user_group and not user.primary_group
-    }
-    for user in desired.users:
-        if not desired.first_boot_only and machine.uid(user.name) is not None:
-            continue
-        for name in (*filter(None, [user.primary_group]), *user.groups):
-            if user.exists and name not in seen:
-                seen.add(name)
-                yield name
+def _missing_groups(user: User, machine: Machine, new_groups: set[str]) -> list[str]:
+    """Return the groups that a user is to belong to, but that do not exist yet."""
+    names = dict.fromkeys(filter(None, (user.primary_group, *user.groups)))
+    return [
+        name
+        for name in names
+        if name not in new_groups and not name.isdigit() and machine.gid(name) is None
+    ]
 
 
 def _group_steps(group: Group, machine: Machine) -> Iterator[Step]:
@@ -99,30 +144,35 @@ def _group_steps(group: Group, machine: Machine) -> Iterator[Step]:
         yield Run((*argv, group.name), secret=group.password is not None, undo=undo)
 
 
-def _user_steps(user: User, machine: Machine, *, first_boot_only: bool) -> Iterator[Step]:
-    existing = machine.uid(user.name)
-    if not user.exists:
-        if existing is not None:
-            yield Run(("userdel", user.name))
-        return
-    if existing is not None and not first_boot_only:
-        # As in coreos-cloudinit, only the password of an existing user is changed.
-        if user.password is not None:
-            yield Run(("usermod", "--password", user.password, user.name), secret=True)
-        return
-    if existing is None and not user.primary_group and machine.gid(user.name) is not None:
+def _creation_steps(user: User, machine: Machine, new_groups: set[str]) -> Iterator[Step]:
+    if not user.primary_group and (user.name in new_groups or machine.gid(user.name) is not None):
         user = replace(user, primary_group=user.name)  # useradd fails if the group exists
-    options = _options(user, existing)
-    if existing is None:
-        home = () if machine.node(user.home or f"/home/{user.name}") else ("--remove",)
-        undo = ("userdel", *home, user.name)
-        yield Run(("useradd", *options, user.name), secret=True, undo=undo)
-        if "sudo" in (user.primary_group, *user.groups):
-            # As on CoreOS, sudo needs no password. This file grants no rights; the group does. sudo
-            # ignores file names that contain a dot.
-            path = f"/etc/sudoers.d/00-{user.name.replace('.', '+')}"
-            yield Write(path, f'Defaults:"{user.name}" !authenticate\n'.encode(), 0o440)
-    elif options:
+    elif not user.primary_group and user.create_user_group:
+        new_groups.add(user.name)
+    home = () if machine.node(user.home or f"/home/{user.name}") else ("--remove",)
+    undo = ("userdel", *home, user.name)
+    yield Run(("useradd", *_options(user, None), user.name), secret=True, undo=undo)
+    if "sudo" in (user.primary_group, *user.groups) and user.sudo_rules is None:
+        # As on CoreOS, sudo needs no password. This file grants no rights; the group does.
+        path = f"{privileges.SUDOERS}/00-{privileges.sudoers_name(user.name)}"
+        yield Write(path, f'Defaults:"{user.name}" !authenticate\n'.encode(), 0o440)
+
+
+def _change_steps(user: User, machine: Machine, *, first_boot_only: bool) -> Iterator[Step]:
+    """Change an existing user. Ignition changes every field, and a cloud-config only the login."""
+    if not user.exists:
+        yield Run(("userdel", "--remove", user.name))
+        return
+    if not first_boot_only:
+        user = User(
+            user.name, user.password, expires=user.expires, inactive_days=user.inactive_days
+        )
+    options = _options(user, machine.uid(user.name))
+    if user.home and machine.node(user.home) is None:  # usermod fails if the new home exists
+        options.append("--move-home")
+        if machine.node(parent := posixpath.dirname(user.home.rstrip("/"))) is None:
+            yield MakeDirectory(parent)
+    if options:
         yield Run(("usermod", *options, user.name), secret=True)
 
 
@@ -135,17 +185,14 @@ def _options(user: User, existing: int | None) -> list[str]:
         ("--comment", user.comment),
         ("--home", user.home),
         ("--gid", user.primary_group),
+        ("--groups", ",".join(dict.fromkeys(user.groups)) or None),
         ("--shell", shell),
+        ("--expiredate", user.expires),
+        ("--inactive", None if user.inactive_days is None else str(user.inactive_days)),
         ("--password", user.password if user.password is not None or existing is not None else "*"),
     ):
         if value is not None:
             options += [option, value]
-    if user.groups:
-        options += [
-            "--groups",
-            ",".join(user.groups),
-            *(["--append"] if existing is not None else []),
-        ]
     if existing is not None:
         return options
     options.append("--create-home" if user.create_home else "--no-create-home")

@@ -45,7 +45,7 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
         else:
             before += format_steps(filesystem, machine.volume(filesystem.device), refusals)
     for filesystem in sorted(desired.filesystems, key=lambda entry: entry.path):
-        if filesystem.path and filesystem.kind != "swap":
+        if filesystem.path and filesystem.kind not in ("none", "swap"):
             options = (
                 ("--options", ",".join(filesystem.mount_options))
                 if filesystem.mount_options
@@ -93,7 +93,10 @@ def _partitions(disk: Disk, volume: Volume, refusals: list[str]) -> Iterator[Ste
         else:
             hint = "set `wipe_partition_entry` to replace it"
             refusals.append(f"partition {number} of {disk.device} does not match; {hint}")
-    if disk.wipe or (create and not volume.table):
+    if create and volume.kind and not (volume.table or disk.wipe):
+        hint = "set `wipe_table` to replace it with partitions"
+        refusals.append(f"{disk.device} contains {volume.kind} {volume.label!r}; {hint}")
+    elif disk.wipe or (create and not volume.table):
         script = "label: gpt\n" + "".join(create)
         steps.append(Run((*sfdisk, "--wipe", "always", disk.device), stdin=script))
     elif create:
@@ -155,18 +158,19 @@ def format_steps(
         reason = "is on the system disk" if volume else "does not exist on this machine"
         refusals.append(f"{filesystem.device} {reason}")
         return
-    same = (
-        volume.kind == filesystem.kind
-        and filesystem.label in (None, volume.label)
-        and filesystem.uuid in (None, volume.uuid)
-    )
-    if same and not filesystem.wipe:
+    if filesystem.wipe:
+        yield Run(("wipefs", "--all", "--quiet", filesystem.device))
+    elif volume.kind == filesystem.kind and not _mismatch(filesystem, volume):
         return
-    if volume.kind and not filesystem.wipe:
-        refusals.append(
-            f"{filesystem.device} contains {volume.kind} {volume.label!r}; "
-            "set `wipe_filesystem` to replace it"
-        )
+    elif volume.kind or (volume.partitions and filesystem.kind != "none"):
+        found = f"{volume.kind} {volume.label!r}" if volume.kind else "partitions"
+        advice = "set `wipe_filesystem` to replace it"
+        if volume.kind == filesystem.kind:
+            found += f", {_mismatch(filesystem, volume)}"
+            advice = "correct the config to keep its data, or set `wipe_filesystem` to erase it"
+        refusals.append(f"{filesystem.device} contains {found}; {advice}")
+        return
+    if filesystem.kind == "none":
         return
     program, label, uuid, flags = {
         "ext4": ("mkfs.ext4", "-L", "-U", ("-q", "-F")),
@@ -177,8 +181,20 @@ def format_steps(
     if filesystem.label:
         argv += [label, filesystem.label]
     if filesystem.uuid:
-        argv += [
-            uuid,
-            filesystem.uuid.replace("-", "") if filesystem.kind == "vfat" else filesystem.uuid,
-        ]
+        argv += [uuid, _canonical_uuid(filesystem.kind, filesystem.uuid)]
     yield Run((*argv, filesystem.device))
+
+
+def _mismatch(filesystem: Filesystem, volume: Volume) -> str:
+    """Return how a filesystem of the right type differs from the config, or ""."""
+    if filesystem.label not in (None, volume.label):
+        return f"but the config has the label {filesystem.label!r}"
+    wanted = _canonical_uuid(volume.kind, filesystem.uuid or volume.uuid)
+    if wanted != _canonical_uuid(volume.kind, volume.uuid):
+        return f"whose UUID is {volume.uuid} and not {filesystem.uuid}"
+    return ""
+
+
+def _canonical_uuid(kind: str, uuid: str) -> str:
+    """Ignore case, and the dash in a FAT volume ID, which blkid prints and mkfs.vfat rejects."""
+    return (uuid.replace("-", "") if kind == "vfat" else uuid).lower()

@@ -6,6 +6,7 @@ import grp
 import json
 import os
 import pwd
+import re
 import stat
 import subprocess
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/syst
 SYSTEM = "/usr"
 DEVICE_TIMEOUT_S = 90
 """The wait for a block device. udev may still be running, and clouds attach volumes late."""
+_AMBIVALENT = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +136,7 @@ class LocalMachine:
             _output("udevadm", "wait", f"--timeout={self._device_timeout}", device)
         if not os.path.exists(device):
             return None
-        tags = _output("blkid", "-p", "-o", "export", device)
-        fields = dict(line.split("=", 1) for line in tags.splitlines() if "=" in line)
+        fields = _probe(device)
         table = json.loads(_output("sfdisk", "--json", device) or "{}").get("partitiontable", {})
         return Volume(
             kind=fields.get("TYPE", ""),
@@ -149,6 +150,16 @@ class LocalMachine:
 
     def _resolve(self, path: str) -> Path:
         return self._root / path.lstrip("/")
+
+
+def _probe(device: str) -> dict[str, str]:
+    """Return blkid's tags. A device with conflicting signatures must not pass for an empty one."""
+    argv = ("blkid", "-p", "-d", "-o", "export", device)
+    process = subprocess.run(argv, capture_output=True, text=True, errors="replace", check=False)
+    if process.returncode == _AMBIVALENT:
+        return {"TYPE": "several filesystem signatures"}
+    lines = re.sub(r"\\(.)", r"\1", process.stdout).splitlines()  # blkid escapes spaces in labels
+    return dict(line.split("=", 1) for line in lines if "=" in line)
 
 
 def _is_on_system_disk(device: str) -> bool:

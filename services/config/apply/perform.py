@@ -10,17 +10,23 @@ import stat
 import subprocess
 from collections.abc import Iterable
 from contextlib import ExitStack, suppress
+from itertools import takewhile
 from pathlib import Path
 
-from services.config.apply import disks
+from services.config.apply import disks, scripts
 from services.config.apply.machine import DEVICE_TIMEOUT_S, LocalMachine
+from services.config.apply.record import APPLIED
 from services.config.apply.steps import (
+    Commit,
     EnsureFilesystem,
     MakeDirectory,
     MakeLink,
+    Mark,
+    Marker,
     Owner,
     Remove,
     Run,
+    RunScript,
     SetHostname,
     Step,
     Write,
@@ -29,13 +35,14 @@ from services.config.errors import ConfigError
 from services.lib import files
 
 HOSTNAME = Path("/etc/hostname")
+_ROOT = Owner()
 
 
 def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> tuple[str, ...]:
     """Execute steps in order, and return a message for each failure.
 
     With `atomic`, the first failure stops the run, and files, mounts and new accounts are rolled
-    back. Otherwise the remaining steps still run.
+    back. Otherwise, and once the config is marked as applied, the remaining steps still run.
 
     Raises:
         ConfigError: a step failed and `atomic` is set.
@@ -44,8 +51,13 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
     with ExitStack() as undo:
         for step in steps:
             try:
-                _execute(step, root, undo)
-            except (OSError, LookupError, ConfigError) as error:
+                if isinstance(step, RunScript):
+                    failures += _run_script(step, root)
+                else:
+                    _execute(step, root, undo if atomic else None)
+                if isinstance(step, Commit) and step.path == str(APPLIED):
+                    atomic = False
+            except (OSError, LookupError, ValueError, OverflowError, ConfigError) as error:
                 reason = error.message if isinstance(error, ConfigError) else _reason(error)
                 text = f"cannot {step}: {reason}"
                 if atomic and not (isinstance(step, Run) and not step.critical):
@@ -58,19 +70,23 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
 def _reason(error: Exception) -> str:
     if isinstance(error, OSError):
         return (error.strerror or str(error)).lower()
-    return f"{error.args[0]} does not exist"
+    if isinstance(error, LookupError):
+        return f"{error.args[0]} does not exist"
+    return str(error)
 
 
-def _execute(step: Step, root: Path, undo: ExitStack) -> None:
+def _execute(step: Step, root: Path, undo: ExitStack | None) -> None:
     match step:
         case Write():
             _write(step, root / step.path.lstrip("/"), undo)
+            _mark(step.marker, root)
+        case Mark():
+            _mark(step.marker, root)
+        case Commit():
+            _commit(step, root)
         case MakeDirectory():
             path = root / step.path.lstrip("/")
-            _make_parents(path.parent, undo)
-            if not path.is_dir():
-                path.mkdir(0o755)
-                undo.callback(_remove_if_empty, path)
+            _make_parents(path, undo)
             if step.mode is not None:
                 path.chmod(step.mode)
             _chown(path, step.owner)
@@ -78,7 +94,7 @@ def _execute(step: Step, root: Path, undo: ExitStack) -> None:
             _link(step, root, undo)
         case Remove():
             path = root / step.path.lstrip("/")
-            undo.callback(_restore, path, *_snapshot(path))
+            _remember(path, undo)
             path.unlink()
         case SetHostname():
             _write(
@@ -88,10 +104,45 @@ def _execute(step: Step, root: Path, undo: ExitStack) -> None:
                 socket.sethostname(step.name)
         case Run():
             _run(step)
-            if step.undo:
+            _mark(step.marker, root)
+            if undo and step.undo:
                 undo.callback(subprocess.run, step.undo, capture_output=True, check=False)
         case EnsureFilesystem():
             _ensure_filesystem(step)
+
+
+def _mark(marker: Marker | None, root: Path) -> None:
+    """Write a marker. Only root can read it, because it may be a digest of a password."""
+    if marker:
+        _write(Write(marker.path, marker.content, 0o600), root / marker.path.lstrip("/"), None)
+
+
+def _commit(step: Commit, root: Path) -> None:
+    staged, path = (root / name.lstrip("/") for name in (step.staged, step.path))
+    if root == Path("/"):
+        _run(Run(("sync", "--file-system", "/etc", str(path.parent))))
+    staged.replace(path)
+    files.sync_directory(path.parent)
+
+
+def _run_script(step: RunScript, root: Path) -> list[str]:
+    """Run a script. The result of one that runs only once is kept for later boots."""
+    from services.config.apply import shell  # imported lazily: most configs have no such script
+
+    if step.marker is None:
+        return shell.run(step, root)
+    outcome = root / scripts.failure_path(step.marker.path).lstrip("/")
+    _make_parents(outcome.parent, None)
+    files.write(outcome, f"{step.script.name} was interrupted before its end\n".encode())
+    _mark(step.marker, root)
+    failures = shell.run(step, root)
+    with suppress(OSError):  # the script may have filled the disk; its failures count for more
+        if failures:
+            files.write(outcome, "".join(f"{line}\n" for line in failures).encode())
+        else:
+            outcome.unlink()
+            files.sync_directory(outcome.parent)
+    return failures
 
 
 def _ensure_filesystem(step: EnsureFilesystem) -> None:
@@ -112,30 +163,42 @@ def _run(step: Run) -> None:
         raise ConfigError(" ".join(lines[-2:]) or f"exit status {process.returncode}")
 
 
-def _write(step: Write, path: Path, undo: ExitStack) -> None:
+def _write(step: Write, path: Path, undo: ExitStack | None) -> None:
     """Write a file atomically, through a temporary file and a rename."""
-    _make_parents(path.parent, undo)
+    ids = _owner_ids(step.owner)
+    if step.validate:
+        _validate(step)
+    _make_parents(path.parent, undo, step.owner if step.own_parents else _ROOT)
+    if step.append and path.is_symlink():
+        raise ConfigError("it is not a regular file, so its content cannot be kept")
     previous = path.lstat() if path.exists() and not path.is_symlink() else None
     if previous and step.exclusive and path.read_bytes() != step.content:
         raise ConfigError("the file exists and `overwrite` is not set")
-    content = path.read_bytes() + step.content if previous and step.append else step.content
-    undo.callback(_restore, path, *_snapshot(path))
+    kept = path.read_bytes() if previous and step.append else b""
+    content = kept if step.resumed and kept.endswith(step.content) else kept + step.content
+    _remember(path, undo)
     default_mode = stat.S_IMODE(previous.st_mode) if previous else 0o644
     with files.atomic_writer(path, mode=default_mode if step.mode is None else step.mode) as file:
         if previous:
             os.fchown(file.fileno(), previous.st_uid, previous.st_gid)
         if step.owner.user or step.owner.group:
-            os.fchown(file.fileno(), *_owner_ids(step.owner))
+            os.fchown(file.fileno(), *ids)
         file.write(content)
         if step.mode is not None:
             file.flush()
             os.fchmod(file.fileno(), step.mode)  # chown and write clear the set-user-ID bit
 
 
-def _link(step: MakeLink, root: Path, undo: ExitStack) -> None:
+def _validate(step: Write) -> None:
+    process = subprocess.run(step.validate, input=step.content, capture_output=True, check=False)
+    if process.returncode:
+        raise ConfigError(f"{step.validate[0]} finds a syntax error in it")
+
+
+def _link(step: MakeLink, root: Path, undo: ExitStack | None) -> None:
     path = root / step.path.lstrip("/")
     _make_parents(path.parent, undo)
-    undo.callback(_restore, path, *_snapshot(path))
+    _remember(path, undo)
     if path.is_symlink() or path.exists():
         path.unlink()
     if step.hard:
@@ -145,11 +208,14 @@ def _link(step: MakeLink, root: Path, undo: ExitStack) -> None:
         _chown(path, step.owner)
 
 
-def _make_parents(path: Path, undo: ExitStack) -> None:
-    if not path.is_dir():
-        _make_parents(path.parent, undo)
-        path.mkdir(0o755)
-        undo.callback(_remove_if_empty, path)
+def _make_parents(path: Path, undo: ExitStack | None, owner: Owner = _ROOT) -> None:
+    """Create a directory and its missing parents, durably."""
+    for directory in reversed([*takewhile(lambda p: not p.is_dir(), (path, *path.parents))]):
+        directory.mkdir(0o755)
+        if undo:
+            undo.callback(_remove_if_empty, directory)
+        _chown(directory, owner)
+        files.sync_directory(directory.parent)
 
 
 def _chown(path: Path, owner: Owner) -> None:
@@ -174,6 +240,11 @@ def _owner_ids(owner: Owner) -> tuple[int, int]:
     return uid, gid
 
 
+def _remember(path: Path, undo: ExitStack | None) -> None:
+    if undo:
+        undo.callback(_restore, path, *_snapshot(path))
+
+
 def _snapshot(path: Path) -> tuple[bytes | str | None, os.stat_result | None]:
     """Return a file's content and status, a symlink's target, or None, for `_restore`."""
     if path.is_symlink():
@@ -184,13 +255,18 @@ def _snapshot(path: Path) -> tuple[bytes | str | None, os.stat_result | None]:
 
 
 def _restore(path: Path, previous: bytes | str | None, status: os.stat_result | None) -> None:
-    path.unlink(missing_ok=True)
-    if isinstance(previous, str):
-        path.symlink_to(previous)
-    elif previous is not None and status is not None:
-        path.write_bytes(previous)
-        os.chown(path, status.st_uid, status.st_gid)
-        path.chmod(stat.S_IMODE(status.st_mode))
+    """Undo a change. If that fails, as on a full disk, the file keeps a whole version."""
+    with suppress(OSError):
+        if isinstance(previous, bytes) and status is not None:
+            with files.atomic_writer(path, mode=0o600) as file:
+                file.write(previous)
+                file.flush()
+                os.fchown(file.fileno(), status.st_uid, status.st_gid)
+                os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
+            return
+        path.unlink(missing_ok=True)
+        if isinstance(previous, str):
+            path.symlink_to(previous)
 
 
 def _remove_if_empty(path: Path) -> None:

@@ -319,7 +319,7 @@ def test_password_hashes_are_not_logged() -> None:
 def test_a_script_runs_as_a_unit_whose_failure_stays_visible() -> None:
     found = plan(DesiredState(script="#!/bin/sh\n"), FakeMachine({}))
     argv = found.commands[-1].argv
-    assert found.steps == (Write(argv[-1], b"#!/bin/sh\n", 0o700),)
+    assert found.steps[-1] == Write(argv[-1], b"#!/bin/sh\n", 0o700)
     assert argv[0] == "systemd-run"
     assert "--collect" not in argv
 

@@ -4,17 +4,27 @@ from __future__ import annotations
 
 import hashlib
 import json
-from dataclasses import asdict, dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
+from services.config.apply import once
 from services.lib import files
 
 APPLIED = Path("/var/lib/strake/config/applied.json")
 """The marker that records that a first-boot config has been applied."""
 
+ADOPTED = Path("/var/lib/strake/config/adopted")
+"""Exists from an update to the first release with `runcmd` until the user data has been seen."""
+
 REPORT = Path("/run/strake/config/report.json")
+SCRIPT_FAILED = REPORT.with_name("script-failed")
+"""Written by `user-script.service`, which can outlive provisioning."""
+
+FAILED = Path("/run/strake/config-failed")
+"""Exists while a config is rejected. The update agent then holds automatic reboots."""
 
 
 class Outcome(StrEnum):
@@ -30,6 +40,21 @@ class Outcome(StrEnum):
     """A download or a step failed."""
     APPLIED_EARLIER = "earlier"
     """A first-boot config was skipped, because one was applied on an earlier boot."""
+    IN_PROGRESS = "in progress"
+    """Provisioning waits for a server or for a command."""
+
+    def degraded(self) -> Outcome:
+        """Return the outcome after a later step has failed."""
+        return self if self in (Outcome.REFUSED, Outcome.FAILED) else Outcome.PARTLY_APPLIED
+
+
+def overall(outcomes: Sequence[Outcome]) -> Outcome:
+    """Combine the outcomes of the vendor data and the user data, of which the last counts most."""
+    if not outcomes:
+        return Outcome.NOTHING
+    if set(outcomes) <= {Outcome.APPLIED, Outcome.APPLIED_EARLIER}:
+        return Outcome.APPLIED_EARLIER if Outcome.APPLIED_EARLIER in outcomes else Outcome.APPLIED
+    return outcomes[-1].degraded()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +88,11 @@ class Report:
             name: tuple(value) if isinstance(value, list) else value for name, value in raw.items()
         }
         values["outcome"] = Outcome(values.get("outcome", Outcome.NOTHING))
-        return cls(**values)
+        report = cls(**values)
+        if (failure := path.with_name(SCRIPT_FAILED.name)).exists():
+            problems = (*report.problems, failure.read_text().strip())
+            return replace(report, outcome=report.outcome.degraded(), problems=problems)
+        return report
 
 
 def digest(data: bytes) -> str:
@@ -71,12 +100,25 @@ def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
-def was_applied(path: Path = APPLIED) -> bool:
-    """Return whether a first-boot config has been applied to this machine."""
-    return path.exists()
+def applied_content(data: bytes) -> bytes:
+    """Return the content of the marker for a first-boot config."""
+    return (json.dumps({"sha256": digest(data)}) + "\n").encode()
 
 
-def mark_applied(data: bytes, path: Path = APPLIED) -> None:
-    """Write the marker, so that first-boot configs are ignored from now on."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    files.write(path, (json.dumps({"sha256": digest(data)}) + "\n").encode())
+def note_adoption(root: Path = Path("/")) -> None:
+    """Record it if a release without `runcmd` has provisioned this machine. Raises OSError.
+
+    Such a release left no marker, only the service's state directory. systemd creates that just
+    after the runtime directory, so it is older only if it is from an earlier boot. Call this before
+    anything is written to either.
+    """
+    markers, state, runtime, adopted = (
+        root / str(path).lstrip("/")
+        for path in (once.DIRECTORY, APPLIED.parent, REPORT.parent, ADOPTED)
+    )
+    if markers.exists() or not (state.exists() and runtime.exists()):
+        return
+    if state.stat().st_mtime < runtime.stat().st_mtime - 1 and not (state / APPLIED.name).exists():
+        files.write(adopted, b"")
+    markers.mkdir()
+    files.sync_directory(state)

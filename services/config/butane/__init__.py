@@ -22,6 +22,7 @@ from services.config.ignition import rules, values
 from services.config.ignition.fetcher import Fetch
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import SchemaFilter, Version, ordered
+from services.config.limits import Budget, LimitError
 from services.lib.errors import StrakeError
 
 Tree = Mapping[str, Any]
@@ -59,6 +60,7 @@ def read(
     *,
     files: File | None = None,
     strict: bool = False,
+    budget: Budget | None = None,
 ) -> ParseResult:
     """Parse a Butane config into a desired state and findings.
 
@@ -66,9 +68,13 @@ def read(
         fetch: downloads referenced configs, as in `ignition.read`.
         files: the directory for `local` files, or None if they are not allowed.
         strict: treat warnings as errors.
+
+    Raises:
+        LimitError: the config and its references exceed `budget`.
     """
-    config, report = _translate(text, files, compress=False)
-    result = ignition.read_tree(config.tree, config.version, config.report, context, fetch)
+    budget = budget or Budget()
+    config, report = _translate(text, files, budget, compress=False)
+    result = ignition.read_tree(config.tree, config.version, config.report, context, fetch, budget)
     if strict and result.findings and result.desired:
         report.error((), "config produced warnings, which are errors in strict mode")
         return ParseResult(None, report.findings, ignition.core_keys(config.tree))
@@ -81,9 +87,14 @@ def translate(text: str, files: File | None) -> tuple[str, tuple[Finding, ...]]:
     Return the JSON and the findings. The JSON is "" if the config has an error. Features that this
     image does not support are not errors here, because other distributions support them.
     """
-    config, report = _translate(text, files, compress=True)
-    if not report.failed:
-        rules.check(config.tree, config.version, config.report)
+    budget = Budget()
+    try:
+        config, report = _translate(text, files, budget, compress=True)
+        if not report.failed:
+            rules.check_size(config.tree, Budget(), config.report)
+            rules.check(config.tree, config.version, config.report)
+    except LimitError as error:
+        return "", (Finding(Level.ERROR, error.line, error.message),)
     if report.failed:
         return "", report.findings
     tree = ordered(config.tree)
@@ -98,10 +109,12 @@ def to_ignition(text: str, files: File | None) -> str:
     return output
 
 
-def _translate(text: str, files: File | None, *, compress: bool) -> tuple[_Config, Report]:
+def _translate(
+    text: str, files: File | None, budget: Budget, *, compress: bool
+) -> tuple[_Config, Report]:
     """Translate a Butane config to an Ignition tree, which is partial if there are errors."""
     try:
-        parsed = Document(text)
+        parsed = Document(text, budget)
     except yamltext.YamlError as error:
         report = Report(lambda _: 1)
         message = f"{error.message}: {error.hint}" if error.hint else error.message
@@ -118,7 +131,7 @@ def _translate(text: str, files: File | None, *, compress: bool) -> tuple[_Confi
     # Discard schema findings if the version is unknown, because they may be wrong.
     notes = Report(report.lines) if report.failed else report
     schema_filter = SchemaFilter(
-        spec, version, notes, document.scalar, lambda since: _name(variant, since)
+        spec, version, notes, budget, document.scalar, lambda since: _name(variant, since)
     )
     filtered = (
         schema_filter.apply(parsed.tree, "Config", ()) if isinstance(parsed.tree, dict) else {}
@@ -132,7 +145,7 @@ def _translate(text: str, files: File | None, *, compress: bool) -> tuple[_Confi
     if report.failed:
         return _Config(tree, version, report), report
     _check_modes(tree, report)
-    result = DesugaredConfig(tree, version, files, report, compress=compress)
+    result = DesugaredConfig(tree, version, files, report, budget, compress=compress)
     return _Config(result.tree, version, report.remapped(result.origins)), report
 
 

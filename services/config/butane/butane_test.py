@@ -6,7 +6,7 @@ import pytest
 
 from services.config import butane
 from services.config.butane import ButaneError
-from services.config.desired import Context, Directory, File, Link, Remote, Unit
+from services.config.desired import Context, Directory, File, Link, Remote, Transport, Unit
 from services.config.ignition.testkit import KEY, errors, warnings
 
 HEADER = "variant: strake\nversion: 1.0.0\n"
@@ -82,7 +82,11 @@ systemd:
     assert state.users[0].keys == (KEY,) and not state.users[0].create_home
     assert state.files[:2] == (
         File("/etc/hostname", b"node-1", 0o600),
-        File("/opt/tool", Remote("https://example.org/tool"), overwrite=False),
+        File(
+            "/opt/tool",
+            Remote("https://example.org/tool", transport=Transport(retry_s=None)),
+            overwrite=False,
+        ),
     )
     assert state.directories == (Directory("/opt/a", 0o750, "core"),)
     assert state.links == (Link("/etc/localtime", "../usr/share/zoneinfo/UTC"),)

@@ -8,8 +8,10 @@ from typing import Any
 from services.config import yamltext
 from services.config.ignition.jsontext import replace_surrogates
 from services.config.ignition.report import Path
+from services.config.limits import Budget
 
 _NUMBER = re.compile(r"([-+]?)(0x[0-9a-fA-F]+|0o?[0-7]+|0b[01]+|[1-9]\d*|0)", re.ASCII)
+_MAX_DIGITS = 40
 _BOOLEANS = {
     **dict.fromkeys(
         ("true", "True", "TRUE", "yes", "Yes", "YES", "on", "On", "ON", "y", "Y"), True
@@ -23,13 +25,14 @@ _BOOLEANS = {
 class Document:
     """A parsed YAML document. `tree` is its content, and `duplicates` lists duplicate keys."""
 
-    def __init__(self, text: str) -> None:
-        """Parse `text`. Raises yamltext.YamlError."""
+    def __init__(self, text: str, budget: Budget) -> None:
+        """Parse `text`. Raises yamltext.YamlError or LimitError."""
         self._lines: dict[Path, int] = {}
         self.duplicates: list[Path] = []
-        parsed = yamltext.parse(text)
+        parsed = yamltext.parse(text, budget)
         self.next_line = parsed.next_line
         self.tree = self._plain(parsed.root, ())
+        budget.unknown_keys.spend(len(self.duplicates))
 
     def line(self, path: Path) -> int:
         """Return the line of the value at `path`, or of its nearest existing ancestor."""
@@ -56,7 +59,7 @@ class Document:
 
 def scalar(value: Any, kind: str) -> Any:
     """Convert a scalar to `kind` ("str", "int" or "bool"). Return None if that is not possible."""
-    if not isinstance(value, yamltext.Scalar):
+    if not isinstance(value, yamltext.Scalar) or value.tag:
         return None
     if kind == "str" and value.data is not None:
         return value.data.decode("utf-8", "surrogateescape")
@@ -70,7 +73,7 @@ def scalar(value: Any, kind: str) -> Any:
 def parse_int(text: str) -> int | None:
     """Parse a YAML 1.1 integer, in which 0644 is octal. Return None if it is not an integer."""
     match = _NUMBER.fullmatch(text.replace("_", ""))
-    if not match:
+    if not match or len(text) > _MAX_DIGITS:
         return None
     sign, digits = match.groups()
     octal = digits.startswith("0") and digits.isdigit()

@@ -20,6 +20,7 @@ from services.config.ignition.content import data_source
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import SPEC_3, Version
 from services.config.ignition.unsupported import escape_path
+from services.config.limits import Budget, read_bounded
 from services.lib.errors import StrakeError
 
 NO_FILES = (
@@ -32,6 +33,10 @@ _INLINE = ("inline", "local", "source")
 _GZIP = 16 + zlib.MAX_WBITS
 
 
+class _LocalError(StrakeError):
+    """A local file cannot be read."""
+
+
 class DesugaredConfig:
     """A desugared config.
 
@@ -40,16 +45,24 @@ class DesugaredConfig:
     """
 
     def __init__(
-        self, tree: Tree, version: Version, files: File | None, report: Report, *, compress: bool
+        self,
+        tree: Tree,
+        version: Version,
+        files: File | None,
+        report: Report,
+        budget: Budget,
+        *,
+        compress: bool,
     ) -> None:
         """Desugar `tree`, which has camelCase keys.
 
-        `compress` gzips embedded content, which is slow.
+        `compress` chooses the shortest encoding of embedded content, which is slow.
         """
         self.origins: dict[Path, Path] = {}
         self._version = version
         self._files = files
         self._report = report
+        self._budget = budget
         self._compress = compress
         storage = tree.get("storage", {})
         trees = storage.pop("trees", [])
@@ -72,18 +85,23 @@ class DesugaredConfig:
 
     def _local(self, name: str) -> bytes:
         """Read a file from the files directory."""
-        path = self._resolve(name)
         try:
-            return path.read_bytes()
+            return self._read(self._resolve(name))
         except OSError as error:
-            raise StrakeError(f"{name}: {(error.strerror or str(error)).lower()}") from error
+            raise _LocalError(f"{name}: {(error.strerror or str(error)).lower()}") from error
+
+    def _read(self, path: File) -> bytes:
+        with path.open("rb") as file:
+            data = read_bounded(file)
+        self._budget.content.spend(len(data))
+        return data
 
     def _resolve(self, name: str) -> File:
         if self._files is None:
-            raise StrakeError(NO_FILES)
+            raise _LocalError(NO_FILES)
         inside = posixpath.normpath(name.lstrip("/"))
         if inside == ".." or inside.startswith("../"):
-            raise StrakeError(f"{name}: local file path traverses outside the files directory")
+            raise _LocalError(f"{name}: local file path traverses outside the files directory")
         return self._files / inside
 
     def _embed(self, value: Tree, path: Path) -> None:
@@ -97,7 +115,7 @@ class DesugaredConfig:
         if "local" in value:
             try:
                 data = self._local(value.pop("local"))
-            except StrakeError as error:
+            except _LocalError as error:
                 self._report.error((*path, "local"), error.message)
         elif "inline" in value:
             data = value.pop("inline").encode("utf-8", "surrogateescape")
@@ -111,6 +129,8 @@ class DesugaredConfig:
 
         `compression` is set if it is already compressed.
         """
+        if not self._compress:  # nobody sees the URL, so use the encoding that is fastest
+            return {"source": "data:;base64," + _base64(data), "compression": compression}
         plain = data_source(data)
         if self._version == (3, 0):
             return {"source": plain}
@@ -118,11 +138,10 @@ class DesugaredConfig:
         best = min(plain, encoded, key=len)
         if compression:
             return {"source": best}
-        if self._compress:
-            compressor = zlib.compressobj(9, wbits=_GZIP)
-            compressed = _base64(compressor.compress(data) + compressor.flush())
-            if len(compressed) + len("data:;base64,gzip") < len(best):
-                return {"source": f"data:;base64,{compressed}", "compression": "gzip"}
+        compressor = zlib.compressobj(9, wbits=_GZIP)
+        compressed = _base64(compressor.compress(data) + compressor.flush())
+        if len(compressed) + len("data:;base64,gzip") < len(best):
+            return {"source": f"data:;base64,{compressed}", "compression": "gzip"}
         return {"source": best, "compression": ""}
 
     def _load_contents(self, value: Tree, path: Path) -> None:
@@ -137,7 +156,7 @@ class DesugaredConfig:
             )
         try:
             value["contents"] = self._local(name).decode()
-        except StrakeError as error:
+        except _LocalError as error:
             self._report.error((*path, "contentsLocal"), error.message)
         except UnicodeDecodeError:
             self._report.error((*path, "contentsLocal"), f"{name}: not valid UTF-8")
@@ -148,7 +167,7 @@ class DesugaredConfig:
             place = (*path, "sshAuthorizedKeysLocal", index)
             try:
                 lines = self._local(name).decode(errors="replace").splitlines()
-            except StrakeError as error:
+            except _LocalError as error:
                 self._report.error(place, error.message)
                 continue
             keys = value.setdefault("sshAuthorizedKeys", [])
@@ -206,7 +225,7 @@ class DesugaredConfig:
             return
         try:
             top = self._resolve(spec["local"])
-        except StrakeError as error:
+        except _LocalError as error:
             self._report.error(path, error.message)
             return
         if not top.is_dir():
@@ -228,7 +247,7 @@ class DesugaredConfig:
             elif stat.S_ISREG(mode):
                 default_mode = 0o755 if mode & 0o111 else 0o644
                 new["mode"] = spec.get("fileMode", default_mode)
-                new["contents"] = self._source(file.read_bytes(), "")
+                new["contents"] = self._source(self._read(file), "")
                 self._add_node(storage, "files", new, path)
             else:
                 self._report.error(

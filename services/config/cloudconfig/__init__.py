@@ -1,8 +1,9 @@
-"""Parses the cloud-config format of coreos-cloudinit into a desired state.
+"""Parses the cloud-config format of coreos-cloudinit and cloud-init into a desired state.
 
 Address variables are substituted first. The YAML is then type-checked (`values`) against the schema
-(`keys`), with suggestions for unknown keys (`hints`). `files`, `users`, `units` and `services`
-build the desired state, and `checks` adds warnings about the config as a whole.
+(`keys`), with suggestions for unknown keys (`hints`). `host`, `files`, `users`, `passwords`,
+`commands`, `units` and `services` build the desired state, and `checks` adds warnings about the
+config as a whole.
 
 A cloud-config is applied on every boot. An invalid entry is skipped and the rest is applied. If a
 `write_files` entry cannot be decoded, the whole config is rejected, but the SSH keys of `core` are
@@ -17,7 +18,9 @@ from collections.abc import Iterator
 from services.config import addresses, yamltext
 from services.config.cloudconfig import (
     checks,
+    commands,
     files,
+    host,
     keys,
     services,
     units,
@@ -25,14 +28,16 @@ from services.config.cloudconfig import (
     values,
 )
 from services.config.cloudconfig.values import Record, Report
-from services.config.desired import Context, DesiredState, File, Finding, Level, ParseResult, User
+from services.config.desired import Context, DesiredState, Finding, Level, ParseResult
+from services.config.limits import Budget, LimitError
 
-_HOSTNAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,62}[A-Za-z0-9])?")
+_DECISIVE_UNIT_KEYS = frozenset({"content", "drop_ins", "mask", "runtime"})
+"""Without one of these, a unit would run with the wrong settings, or replace another unit file."""
 
 
-def read(text: str, context: Context) -> ParseResult:
-    """Parse a cloud-config into a desired state and findings."""
-    report = Report()
+def read(text: str, context: Context, budget: Budget | None = None) -> ParseResult:
+    """Parse a cloud-config into a desired state and findings. Raises LimitError."""
+    report = Report(budget=budget or Budget())
     text = addresses.substitute(text, context.addresses, report.remarks)
     result = _read(text, context, report)
     return ParseResult(result.desired, _sorted(report.findings + report.remarks), result.keys)
@@ -41,7 +46,10 @@ def read(text: str, context: Context) -> ParseResult:
 def validate(text: str) -> tuple[Finding, ...]:
     """Return the machine-independent findings that `coreos-cloudinit -validate` prints."""
     report = Report()
-    _read(text, Context(), report)
+    try:
+        _read(text, Context(), report)
+    except LimitError as error:
+        return (Finding(Level.ERROR, error.line, error.message),)
     return _sorted(report.findings + report.validate_only)
 
 
@@ -51,7 +59,7 @@ def _sorted(findings: list[Finding]) -> tuple[Finding, ...]:
 
 def _read(text: str, context: Context, report: Report) -> ParseResult:
     try:
-        document = yamltext.parse(text)
+        document = yamltext.parse(text, report.budget)
     except yamltext.YamlError as error:
         report.error(error.line, error.message + (error.hint and f": {error.hint}"))
         return ParseResult(None)
@@ -60,12 +68,14 @@ def _read(text: str, context: Context, report: Report) -> ParseResult:
     config = values.read(document.root, keys.CLOUD_CONFIG, report)
     _check_misplaced_keys(document.root, report)
     _check_discovery(config, report)
+    host.check_switches(config, report)
+    _skip_doubtful_units(config.record("coreos"), report)
     core_keys = tuple(users.keys(config.texts("ssh_authorized_keys"), report))
     try:
         desired = _desired(config, core_keys, context, report)
     except files.ContentError:
         return ParseResult(None, keys=core_keys)
-    checks.check(config, desired, text, context.units, report)
+    checks.check(config, desired, text, report)
     return ParseResult(desired, keys=core_keys)
 
 
@@ -74,52 +84,57 @@ def _desired(
 ) -> DesiredState:
     """Build the desired state from a parsed config. Raises files.ContentError."""
     coreos = config.record("coreos")
-    hostname = _hostname(config, report)
-    written = list(files.read(config.records("write_files"), report))
-    written += services.files(coreos, report)
-    written += _hosts(config, hostname or context.hostname, report)
+    hostname = host.hostname(config, report)
+    own = files.read(config, report)
+    generated = [
+        *services.files(coreos, report),
+        *host.hosts(config, hostname or context.hostname, report),
+    ]
+    # A generated file replaces the config's own file of that path, but gets what it appends.
+    paths = {file.path for file in generated}
+    generated += [file for file in own if file.keep_existing and file.path in paths]
+    written = [
+        *(file for file in own if not (file.keep_existing and file.path in paths)),
+        *generated,
+    ]
     env_files = list(services.env_files(coreos, report))
     environment = addresses.environment(context.addresses)
-    if environment and all(file.path != environment.path for file in written):
+    if environment and all(file.keep_existing or file.path != environment.path for file in written):
         env_files.append(environment)
-    core = (User("core", keys=core_keys),) if core_keys else ()
+    accounts = users.read(config, core_keys, report)
     return DesiredState(
         hostname=hostname,
-        users=(*users.read(config.records("users"), report), *core),
+        groups=accounts.groups,
+        users=accounts.users,
+        passwords=accounts.passwords,
+        default_user=accounts.default_user,
         files=tuple(written),
         env_files=tuple(env_files),
         units=(
             *units.read(coreos.records("units"), report),
             *services.units(coreos, report),
         ),
+        scripts=tuple(commands.read(config, report)),
     )
 
 
-def _hostname(config: Record, report: Report) -> str | None:
-    written = config.text("hostname").strip()
-    name = re.sub(r"[_\s]", "-", written)
-    line = config.line_of("hostname")
-    if name and not _HOSTNAME.fullmatch(name):
-        report.remark(line, f"{written}: not a valid hostname, so it is not set", Level.ERROR)
-        return None
-    if name != written:
-        report.remark(line, f'a hostname may contain letters, digits and "-": using {name}')
-    return name or None
+def _skip_doubtful_units(coreos: Record, report: Report) -> None:
+    """Remove the entries of `coreos.units` that cannot be carried out as they were meant."""
+    understood = []
+    for unit in coreos.records("units"):
+        if reason := next(_unit_doubts(unit), ""):
+            report.skip(unit.line, f"the unit {unit.text('name')}".strip(), reason)
+        else:
+            understood.append(unit)
+    if "units" in coreos.values:
+        coreos.values["units"] = tuple(understood)
 
 
-def _hosts(config: Record, hostname: str, report: Report) -> Iterator[File]:
-    """Yield the /etc/hosts for `manage_etc_hosts`, which resolves the hostname without DNS."""
-    value = config.text("manage_etc_hosts")
-    if value.lower() in ("", "false", "no", "off"):
-        return
-    line = config.line_of("manage_etc_hosts")
-    if value.lower() in ("true", "yes", "on"):
-        report.remark(line, f"manage_etc_hosts: {value} is read as localhost")
-    elif value != "localhost":
-        report.remark(line, f"invalid value {value}: want localhost", Level.ERROR)
-        return
-    names = f"127.0.0.1 {hostname}\n" if hostname else ""
-    yield File("/etc/hosts", f"127.0.0.1 localhost\n::1 localhost\n{names}".encode(), mode=0o644)
+def _unit_doubts(unit: Record) -> Iterator[str]:
+    for part in (unit, *unit.records("drop_ins")):
+        if "name" in part.duplicates:
+            yield '"name" is given twice: is a "-" missing before the second one?'
+        yield from (d.reason for d in part.doubts.values() if d.intended in _DECISIVE_UNIT_KEYS)
 
 
 def _check_misplaced_keys(root: yamltext.Node, report: Report) -> None:

@@ -3,53 +3,44 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 
-from services.config import spelling
-from services.config.cloudconfig.services import LOCKSMITH, MISSING, SERVICES
+from services.config.cloudconfig.services import MISSING, SERVICES
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import DesiredState, Level
 
 _ENVIRONMENT_FILE = re.compile(r"^EnvironmentFile=(/etc/\S+)", re.MULTILINE)
-_TEMPLATE = re.compile(r"@.*(?=\.)")
+_PATH = re.compile(r"/etc/[^\s\"',;)}\\]+")
 
 
-def check(
-    config: Record, desired: DesiredState, text: str, known: frozenset[str] | None, report: Report
-) -> None:
-    """Report units and settings that will have no effect. `known` lists the release's units."""
-    _check_units(config, desired, known, report)
+def check(config: Record, desired: DesiredState, text: str, report: Report) -> None:
+    """Report units and settings that will have no effect."""
+    _check_units(config, desired, report)
     _check_etcd(config.record("coreos"), report)
-    for unit in config.record("coreos").records("units"):
-        for part in (unit, *unit.records("drop_ins")):
-            for path in _ENVIRONMENT_FILE.findall(part.text("content")):
-                if text.count(path) == 1 and path != "/etc/environment":
-                    reason = f"{unit.text('name')} needs {path}, which this config does not write"
-                    report.remark(part.line_of("content"), reason, Level.INFO)
+    needed = [
+        (unit.text("name"), part.line_of("content"), path)
+        for unit in config.record("coreos").records("units")
+        for part in (unit, *unit.records("drop_ins"))
+        for path in _ENVIRONMENT_FILE.findall(part.text("content"))
+        if path != "/etc/environment"
+    ]
+    mentions = Counter(match[0] for match in _PATH.finditer(text if needed else ""))
+    for name, line, path in needed:
+        if mentions[path] == 1:
+            report.remark(
+                line, f"{name} needs {path}, which this config does not write", Level.INFO
+            )
 
 
-def _check_units(
-    config: Record, desired: DesiredState, known: frozenset[str] | None, report: Report
-) -> None:
-    available = {unit.name for unit in desired.units if unit.content}.union(known or ())
-    available |= {
-        file.path.rpartition("/")[2] for file in desired.files if "/systemd/" in file.path
-    }
-    reported = set()
+def _check_units(config: Record, desired: DesiredState, report: Report) -> None:
+    """Warn about units that no release ships, unless the config brings them."""
+    missing = set(MISSING) - {unit.name for unit in desired.units if unit.content}
+    missing -= {file.path.rpartition("/")[2] for file in desired.files if "/systemd/" in file.path}
     for name, line in _required_units(config.record("coreos")):
-        is_available = name in available or _TEMPLATE.sub("@", name) in available
-        if is_available or name in reported or (known is None and name not in MISSING):
-            continue
-        reported.add(name)
-        stem, _, kind = name.rpartition(".")
-        candidates = [
-            other.removesuffix(f".{kind}") for other in available if other.endswith(f".{kind}")
-        ]
-        suggestion = spelling.closest(stem, candidates)
-        advice = (
-            f'did you mean "{suggestion}.{kind}"?' if suggestion else "its settings have no effect"
-        )
-        report.remark(line, f"this release has no {name}: {advice}")
+        if name in missing:
+            missing.remove(name)
+            report.remark(line, f"this release has no {name}: its settings have no effect")
 
 
 def _required_units(coreos: Record) -> Iterator[tuple[str, int]]:
@@ -60,7 +51,7 @@ def _required_units(coreos: Record) -> Iterator[tuple[str, int]]:
     for unit in coreos.records("units"):
         name = unit.text("name")
         idle = unit.flag("mask") or unit.text("command") == "stop"
-        if "." in name and not idle and name != LOCKSMITH:
+        if not idle:
             yield name, unit.line_of("name")
 
 

@@ -10,9 +10,7 @@ from services.config.cloudconfig.services import MISSING
 from services.config.desired import Context, DropIn, EnvFile, File, Level, Unit, User
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHlcOKy4JcJ5Fr0yHFuEDWF84T3jUHsmIcPR8c2wF0mi me"
-CONTEXT = Context(
-    "node1", {"private_ipv4": "10.0.0.1"}, units=frozenset({"docker.service", "a@.service"})
-)
+CONTEXT = Context("node1", {"private_ipv4": "10.0.0.1"})
 HOSTS = b"127.0.0.1 localhost\n::1 localhost\n127.0.0.1 node1\n"
 
 
@@ -42,8 +40,8 @@ write_files:
 """)
     assert state.files == (
         File("/etc/motd", b"Hello\tyou\n", 0o644),
-        File("/opt/bin/tool", b"packed\n", 0o755, "core", "docker"),
-        File("/run/x", b"", 0o4750, "core"),
+        File("/opt/bin/tool", b"packed\n", 0o755, "core", "docker", own_parents=True),
+        File("/run/x", b"", 0o4750, "core", own_parents=True),
         File("/etc/raw", b"\xff\0", 0o644),
     )
     assert state.first_boot_only is False
@@ -208,30 +206,9 @@ def test_updates():
     assert state.units == (Unit("locksmithd.service", masked=True, runtime=True, command="stop"),)
 
 
-@pytest.mark.parametrize(
-    ("unit", "values"),
-    [
-        ("mask: true", (("REBOOT_STRATEGY", "off"),)),
-        ("command: stop", (("REBOOT_STRATEGY", "off"),)),
-        ("command: start", ()),
-        (
-            """drop-ins: [{name: a.conf, content: 'Environment="REBOOT_WINDOW_START=Thu 5:30"'}]""",
-            (("LOCKSMITHD_REBOOT_WINDOW_START", '"Thu 5:30"'),),
-        ),
-    ],
-)
-def test_locksmith_settings_go_to_update_conf(unit, values):
-    text = f"coreos: {{units: [{{name: locksmithd.service, {unit}}}]}}"
-    found = read(text, Context(units=frozenset()))
-    assert [env_files.values for env_files in found.desired.env_files] == (
-        [values] if values else []
-    )
-    assert [finding.level for finding in found.findings] == [Level.INFO] * len(values)
-
-
 def test_no_updates_after_update_engine_was_stopped():
     state = desired("coreos: {units: [{name: update-engine.service, command: stop}]}")
-    assert state.units[-1] == Unit("update-engine.timer", command="stop")
+    assert Unit("update-engine.timer", command="stop") in state.units
 
 
 def test_hostname_hosts_and_environment():
@@ -240,6 +217,7 @@ def test_hostname_hosts_and_environment():
     assert state.files[0].path == "/etc/hosts"
     assert b"127.0.0.1 core-01\n" in state.files[0].content
     assert b"127.0.0.1 node1\n" in desired("manage-etc-hosts: localhost").files[0].content
+    assert desired("manage_etc_hosts: true").files == (File("/etc/hosts", HOSTS, 0o644),)
     assert state.env_files == (EnvFile("/etc/environment", (("COREOS_PRIVATE_IPV4", "10.0.0.1"),)),)
     assert desired("write_files: [{path: /etc/environment, content: A=1}]").env_files == ()
 
@@ -266,19 +244,15 @@ def test_duplicate_keys_are_merged():
     [
         (f"ssh_authorized_keys: {KEY}", User("core", keys=(KEY,))),
         (f"ssh_authorized_keys: |\n  {KEY}\n  {KEY}", User("core", keys=(KEY, KEY))),
-        ("users: {name: joe, groups: 'sudo, docker'}", User("joe", groups=("sudo", "docker"))),
+        ("users: {name: joe, groups: [sudo, docker]}", User("joe", groups=("sudo", "docker"))),
         ("coreos: {units: [{name: docker, enable: 'true'}]}", Unit("docker.service", enabled=True)),
         (
             "coreos: {units: [{name: docker.service, command: Restart}]}",
             Unit("docker.service", command="restart"),
         ),
         ("write_files: [{path: /etc/x, permissions: 0o600}]", File("/etc/x", mode=0o600)),
-        (
-            "write_files: [{path: /etc/x, encoding: text/plain, content: x}]",
-            File("/etc/x", b"x", 0o644),
-        ),
+        ("write_files: [{path: /etc/x, encoding: utf8, content: x}]", File("/etc/x", b"x", 0o644)),
         ("hostname: my_host", "my-host"),
-        ("manage_etc_hosts: true", File("/etc/hosts", HOSTS, 0o644)),
     ],
 )
 def test_unambiguous_errors_are_corrected_with_a_warning(text, expected):
@@ -291,14 +265,6 @@ def test_unambiguous_errors_are_corrected_with_a_warning(text, expected):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (
-            "coreos: {units: [{name: fleet.service, command: start}]}",
-            "line 1: warning: this release has no fleet.service",
-        ),
-        (
-            "coreos: {units: [{name: dokcer.service, command: start}]}",
-            'did you mean "docker.service"?',
-        ),
         ("coreos: {flannel: {interface: eth0}}", "this release has no flanneld.service"),
         ("coreos: {units: [{command: start}]}", "a unit without a name is skipped"),
         ("coreos: {units: [{name: ../x.service}]}", "not a valid unit name"),
@@ -308,10 +274,6 @@ def test_unambiguous_errors_are_corrected_with_a_warning(text, expected):
         ("users: [{gecos: a}]", "a user without a name is skipped"),
         ("users: [{name: 'a:b'}]", "not a valid user name"),
         ("write_files: [{content: x}]", "a file without a path is skipped"),
-        (
-            "write_files: [{path: /etc/zincati/config.d/x.toml}]",
-            "updates are configured in /etc/coreos",
-        ),
         (
             'coreos: {units: [{name: srv-a.mount, content: "[Mount]\\nWhere=/srv/a"}]}',
             "/srv/a is behind a symlink",
@@ -354,8 +316,7 @@ def test_warns_if_the_configured_etcd_is_not_started():
           etcd: {addr: "10.0.0.1:4001"}
           units: [{name: etcd2.service, command: start}]
         """
-    context = Context(units=frozenset({"etcd.service", "etcd2.service"}))
-    assert messages(text, context)[-1].endswith("does not start: etcd2.service reads coreos.etcd2")
+    assert messages(text)[-1].endswith("does not start: etcd2.service reads coreos.etcd2")
 
 
 def test_reports_a_missing_environment_file():

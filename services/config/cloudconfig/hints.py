@@ -8,47 +8,66 @@ from services.config import spelling
 from services.config.cloudconfig import keys
 from services.config.cloudconfig.keys import Key
 
-_UNIT = "add a unit under coreos.units, or use a script that begins with #!"
+_UNIT = "use runcmd, or add a unit under coreos.units"
 _PACKAGES = "there is no package manager: run a container, or put the program in /opt/bin"
 _DISKS = "use Ignition or Butane to set up disks, or a .mount unit for an existing filesystem"
-_PASSWORD = "set the user's passwd to a password hash"
 
 _CLOUD_INIT = {
-    _UNIT: "bootcmd runcmd ansible chef puppet salt_minion mcollective swap",
-    _PACKAGES: """packages package_update package_upgrade package_reboot_if_required apt apt_update
-        apt_upgrade apt_sources yum_repos yum_repo_dir zypper snap snappy rh_subscription""",
+    _UNIT: "ansible chef puppet salt_minion mcollective swap",
+    _PACKAGES: """packages apt apt_update apt_upgrade apt_sources yum_repos yum_repo_dir zypper snap
+        snappy rh_subscription""",
     _DISKS: "disk_setup fs_setup mounts mount_default_fields",
-    _PASSWORD: "chpasswd password plain_text_passwd hashed_passwd",
     "the filesystem grows automatically": "growpart resize_rootfs",
     "write /etc/systemd/timesyncd.conf with write_files": "ntp",
     "write a unit that calls timedatectl set-timezone": "timezone",
     "add the certificate to /etc/ssl/certs with write_files": "ca_certs",
     "host keys are generated on the first boot": "ssh_keys ssh_deletekeys ssh_genkeytypes",
-    "SSH password authentication is disabled": "ssh_pwauth",
-    "root login over SSH is disabled": "disable_root",
-    "list the keys in ssh_authorized_keys": "ssh_import_id",
-    "add the user to the sudo group": "sudo",
-    "password login is locked unless passwd is set": "lock_passwd",
-    "use hostname": "fqdn preserve_hostname prefer_fqdn_over_hostname",
     "use coreos": "flatcar container_linux",
-    "UIDs are assigned sequentially": "uid",
-    "files are always replaced: provide the complete content": "append",
-    "provide the content inline": "source",
-    "files are always written after users are created": "defer",
+    "the lists of all parts are always concatenated": "merge_how merge_type",
     "cloud-init is not installed": """cloud_config_modules cloud_init_modules cloud_final_modules
-        datasource datasource_list final_message manage_resolv_conf merge_how merge_type output
+        datasource datasource_list final_message manage_resolv_conf output
         phone_home power_state system_info""",
 }
 
 
+_SYNONYMS = {
+    "data": "content",
+    "expires": "expiredate",
+    "home": "homedir",
+    "inline": "content",
+    "mode": "permissions",
+    "password_hash": "hashed_passwd",
+    "ssh_keys": "ssh_authorized_keys",
+    "url": "uri",
+}
+"""The names that other formats use for the keys of an entry."""
+
+
+def intended(name: str, known: Mapping[str, Key]) -> str:
+    """Return the known key that the unknown key `name` was probably meant to be, or ""."""
+    if known is keys.USER and name in ("chpasswd", "password"):
+        return ""  # without a password, the user is still the one that was meant
+    if known is not keys.CLOUD_CONFIG and _SYNONYMS.get(name) in known:
+        return _SYNONYMS[name]
+    return spelling.closest(name, known)
+
+
 def hint(name: str, known: Mapping[str, Key]) -> str:
     """Return a hint for the unknown key `name`, or "". `known` are the valid keys at its level."""
-    if known is keys.CLOUD_CONFIG and name in keys.COREOS:
-        return "it belongs under coreos"
-    if known is not keys.CLOUD_CONFIG and name in keys.CLOUD_CONFIG:
+    if known is keys.CLOUD_CONFIG:
+        if name in keys.COREOS:
+            return "it belongs under coreos"
+        if name in keys.FILE or name in keys.USER:
+            section = "write_files" if name in keys.FILE else "users"
+            return f"it belongs to an entry of {section}"
+    elif known is keys.USER and name == "password":
+        return "use hashed_passwd or plain_text_passwd"
+    elif known is keys.FILE and name in ("user", "group"):
+        return "use owner"
+    elif name in keys.CLOUD_CONFIG:
         return "it belongs at the top level, without indentation"
     for advice, names in _CLOUD_INIT.items():
-        if name in names.split():
+        if name in names.split() and (known is keys.CLOUD_CONFIG or name not in _SYNONYMS):
             return advice
-    suggestion = spelling.closest(name, known)
+    suggestion = intended(name, known)
     return suggestion and f'did you mean "{suggestion}"?'

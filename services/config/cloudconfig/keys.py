@@ -1,7 +1,8 @@
-"""The cloud-config schema of coreos-cloudinit 1.14.
+"""The cloud-config schema of coreos-cloudinit 1.14, with the keys of cloud-init that apply here.
 
 Type names are the Go names that appear in its messages. The keys of a service section map to
-environment variables.
+environment variables. Two types are for cloud-init: `strings` is a string or a list of strings, and
+an `any` value is left to the section's parser.
 """
 
 from __future__ import annotations
@@ -162,16 +163,18 @@ COREOS = {
 }
 
 FILE = {
-    **_keys("path content owner encoding"),
-    "permissions": Key(pattern="0?[0-7]{3,4}"),
+    **_keys("path content owner encoding permissions append:bool defer:bool"),
+    "source": Key("struct", _keys("uri headers:any")),
 }
 
 USER = _deprecated(
     _keys(
         """name passwd ssh_authorized_keys:[]string coreos_ssh_import_github
         coreos_ssh_import_github_users:[]string coreos_ssh_import_url gecos homedir
-        no_create_home:bool primary_group groups:[]string no_user_group:bool system:bool
-        no_log_init:bool shell"""
+        no_create_home:bool primary_group groups:any no_user_group:bool system:bool
+        no_log_init:bool shell create_groups:bool doas:any expiredate hashed_passwd inactive:int
+        lock_passwd:bool plain_text_passwd selinux_user snapuser ssh_import_id:strings
+        ssh_redirect_user:bool sudo:strings uid:int"""
     ),
     {
         "trying to fetch from a remote endpoint introduces too many intermittent errors": """
@@ -179,11 +182,21 @@ USER = _deprecated(
     },
 )
 
+CHPASSWD = {
+    **_keys("expire:bool list:strings"),
+    "users": Key("[]struct", _keys("name password type")),
+}
+
 CLOUD_CONFIG = {
     "ssh_authorized_keys": Key("[]string"),
     "coreos": Key("struct", COREOS),
     "write_files": Key("[]struct", FILE),
     "hostname": Key(),
-    "users": Key("[]struct", USER),
     "manage_etc_hosts": Key(),
+    "chpasswd": Key("struct", CHPASSWD),
+    **_keys(
+        """users:any user:any groups:any bootcmd:any runcmd:any password ssh_import_id:strings
+        disable_root:bool ssh_pwauth:bool fqdn prefer_fqdn_over_hostname:bool preserve_hostname:bool
+        package_update:bool package_upgrade:bool package_reboot_if_required:bool"""
+    ),
 }

@@ -1,66 +1,279 @@
-"""Parses the `users` and `ssh_authorized_keys` sections."""
+"""Parses `users`, `user`, `groups` and `ssh_authorized_keys`, as CoreOS and cloud-init have them.
+
+An account is created only once, so a mistake in it would last. An entry with a misspelled or
+malformed key is therefore skipped. Its SSH keys still apply if the account exists.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date
 
-from services.config import ssh_keys
+from services.config import ssh_keys, yamltext
+from services.config.cloudconfig import keys as schema
+from services.config.cloudconfig import passwords, values
 from services.config.cloudconfig.values import Record, Report
-from services.config.desired import User
-from services.config.yamltext import Scalar
+from services.config.desired import DEFAULT_USER, Finding, Group, Level, Password, User
+from services.config.yamltext import Entry, Mapping, Node, Scalar
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,30}\$?")
-_HASH = re.compile(r"!{0,2}(\$[^:\s]+\$[^:\s]+|[A-Za-z0-9./]{13})|[*!]{1,2}")
-_GITHUB = "https://api.github.com/users/{}/keys"
+_IMPORT_ID = re.compile(r"(?:(gh|lp):)?([\w.+-]+)", re.ASCII)
+_KEY_SERVERS = {
+    "gh": "https://api.github.com/users/{}/keys",
+    "lp": "https://launchpad.net/~{}/+sshkeys",
+}
+_DEFAULT = "default"
+_DEFAULT_GROUPS = ("adm", "docker", "sudo", "systemd-journal")
+_DEFAULT_SUDO = ("ALL=(ALL:ALL) NOPASSWD: ALL",)
+"""A default user with another name can administer the machine, as `core` can."""
+_MAX_UID = (1 << 32) - 2
+_WITHOUT_EFFECT = {
+    "doas": "doas is not installed: use sudo",
+    "selinux_user": "there is no SELinux",
+}
 
 
-def read(records: Sequence[Record], report: Report) -> Iterator[User]:
-    """Yield the users that have a valid name."""
-    for record in records:
-        line = record.line_of("name")
+@dataclass(frozen=True, slots=True)
+class Accounts:
+    """The account settings of a cloud-config."""
+
+    users: tuple[User, ...]
+    groups: tuple[Group, ...]
+    passwords: tuple[Password, ...]
+    default_user: str | None
+
+
+def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Accounts:
+    """Parse the accounts. `top_level_keys` are for `core` and for the default user."""
+    own = [
+        _record(item, report) for node in config.nodes("user") for item in _user_entry(node, report)
+    ]
+    default = (own[-1].text("name").strip() if own else "") or DEFAULT_USER
+    default = DEFAULT_USER if default == _DEFAULT else default
+    listed = [
+        _record(item, report) for node in config.nodes("users") for item in _entries(node, report)
+    ]
+    users: list[User] = []
+    changes: list[Password] = []
+    for record in (*own, *listed):
         name = record.text("name").strip()
-        if not name:
-            report.remark(line, "a user without a name is skipped")
-        elif not _NAME.fullmatch(name):
-            report.remark(line, f"{name}: not a valid user name, so it is skipped")
+        is_default = name == _DEFAULT or any(record is other for other in own)
+        if is_default and default == DEFAULT_USER and record.lines.keys() <= {"name"}:
+            continue
+        if user := _user(default if is_default else name, record, report):
+            users.append(_as_default(user) if user.name == default and is_default else user)
+            changes += () if user.keys_only else passwords.of_user(user.name, record, report)
+    changes += passwords.top_level(config, default, report)
+    is_valid = any(user.name == default and not user.keys_only for user in users)
+    holders = [DEFAULT_USER, *[default] * is_valid]
+    holders += ["root"] * (config.values.get("disable_root") is False)
+    key_urls = tuple(_imported(config, report))
+    if top_level_keys or key_urls:
+        users += [
+            User(name, keys=top_level_keys, key_urls=key_urls) for name in dict.fromkeys(holders)
+        ]
+    return Accounts(
+        tuple(users),
+        tuple(group for node in config.nodes("groups") for group in _groups(node, report)),
+        tuple(changes),
+        default if is_valid and default != DEFAULT_USER else None,
+    )
+
+
+def _record(node: Mapping, report: Report) -> Record:
+    return values.read(node, schema.USER, report)
+
+
+def _named(line: int, name: str, entries: Sequence[Entry] = ()) -> Mapping:
+    return Mapping(line, (Entry(line, "name", Scalar(line, name, plain=False)), *entries))
+
+
+def _user_entry(node: Node, report: Report) -> Iterator[Mapping]:
+    if isinstance(node, Mapping):
+        yield node
+    elif isinstance(node, Scalar):
+        yield _named(node.line, node.text)
+    else:
+        report.skip(node.line, '"user"', 'want a name or one user, or a list under "users"')
+
+
+def _entries(node: Node, report: Report) -> Iterator[Mapping]:
+    """Yield the entries of `users`, in any of cloud-init's forms, as mappings."""
+    wrong_type = 'incorrect type for "users" (want []struct)'
+    if isinstance(node, yamltext.Sequence):
+        for index, item in enumerate(node.items):
+            if isinstance(item, yamltext.Sequence):
+                text = f'incorrect type for "users[{index}]" (want struct)'
+                report.validate_only.append(Finding(Level.WARNING, item.line, text))
+            if isinstance(item, Mapping):
+                yield item
+            else:
+                yield from (_named(item.line, name) for name in _names(item, report))
+    elif isinstance(node, Mapping) and isinstance(node.get("name"), Scalar):
+        report.warning(node.line, f"{wrong_type}: read as a single-item list")
+        yield node
+    else:
+        report.validate_only.append(Finding(Level.WARNING, node.line, wrong_type))
+        if isinstance(node, Scalar):
+            yield from (_named(node.line, name) for name in _names(node, report))
         else:
-            yield _user(name, record, report)
+            yield from _entries_by_name(node, report)
 
 
-def _user(name: str, record: Record, report: Report) -> User:
-    groups = ",".join(group.text for group in record.texts("groups")).split(",")
+def _entries_by_name(node: Mapping, report: Report) -> Iterator[Mapping]:
+    for entry in node.entries:
+        if isinstance(entry.value, Mapping):
+            yield _named(entry.line, entry.key, entry.value.entries)
+        elif (wanted := values.boolean(entry.value)) is None:
+            report.skip(entry.line, f"the user {entry.key}", "want true, false or the user's keys")
+        elif wanted:
+            yield _named(entry.line, entry.key)
+
+
+def _names(node: Node, report: Report) -> Iterator[str]:
+    """Yield the names in a comma-separated string, in a list, or in the keys of a mapping."""
+    if isinstance(node, Mapping):
+        yield from (entry.key for entry in node.entries)
+        return
+    for item in node.items if isinstance(node, yamltext.Sequence) else (node,):
+        if not isinstance(item, Scalar):
+            report.skip(item.line, "an item", "want a name")
+        elif not item.null:
+            yield from filter(None, map(str.strip, item.text.split(",")))
+
+
+def _groups(node: Node, report: Report) -> Iterator[Group]:
+    """Yield the groups of the top-level `groups`: names, or mappings from names to members."""
+    for item in node.items if isinstance(node, yamltext.Sequence) else (node,):
+        if isinstance(item, Mapping) and isinstance(item.get("name"), Scalar):
+            report.skip(item.line, "a group", "want GROUP or GROUP: [USER, …], without `name`")
+            continue
+        if isinstance(item, Mapping):
+            found = [(entry.key, tuple(_names(entry.value, report))) for entry in item.entries]
+        else:
+            found = [(name, ()) for name in _names(item, report)]
+        for name, members in found:
+            if invalid := [word for word in (name, *members) if not _NAME.fullmatch(word)]:
+                report.skip(item.line, f"the group {name}", f"{invalid[0]} is not a valid name")
+            else:
+                yield Group(name, members=members)
+
+
+def _as_default(user: User) -> User:
+    if user.name in (DEFAULT_USER, "root") or user.keys_only:
+        return user
+    rules = _DEFAULT_SUDO if user.sudo_rules is None else user.sudo_rules
+    return replace(user, groups=user.groups or _DEFAULT_GROUPS, sudo_rules=rules)
+
+
+def _user(name: str, record: Record, report: Report) -> User | None:
+    line = record.line_of("name")
+    if not name:
+        report.skip(line, "a user without a name")
+        return None
+    if not _NAME.fullmatch(name):
+        report.remark(line, f"{name}: not a valid user name, so it is skipped", Level.ERROR)
+        return None
+    own_keys = tuple(keys(record.texts("ssh_authorized_keys"), report))
+    key_urls = tuple(_key_urls(record, report))
+    if problem := _problem(name, record, has_keys=bool(own_keys or key_urls)):
+        report.skip(line, f"the user {name}", problem)
+        is_own = "name" not in record.duplicates and not record.flag("ssh_redirect_user")
+        return User(name, keys=own_keys, key_urls=key_urls, keys_only=True) if is_own else None
+    for key, reason in _WITHOUT_EFFECT.items():
+        if key in record.values:
+            report.remark(record.line_of(key), f'"{key}" has no effect: {reason}')
+    if record.flag("ssh_redirect_user"):
+        reason = f"{name} gets no SSH keys, but no message tells a client which user to use"
+        report.remark(record.line_of("ssh_redirect_user"), reason, Level.INFO)
     return User(
         name,
-        password=_password(record, report),
-        keys=tuple(keys(record.texts("ssh_authorized_keys"), report)),
+        password=passwords.user_hash(record, report),
+        keys=own_keys,
+        uid=record.number("uid"),
         comment=re.sub(r"[:\n]", " ", record.text("gecos")).strip() or None,
         home=record.text("homedir") or None,
         create_home=not record.flag("no_create_home"),
         primary_group=record.text("primary_group") or None,
-        groups=tuple(group.strip() for group in groups if group.strip()),
+        groups=_memberships(record, report),
         create_user_group=not record.flag("no_user_group"),
         shell=record.text("shell") or None,
         system=record.flag("system"),
-        key_urls=tuple(_key_urls(record)),
+        key_urls=key_urls,
+        expires=record.text("expiredate").strip() or None,
+        inactive_days=record.number("inactive"),
+        sudo_rules=_sudo_rules(record),
+        create_groups=record.values.get("create_groups") is not False,
     )
 
 
-def _key_urls(record: Record) -> Iterator[str]:
+def _problem(name: str, record: Record, *, has_keys: bool) -> str:
+    """Return why an entry cannot be carried out as it was meant, or ""."""
+    for doubt in record.doubts.values():
+        if doubt.intended:
+            return doubt.reason
+    if "name" in record.duplicates:
+        return '"name" is given twice: is a "-" missing before the second one?'
+    if "snapuser" in record.values:
+        return '"snapuser" needs snapd, which is not installed'
+    if record.flag("ssh_redirect_user") and (has_keys or name == DEFAULT_USER):
+        return '"ssh_redirect_user" cannot be used for a user who has SSH keys'
+    if not 0 <= (record.number("uid") or 0) <= _MAX_UID:
+        return f'"uid" must be between 0 and {_MAX_UID}'
+    if (record.number("inactive") or 0) < -1:
+        return '"inactive" must be a number of days'
+    if (expires := record.text("expiredate").strip()) and not _is_date(expires):
+        return '"expiredate" must be a date in the form YYYY-MM-DD'
+    if not all(_is_rule(item) or values.boolean(item) is False for item in record.texts("sudo")):
+        return '"sudo" must be a rule such as ALL=(ALL) NOPASSWD:ALL, a list of rules, or false'
+    return ""
+
+
+def _is_date(text: str) -> bool:
+    try:
+        return date.fromisoformat(text).isoformat() == text
+    except ValueError:
+        return False
+
+
+def _is_rule(item: Scalar) -> bool:
+    return "=" in item.text or not item.text.strip()
+
+
+def _sudo_rules(record: Record) -> tuple[str, ...] | None:
+    if "sudo" not in record.lines:
+        return None
+    return tuple(item.text.strip() for item in record.texts("sudo") if "=" in item.text)
+
+
+def _memberships(record: Record, report: Report) -> tuple[str, ...]:
+    nodes = record.nodes("groups")
+    names = tuple(name for node in nodes for name in _names(node, report))
+    if len(names) > 1 and isinstance(nodes[0], Scalar):
+        text = f'"groups" is read as a comma-separated list: {", ".join(names)}'
+        report.remark(record.line_of("groups"), text, Level.INFO)
+    return names
+
+
+def _key_urls(record: Record, report: Report) -> Iterator[str]:
     accounts = [account.text for account in record.texts("coreos_ssh_import_github_users")]
     for account in filter(None, (record.text("coreos_ssh_import_github"), *accounts)):
-        yield _GITHUB.format(account.strip())
+        yield _KEY_SERVERS["gh"].format(account.strip())
     if url := record.text("coreos_ssh_import_url"):
         yield url
+    yield from _imported(record, report)
 
 
-def _password(record: Record, report: Report) -> str | None:
-    password = record.text("passwd").strip()
-    if password and not _HASH.fullmatch(password):
-        advice = "generate one with: openssl passwd -6"
-        report.remark(record.line_of("passwd"), f"passwd must be a hash, not a password: {advice}")
-        return None
-    return password or None
+def _imported(record: Record, report: Report) -> Iterator[str]:
+    """Yield the URLs for `ssh_import_id`. A name without a prefix is a Launchpad account."""
+    for item in record.texts("ssh_import_id"):
+        for account in _names(item, report):
+            if match := _IMPORT_ID.fullmatch(account):
+                yield _KEY_SERVERS[match[1] or "lp"].format(match[2])
+            else:
+                report.skip(item.line, f"the SSH import ID {account}", "want gh:NAME or lp:NAME")
 
 
 def keys(texts: Sequence[Scalar], report: Report) -> Iterator[str]:
@@ -68,6 +281,7 @@ def keys(texts: Sequence[Scalar], report: Report) -> Iterator[str]:
     for text in texts:
         for key in filter(None, map(str.strip, text.text.splitlines())):
             if not ssh_keys.is_public_key(key) and not key.startswith("#"):
+                report.budget.unknown_keys.spend(line=text.line)
                 shown = key if len(key) <= 40 else f"{key[:39]}…"
                 report.remark(text.line, f"{shown} is not a public key")
             yield key

@@ -145,9 +145,9 @@ def test_invalid_configs(text, found):
         ("Hostname: x", 'did you mean "hostname"?'),
         ("units: []", "it belongs under coreos"),
         ("coreos: {users: []}", "it belongs at the top"),
-        ("runcmd: [ls]", "add a unit under coreos.units"),
+        ("puppet: {}", "add a unit under coreos.units"),
         ("packages: [vim]", "run a container"),
-        ("users: [{name: a, sudo: x}]", "add the user to the sudo group"),
+        ("users: [{name: a, password: x}]", "use hashed_passwd or plain_text_passwd"),
         ("flatcar: {units: []}", "everything under it is ignored: use coreos"),
         ("coreos: {update: {reboot_strategy: etcdlock}}", 'did you mean "etcd-lock"?'),
         (

@@ -2,7 +2,8 @@
 
 A `-` in a key is read as `_`. Duplicate keys are merged: lists are concatenated, and otherwise the
 last value wins. A value of the wrong type is converted, with a warning, if its meaning is
-unambiguous, for example "true" for true, or a single SSH key for a list. Unknown keys are ignored.
+unambiguous, for example "true" for true, or a single SSH key for a list. Unknown keys and
+values that cannot be converted become doubts, from which a section decides to skip the entry.
 """
 
 from __future__ import annotations
@@ -12,13 +13,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from services.config import spelling, yamltext
-from services.config.cloudconfig.hints import hint
+from services.config.cloudconfig.hints import hint, intended
 from services.config.cloudconfig.keys import Key
 from services.config.desired import Finding, Level
+from services.config.limits import Budget
 from services.config.yamltext import Node, Scalar, Sequence
 
 _TRUE = frozenset("y yes true on".split())
 _FALSE = frozenset("n no false off".split())
+_MAX_DIGITS = 40
+_QUOTED_NUMBERS = ("inactive", "uid")
+"""cloud-init's schema has these as strings."""
 _NUMBER = re.compile(r"[-+]?(0x[0-9a-f]+|0b[01]+|[0-9]+)", re.IGNORECASE)
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)(e[-+]?[0-9]+)?", re.IGNORECASE)
 
@@ -33,6 +38,7 @@ class Report:
     """Additional advice and machine-specific findings, which `-validate` omits."""
     validate_only: list[Finding] = field(default_factory=list)
     """Findings that only `-validate` reports, such as keys without a value."""
+    budget: Budget = field(default_factory=Budget)
 
     def error(self, line: int, text: str) -> None:
         self.findings.append(Finding(Level.ERROR, line, text))
@@ -46,6 +52,25 @@ class Report:
     def remark(self, line: int, text: str, level: Level = Level.WARNING) -> None:
         self.remarks.append(Finding(level, line, text))
 
+    def skip(self, line: int, what: str, reason: str = "") -> None:
+        """Report that an entry is not applied."""
+        self.remark(line, f"{what} is skipped" + (reason and f": {reason}"), Level.ERROR)
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """A key that was dropped. `intended` is the known key that it is or resembles, or ""."""
+
+    reason: str
+    intended: str
+
+
+@dataclass(frozen=True, slots=True)
+class Nodes:
+    """The unconverted values of an `any` key, one for each time that the key occurs."""
+
+    items: tuple[Node, ...]
+
 
 @dataclass(slots=True)
 class Record:
@@ -54,6 +79,11 @@ class Record:
     line: int
     values: dict[str, Value] = field(default_factory=dict)
     lines: dict[str, int] = field(default_factory=dict)
+    """The line of every known key that occurs, even without a valid value."""
+    doubts: dict[str, Doubt] = field(default_factory=dict)
+    unknown: dict[str, Scalar] = field(default_factory=dict)
+    """The unrecognized keys that have a scalar value."""
+    duplicates: set[str] = field(default_factory=set)
 
     def scalar(self, key: str) -> Scalar | None:
         value = self.values.get(key)
@@ -65,6 +95,14 @@ class Record:
 
     def flag(self, key: str) -> bool:
         return self.values.get(key) is True
+
+    def number(self, key: str) -> int | None:
+        value = self.values.get(key)
+        return value if isinstance(value, int) else None
+
+    def nodes(self, key: str) -> tuple[Node, ...]:
+        value = self.values.get(key)
+        return value.items if isinstance(value, Nodes) else ()
 
     def record(self, key: str) -> Record:
         value = self.values.get(key)
@@ -84,11 +122,11 @@ class Record:
         return self.lines.get(key, self.line)
 
 
-Value = Scalar | bool | int | float | tuple[Scalar | Record, ...] | Record
+Value = Scalar | bool | int | float | tuple[Scalar | Record, ...] | Record | Nodes
 
 
 def read(node: Node, keys: Mapping[str, Key], report: Report) -> Record:
-    """Parse the root node of a config against the schema `keys`."""
+    """Parse a config, or one of its entries, against the schema `keys`. Raises LimitError."""
     if isinstance(node, yamltext.Mapping):
         return _record(node, keys, report)
     if not (isinstance(node, Scalar) and node.null):
@@ -96,39 +134,65 @@ def read(node: Node, keys: Mapping[str, Key], report: Report) -> Record:
     return Record(node.line)
 
 
+def boolean(node: Node) -> bool | None:
+    """Return the value of a YAML 1.1 boolean, or None if the node is not one."""
+    text = node.text.strip().lower() if isinstance(node, Scalar) else ""
+    return text in _TRUE if text in _TRUE | _FALSE else None
+
+
 def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> Record:
     record = Record(node.line)
     for entry in node.entries:
         name = entry.key.replace("-", "_")
         if (key := keys.get(name)) is None:
+            report.budget.unknown_keys.spend(line=entry.line)
+            record.doubts[name] = Doubt(f'"{name}" is not understood', intended(name, keys))
             advice = hint(name, keys)
-            if not isinstance(entry.value, Scalar):
+            if isinstance(entry.value, Scalar):
+                record.unknown[name] = entry.value
+            else:
                 advice = "everything under it is ignored" + (advice and f": {advice}")
             report.warning(entry.line, f'unrecognized key "{name}"' + (advice and f": {advice}"))
             continue
+        record.lines.setdefault(name, entry.line)
         if key.deprecated:
             text = f'deprecated key "{name}" ({key.deprecated})'
             target = report.validate_only if key.supported else report.findings
             target.append(Finding(Level.WARNING, entry.line, text))
         if isinstance(entry.value, Scalar) and entry.value.null:
-            text = f'incorrect type for "{name}" (want {key.type})'
-            report.validate_only.append(Finding(Level.WARNING, entry.line, text))
+            if key.type not in ("any", "strings"):
+                text = f'incorrect type for "{name}" (want {key.type})'
+                report.validate_only.append(Finding(Level.WARNING, entry.line, text))
             continue
         value = _value(entry.value, name, entry.line, key, report)
+        if value is None or _lost_items(entry.value, value):
+            record.doubts[name] = Doubt(f'the value of "{name}" is not valid', name)
         if value is None:
             continue
         if name in record.values:
+            report.budget.unknown_keys.spend(line=entry.line)
+            record.duplicates.add(name)
             value = _merged(record.values[name], value)
             report.remark(entry.line, f'duplicate key "{name}"')
         record.values[name] = value
-        record.lines.setdefault(name, entry.line)
     return record
+
+
+def _lost_items(node: Node, value: Value) -> bool:
+    """Return whether the conversion of a list dropped an item that has a value."""
+    if not (isinstance(node, Sequence) and isinstance(value, tuple)):
+        return False
+    return len(value) < sum(not (isinstance(item, Scalar) and item.null) for item in node.items)
 
 
 def _merged(old: Value, new: Value) -> Value:
     if isinstance(old, tuple) and isinstance(new, tuple):
         return (*old, *new)
+    if isinstance(old, Nodes) and isinstance(new, Nodes):
+        return Nodes((*old.items, *new.items))
     if isinstance(old, Record) and isinstance(new, Record):
+        old.doubts |= new.doubts
+        old.unknown |= new.unknown
         for name, value in new.values.items():
             old.values[name] = _merged(old.values[name], value) if name in old.values else value
             old.lines.setdefault(name, new.lines[name])
@@ -138,6 +202,16 @@ def _merged(old: Value, new: Value) -> Value:
 
 def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value | None:
     """Convert a node to the type of its key. Return None if that is not possible."""
+    if isinstance(node, Scalar) and node.tag:
+        report.warning(
+            line, f'the value of "{name}" has the YAML tag {node.tag}, which was not resolved'
+        )
+        return None
+    if key.type == "any":
+        return Nodes((node,))
+    if key.type == "strings":
+        items = node if isinstance(node, Sequence) else Sequence(line, (node,))
+        return _list(items, name, line, Key("[]string"), report)
     if key.type.startswith("[]"):
         return _list(node, name, line, key, report)
     if key.type == "struct" and isinstance(node, yamltext.Mapping):
@@ -146,7 +220,11 @@ def _value(node: Node, name: str, line: int, key: Key, report: Report) -> Value 
     interpretation = ""
     if isinstance(node, Scalar):
         value = _scalar(node, key.type)
-        if value is not None and key.type != "string" and not node.plain:
+        if (
+            value is not None
+            and key.type != "string"
+            and not (node.plain or name in _QUOTED_NUMBERS)
+        ):
             interpretation = f"read as {node.text}"
     elif key.variable and key.type == "string" and isinstance(node, Sequence):
         texts = [item.text for item in node.items if isinstance(item, Scalar)]
@@ -195,8 +273,9 @@ def _scalar(node: Scalar, kind: str) -> Value | None:
     if kind == "string":
         return node
     if kind == "bool":
-        known = text.lower() in _TRUE | _FALSE
-        return text.lower() in _TRUE if known else None
+        return boolean(node)
+    if len(text) > _MAX_DIGITS:
+        return None
     text = text.replace("_", "")
     if _NUMBER.fullmatch(text):
         digits = text.lstrip("+-")

@@ -21,6 +21,8 @@ from services.config.ignition.fetcher import Fetch, Fetcher
 from services.config.ignition.jsontext import JsonError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
+from services.config.limits import Budget, LimitError
+from services.config.redaction import redact_url
 from services.lib.errors import StrakeError
 
 Object = Mapping[str, Any]
@@ -30,28 +32,31 @@ NEWEST = {2: 4, 3: 6}
 MAX_DEPTH = 10
 """The maximum nesting depth of referenced configs."""
 
-_VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)(-[\w.-]+)?", re.ASCII)
+_VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.(\d{1,9})(-[\w.-]+)?", re.ASCII)
 
 
 def no_fetch(remote: Remote) -> bytes:
     """Fail every download. This is the `Fetch` function for callers without a network."""
-    raise StrakeError(f"{remote.url} cannot be fetched here")
+    raise StrakeError(f"{redact_url(remote.url)} cannot be fetched here")
 
 
-def read(text: str, context: Context, fetch: Fetch) -> ParseResult:
+def read(text: str, context: Context, fetch: Fetch, budget: Budget | None = None) -> ParseResult:
     """Parse an Ignition config into a desired state and findings.
 
     `fetch` downloads and decompresses referenced configs. A failed download is reported as an error
     in the config.
+
+    Raises:
+        LimitError: the config and its references exceed `budget`.
     """
-    return _Parser(context, fetch).read(text)
+    return _Parser(context, fetch, budget or Budget()).read(text)
 
 
 def read_tree(
-    tree: Object, version: Version, report: Report, context: Context, fetch: Fetch
+    tree: Object, version: Version, report: Report, context: Context, fetch: Fetch, budget: Budget
 ) -> ParseResult:
     """Process a spec 3 tree that was translated from another format."""
-    return _Parser(context, fetch).finish(_Config(tree, version), report)
+    return _Parser(context, fetch, budget).finish(_Config(tree, version), report)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +68,10 @@ class _Config:
 
 
 class _Parser:
-    def __init__(self, context: Context, fetch: Fetch) -> None:
+    def __init__(self, context: Context, fetch: Fetch, budget: Budget) -> None:
         self._context = context
-        self._fetcher = Fetcher(fetch)
+        self._fetcher = Fetcher(fetch, budget)
+        self._budget = budget
         self._sources: list[str] = []
         """The URLs of the configs being processed, outermost first, to detect cycles."""
 
@@ -73,7 +79,7 @@ class _Parser:
         """Parse and process a JSON config."""
         report = Report(lambda _: 1)
         try:
-            document = jsontext.parse(text)
+            document = jsontext.parse(text, self._budget)
         except JsonError as error:
             message = f"{error.message}: {error.hint}" if error.hint else error.message
             report.add(Finding(Level.ERROR, error.line, message))
@@ -82,7 +88,9 @@ class _Parser:
         if config := self._config(document, report):
             return self.finish(config, report)
         # The version is unknown, but all versions define users alike, so extract the SSH keys.
-        schema_filter = schema.SchemaFilter(schema.SPEC_3, (3, NEWEST[3]), Report(document.line))
+        schema_filter = schema.SchemaFilter(
+            schema.SPEC_3, (3, NEWEST[3]), Report(document.line), self._budget
+        )
         tree = schema_filter.apply(document.tree, "Config", ()) or {}
         return ParseResult(None, report.findings, core_keys(tree))
 
@@ -91,7 +99,10 @@ class _Parser:
         if not report.failed:
             self._check(config, report, standalone=True)
         if not report.failed:
-            config = self._render(config, report)
+            rendered = self._render(config, report)
+            if rendered is not config and not report.failed:
+                self._check_merged(rendered, report)
+            config = rendered
         tree = config.tree
         if report.failed:
             return ParseResult(None, report.findings, core_keys(tree))
@@ -120,7 +131,9 @@ class _Parser:
         if version is None:
             return None
         spec = schema.SPEC_3 if version >= (3, 0) else schema.SPEC_2
-        tree = schema.SchemaFilter(spec, version, report).apply(document.tree, "Config", ())
+        tree = schema.SchemaFilter(spec, version, report, self._budget).apply(
+            document.tree, "Config", ()
+        )
         rules.check_decimal_modes(tree, report)
         return _Config(tree, version)
 
@@ -138,12 +151,15 @@ class _Parser:
             standalone = standalone and not references.get("append")
             translation = spec2.Translation(tree, config.version, report, standalone=standalone)
             tree, report = translation.tree, report.remapped(translation.origins)
+        rules.check_size(tree, self._budget, report)
         rules.check(tree, config.version, report)
         unsupported.check(tree, self._context.cmdline, report)
 
     def _render(self, config: _Config, report: Report) -> _Config:
         """Fetch the referenced configs, and merge them into the config or replace it."""
         self._fetcher.set_transport(config.tree.get("ignition", {}), report)
+        if report.failed:
+            return config
         references = config.tree.get("ignition", {}).get("config", {})
         if references.get("replace", {}).get("source"):
             path: Path = ("ignition", "config", "replace")
@@ -153,22 +169,23 @@ class _Parser:
         for index, reference in enumerate(references.get(key, ())):
             path = ("ignition", "config", key, index)
             other = self._load_reference(reference, path, config, report)
-            if other and config.version >= (3, 0):
+            if other is None:
+                break
+            if config.version >= (3, 0):
                 newest = max(result.version, other.version)
                 result = _Config(merge.merge(result.tree, other.tree), newest)
-            elif other:
+            else:
                 result = _Config(spec2.append(result.tree, other.tree), result.version)
-        if result is not config and not report.failed:
-            self._check_merged(result, report)
         return result
 
     def _check_merged(self, config: _Config, report: Report) -> None:
         """Report errors that appear only after merging, such as a file under a symlink."""
         line = report.lines(("ignition", "config"))
         merged_report = Report(lambda _: line)
-        self._check(
-            _Config({**config.tree, "ignition": {}}, config.version), merged_report, standalone=True
-        )
+        # The content has been counted already, in the configs that it came from.
+        checker = _Parser(self._context, no_fetch, Budget())
+        merged = _Config({**config.tree, "ignition": {}}, config.version)
+        checker._check(merged, merged_report, standalone=True)
         for finding in merged_report.findings:
             if finding.level is Level.ERROR:
                 report.add(
@@ -180,7 +197,7 @@ class _Parser:
     ) -> _Config | None:
         """Fetch, validate and render a referenced config. Return None on error."""
         source = reference["source"]
-        name = "the embedded config" if source.startswith("data:") else source
+        name = "the embedded config" if source.startswith("data:") else redact_url(source)
         if source in self._sources:
             report.error(path, f"{name} refers to itself")
             return None
@@ -192,14 +209,21 @@ class _Parser:
         except JsonError as error:
             report.error(path, f"{name}: line {error.line}: {error.message}")
             return None
+        except LimitError as error:
+            raise LimitError(error.message, report.lines(path)) from error
         except StrakeError as error:
-            report.error(path, f"{name}: {error.message}")
+            report.error(
+                path, error.message if name in error.message else f"{name}: {error.message}"
+            )
             return None
         inner = Report(document.line)
         self._sources.append(source)
-        config = self._load_child(document, parent.version, inner)
-        self._sources.pop()
         line = report.lines(path)
+        try:
+            config = self._load_child(document, parent.version, inner)
+        except LimitError as error:
+            raise LimitError(error.message, line) from error
+        self._sources.pop()
         for finding in inner.findings:
             report.add(
                 replace(finding, line=line, text=f"{name}: line {finding.line}: {finding.text}")
@@ -208,7 +232,9 @@ class _Parser:
 
     def _fetched(self, reference: Object) -> jsontext.Document:
         try:
-            return jsontext.parse(self._fetcher.content_of(reference).decode())
+            return jsontext.parse(
+                self._fetcher.content_of(reference).decode("utf-8-sig"), self._budget
+            )
         except UnicodeDecodeError as error:
             raise StrakeError("config is not valid: want JSON in UTF-8") from error
 

@@ -5,14 +5,16 @@ URLs are checked with regular expressions, because only http, https and data URL
 
 from __future__ import annotations
 
-import binascii
 import hashlib
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
+from services.config import compression as gzip
 from services.config import encodings
 from services.config.desired import Remote, Transport
+from services.config.limits import Budget
 from services.lib.errors import StrakeError
 
 SUPPORTED = "use http, https or data"
@@ -20,7 +22,7 @@ SUPPORTED = "use http, https or data"
 _DEFAULT_TRANSPORT = Transport()
 _UNSUPPORTED_SCHEMES = frozenset({"arn", "gs", "oem", "s3", "tftp"})
 _DATA = re.compile(r"data:([^,]*),(.*)", re.DOTALL)
-_TEXT = re.compile(r"[!$-;=?-Z_a-z~]*", re.ASCII)
+_TEXT = re.compile(r"[!$-;=?-Z_a-z~]*+", re.ASCII)
 _HTTP_URL = re.compile(
     r"https?://(?:[^/?#@]*@)?(?:[\w.-]+|\[[0-9A-Fa-f:.]+\])(?::\d+)?(?:[/?#]\S*)?", re.I
 )
@@ -56,6 +58,14 @@ def content_of(
         for header in resource.get("httpHeaders", ())
     )
     return Remote(source, compression, digest, headers, transport)
+
+
+def measure(resource: Mapping[str, Any], budget: Budget, line: int) -> None:
+    """Count a resource's compressed inline content against the budget. Raises LimitError."""
+    source = resource.get("source", "")
+    if resource.get("compression") == "gzip" and source.startswith("data:"):
+        with suppress(ContentError, gzip.GzipError):  # `content_of` reports these
+            gzip.measure(_data(source), budget.content, line)
 
 
 def data_source(text: str | bytes) -> str:
@@ -107,12 +117,12 @@ def _data(source: str) -> bytes:
     if not match:
         raise ContentError("missing comma before data")
     media_type, body = match.groups()
-    if media_type.split(";")[-1].strip() == "base64":
+    if media_type.rpartition(";")[2].strip() == "base64":
         try:
-            return binascii.a2b_base64(_unescaped("".join(body.split())), strict_mode=True)
+            return encodings.from_base64(_unescaped(body))
         except ValueError as error:
             raise ContentError(f"illegal base64 data: {str(error).lower()}") from error
-    good = _TEXT.match(body.replace("%", "~"))
+    good = _TEXT.match(body)
     end = good.end() if good else 0
     if end < len(body):
         escape = "".join(f"%{byte:02X}" for byte in body[end].encode())
@@ -125,17 +135,21 @@ def _data(source: str) -> bytes:
 
 def _unescaped(text: str) -> bytes:
     """Decode percent-encoding."""
-    first, *others = text.encode().split(b"%")
+    data = text.encode()
+    if b"%" not in data:
+        return data
     try:
-        return first + b"".join(binascii.a2b_hex(part[:2] or b"%") + part[2:] for part in others)
+        # This is as fast as a copy, however many escapes there are.
+        escaped = data.replace(b"\\", b"\\\\").replace(b"%", b"\\x")
+        return escaped.decode("unicode_escape").encode("latin-1")
     except ValueError as error:
         raise ContentError("invalid escape: write a literal % as %25") from error
 
 
 def _gunzip(data: bytes) -> bytes:
-    if not data.startswith(b"\x1f\x8b"):
+    if not data.startswith(gzip.MAGIC):
         raise ContentError("gzip: invalid header: the content is not compressed")
     try:
-        return encodings.gunzip(data)
-    except encodings.DecodeError as error:
+        return gzip.gunzip(data, Budget().content)
+    except gzip.GzipError as error:
         raise ContentError(f"gzip: {error}") from error

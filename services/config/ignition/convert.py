@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
-from services.config import desired
+from services.config import desired, hostnames
 from services.config.desired import DesiredState, Transport
+from services.config.hostnames import HOSTNAME
 from services.config.ignition import values
 from services.config.ignition.content import content_of
 
@@ -15,7 +17,6 @@ Object = Mapping[str, Any]
 PRESET = "/etc/systemd/system-preset/05-ignition.preset"
 """The first preset file that matches a unit wins, and the image's presets end with `disable *`."""
 
-_HOSTNAME = "/etc/hostname"
 _NO_PASSWORD = "*"
 
 
@@ -24,18 +25,17 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     storage, passwd = tree.get("storage", {}), tree.get("passwd", {})
     units = [_unit(unit) for unit in tree.get("systemd", {}).get("units", ())]
     files = [_file(file, transport) for file in storage.get("files", ())]
+    hostname = _hostname(files)
     if presets := _presets(units):
         files.append(desired.File(PRESET, presets.encode(), 0o644))
     return DesiredState(
         first_boot_only=True,
-        hostname=_hostname(files),
+        hostname=hostname,
         groups=tuple(_group(group) for group in passwd.get("groups", ())),
         users=tuple(_user(user) for user in passwd.get("users", ())),
         disks=tuple(_disk(disk) for disk in storage.get("disks", ())),
         filesystems=tuple(
-            _filesystem(entry)
-            for entry in storage.get("filesystems", ())
-            if entry.get("format", "none") != "none"
+            _filesystem(entry) for entry in storage.get("filesystems", ()) if entry.get("format")
         ),
         directories=tuple(
             desired.Directory(**_node(entry), overwrite=entry.get("overwrite", False))
@@ -87,10 +87,16 @@ def _link(link: Object) -> desired.Link:
 
 
 def _hostname(files: list[desired.File]) -> str | None:
-    """Return the hostname from an inline /etc/hostname, so that it applies without a reboot."""
-    for file in files:
-        if file.path == _HOSTNAME and isinstance(file.content, bytes):
-            return file.content.decode(errors="replace").strip() or None
+    """Return the hostname from an inline /etc/hostname, so that it applies without a reboot.
+
+    A name that is too long for the kernel is shortened in `files` as well.
+    """
+    for index, file in enumerate(files):
+        if file.path == HOSTNAME and isinstance(file.content, bytes):
+            written = hostnames.in_file(file.content)
+            if (name := hostnames.shortened(written)) != written:
+                files[index] = replace(file, content=f"{name}\n".encode())
+            return name or None
     return None
 
 

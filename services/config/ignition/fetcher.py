@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from services.config.desired import Remote, Transport
 from services.config.ignition.content import check, content_of
 from services.config.ignition.report import Report
+from services.config.limits import Budget, LimitError
 from services.lib.errors import StrakeError
 
 Fetch = Callable[[Remote], bytes]
@@ -19,17 +21,21 @@ _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
 class Fetcher:
     """A resource fetcher. `transport` accumulates the HTTP settings of the configs read so far."""
 
-    def __init__(self, fetch: Fetch) -> None:
+    def __init__(self, fetch: Fetch, budget: Budget) -> None:
         self._fetch = fetch
-        self.transport = Transport()
+        self._budget = budget
+        self.transport = Transport(retry_s=None)
 
     def content_of(self, reference: Mapping[str, Any]) -> bytes:
-        """Return the verified content of a resource. Raises StrakeError."""
+        """Return a verified config or CA bundle. Raises StrakeError, such as LimitError."""
+        self._budget.references.spend()
         content = content_of(reference, self.transport)
         if isinstance(content, bytes):
-            return content
-        data = self._fetch(content)
-        check(data, content.digest)
+            data = content
+        else:
+            data = self._fetch(replace(content, max_bytes=self._budget.text.remaining))
+            check(data, content.digest)
+        self._budget.spend_text(data)
         return data
 
     def set_transport(self, ignition: Mapping[str, Any], report: Report) -> None:
@@ -41,21 +47,25 @@ class Fetcher:
             "https": proxy.get("httpsProxy", http),
             "no": ",".join(proxy.get("noProxy", ())),
         }
-        ca_bundle = [self.transport.ca_bundle]
+        timeouts = ignition.get("timeouts", {})
+        self.transport = replace(
+            self.transport,
+            proxies=tuple(item for item in proxies.items() if item[1]) or self.transport.proxies,
+            timeout_s=timeouts.get("httpResponseHeaders", self.transport.timeout_s),
+            total_s=timeouts.get("httpTotal", self.transport.total_s),
+        )
         tls = ignition.get("security", {}).get("tls", {})
         for index, reference in enumerate(tls.get("certificateAuthorities", ())):
             path = ("ignition", "security", "tls", "certificateAuthorities", index)
             try:
-                text = self.content_of(reference).decode("ascii", "replace")
+                text = self.content_of(reference).decode("ascii", "ignore")
+            except LimitError:
+                raise
             except StrakeError as error:
                 report.error(path, error.message)
-                continue
-            ca_bundle.append(text)
+                return
             if _CERTIFICATE not in text:
                 report.error(path, "no certificate in PEM format")
-        self.transport = Transport(
-            tuple((key, value) for key, value in proxies.items() if value)
-            or self.transport.proxies,
-            "\n".join(filter(None, ca_bundle)),
-            ignition.get("timeouts", {}).get("httpResponseHeaders", self.transport.timeout_s),
-        )
+                return
+            bundle = "\n".join(filter(None, (self.transport.ca_bundle, text)))
+            self.transport = replace(self.transport, ca_bundle=bundle)

@@ -49,7 +49,7 @@ def test_complete_config():
     assert state.users == (User("core", keys=(KEY, "${KEY}")),)
     assert state.files[:2] == (
         File("/etc/motd", b"hello\n", 0o600, "core", "100", overwrite=False),
-        File("/opt/x", Remote("http://a/x"), overwrite=True),
+        File("/opt/x", Remote("http://a/x", transport=Transport(retry_s=None)), overwrite=True),
     )
     assert state.directories == (Directory("/opt/a", 0o700), Directory("/opt/a/b"))
     assert state.links == (Link("/etc/localtime", "/usr/share/zoneinfo/UTC"),)
@@ -274,7 +274,7 @@ def test_proxy_tls_and_timeout_settings():
     web = {"http://a/ca": ca.encode()}
     proxies = (("http", "http://proxy"), ("https", "http://proxy"), ("no", "a.b,10.0.0.0/8"))
     assert desired(tree, web=web).files[0].content == Remote(
-        "https://a/b", transport=Transport(proxies, ca, 20)
+        "https://a/b", transport=Transport(proxies, ca, 20, retry_s=None)
     )
     assert errors(read(tree, web={"http://a/ca": b"x"}))[0].endswith("no certificate in PEM format")
     assert errors(read(tree))[0].endswith("404 Not Found")

@@ -7,15 +7,16 @@ line numbers on demand.
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from json import JSONDecodeError, JSONDecoder
 from typing import Any
 
 from services.config.ignition.report import Path
+from services.config.limits import MAX_DEPTH, Budget
 from services.lib.errors import StrakeError
-
-MAX_DEPTH = 100
 
 _SPACE = re.compile(r"[ \t\r\n]*")
 _ATOM = re.compile(r"(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)|true|false|null", re.ASCII)
@@ -52,7 +53,7 @@ class JsonError(StrakeError):
         self.line = line
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Document:
     """A parsed JSON document with the position of each value."""
 
@@ -67,16 +68,21 @@ class Document:
         """Return the line of the value at `path`, or of its nearest existing ancestor."""
         while path and path not in self.offsets:
             path = path[:-1]
-        return self.text.count("\n", 0, self.offsets.get(path, 0)) + 1
+        return bisect_left(self._line_ends, self.offsets.get(path, 0)) + 1
+
+    @cached_property
+    def _line_ends(self) -> list[int]:
+        return [match.start() for match in re.finditer("\n", self.text)]
 
 
-def parse(text: str) -> Document:
+def parse(text: str, budget: Budget | None = None) -> Document:
     """Parse a JSON document.
 
     Raises:
         JsonError: the text is not exactly one valid JSON value.
+        LimitError: it has too many values.
     """
-    parser = _Parser(text)
+    parser = _Parser(text, budget or Budget())
     tree, end = parser.value(parser.skip(0), ())
     end = parser.skip(end)
     if end < len(text):
@@ -90,8 +96,9 @@ def replace_surrogates(text: str) -> str:
 
 
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, budget: Budget) -> None:
         self._text = text
+        self._budget = budget
         self.offsets: dict[Path, int] = {}
         self.duplicates: list[Path] = []
 
@@ -115,8 +122,12 @@ class _Parser:
 
     def value(self, offset: int, path: Path) -> tuple[Any, int]:
         """Parse the value at an offset, and return it with its end offset."""
+        self._budget.values.spend()
         if len(path) > MAX_DEPTH:
-            raise JsonError(self._text.count("\n", 0, offset) + 1, "exceeded max depth")
+            raise JsonError(
+                self._text.count("\n", 0, offset) + 1,
+                f"exceeded max depth: nested deeper than {MAX_DEPTH} levels",
+            )
         character = self._text[offset : offset + 1]
         if character == '"':
             return self._string(offset)
@@ -162,6 +173,7 @@ class _Parser:
             key, end = self._string(offset)
             child_path = (*path, key)
             if key in result:
+                self._budget.unknown_keys.spend()
                 self.duplicates.append(child_path)
             self.offsets[child_path] = offset
             offset = self.skip(end)

@@ -33,7 +33,7 @@ def merge(parent: Object, child: Object, kind: str = "Config") -> dict[str, Any]
 
 def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> list[Any]:
     before, after = parent.get(key, []), child.get(key, [])
-    if (kind, key) in schema.APPENDED:
+    if (kind, key) in schema.APPENDED or not (after or kind in schema.SHARED_KEYS):
         return [*before, *after]
     names = [schema.key_of(inner, item) for item in before]
     new = {schema.key_of(inner, item): item for item in after}
@@ -52,7 +52,8 @@ def _lists(parent: Object, child: Object, kind: str, key: str, inner: str) -> li
             result.append(both)
         elif name not in elsewhere:
             result.append(item)
-    return result + [item for name, item in new.items() if name not in names]
+    known = set(names)
+    return result + [item for name, item in new.items() if name not in known]
 
 
 def fold(items: list[Any], kind: str) -> list[Any]:

@@ -7,13 +7,14 @@ a table. Rules that involve several values are in one function per type.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import combinations
 from typing import Any
 
+from services.config import hostnames
 from services.config.ignition import content, schema, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
+from services.config.limits import Budget
 from services.lib.systemd import unit_file
 
 Object = Mapping[str, Any]
@@ -31,13 +32,15 @@ _VALUES: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Filesystem", "device"): values.path_problem,
     ("Filesystem", "path"): lambda path: values.path_problem(path) if path else "",
     ("Group", "name"): lambda name: "" if name else "group name is required",
-    ("Header", "name"): lambda name: "" if name else "HTTP header name can't be empty",
-    ("Header", "value"): lambda value: "" if value else "unable to parse HTTP header",
+    ("Header", "name"): values.header_name_problem,
+    ("Header", "value"): values.header_value_problem,
     ("Link", "path"): values.path_problem,
     ("Link", "target"): lambda target: "" if target else "link target is required",
     ("Partition", "guid"): values.guid_problem,
     ("Partition", "label"): values.label_problem,
     ("Partition", "typeGuid"): values.guid_problem,
+    ("Timeouts", "httpResponseHeaders"): values.timeout_problem,
+    ("Timeouts", "httpTotal"): values.timeout_problem,
     ("Unit", "contents"): values.unit_problem,
     ("Unit", "name"): values.unit_name_problem,
     ("User", "name"): lambda name: "" if name else "user name is required",
@@ -80,6 +83,13 @@ def check(tree: Object, version: Version, report: Report) -> None:
             _OBJECTS[kind](value, path, version, report)
 
 
+def check_size(tree: Object, budget: Budget, report: Report) -> None:
+    """Count compressed content against the budget, before `check` unpacks it. Raises LimitError."""
+    for kind, path, value in schema.objects(tree, schema.SPEC_3):
+        if kind in ("Reference", "Resource") and value.get("compression"):
+            content.measure(value, budget, report.lines(path))
+
+
 def _check_duplicates(kind: str, value: Object, path: Path, report: Report) -> None:
     """Report duplicate entries in a list, or across lists that share a key space."""
     shared_lists = schema.SHARED_KEYS.get(kind, ())
@@ -120,12 +130,19 @@ def _nodes(storage: Object, path: Path) -> Iterator[tuple[Path, dict[str, Any]]]
             yield (*path, key, index), node
 
 
+def _parents(path: str) -> Iterator[str]:
+    """Yield the directories above a path, innermost first."""
+    path = path[: values.MAX_PATH]
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
 def _check_storage(value: Object, path: Path, version: Version, report: Report) -> None:
     links = {link.get("path", "") for link in value.get("links", ()) if version >= (3, 0)}
     directories = {entry.get("path") for entry in value.get("directories", ())}
     for place, node in _nodes(value, path):
-        name = node.get("path", "")
-        if through := next((link for link in links if link and name.startswith(link + "/")), ""):
+        name = node.get("path", "") if links else ""
+        if through := next((parent for parent in _parents(name) if parent in links), ""):
             kind = {"directories": "directory", "files": "file", "links": "link"}[str(place[-2])]
             report.error(place, f"{kind} path includes link in config: {through}")
     for index, link in enumerate(value.get("links", ())):
@@ -173,6 +190,15 @@ def drop_special_bits(tree: Object, version: Version, report: Report) -> None:
 def _check_file(value: Object, path: Path, _version: Version, report: Report) -> None:
     if value.get("overwrite") and "source" not in value.get("contents", {}):
         report.error((*path, "overwrite"), "overwrite must be false if source is unspecified")
+    if value.get("path") == hostnames.HOSTNAME:
+        try:
+            data = content.content_of(value.get("contents", {}))
+        except (ContentError, ValueError):
+            return  # `_check_resource` reports it
+        name = hostnames.in_file(data) if isinstance(data, bytes) else ""
+        if problem := hostnames.length_problem(name):
+            is_usable = len(hostnames.shortened(name)) <= hostnames.MAX_LENGTH
+            (report.warn if is_usable else report.error)((*path, "contents"), problem)
 
 
 def _check_owner(value: Object, path: Path, _version: Version, report: Report) -> None:
@@ -232,9 +258,11 @@ def _check_disk(value: Object, path: Path, version: Version, report: Report) -> 
         for index, entry in enumerate(value.get("partitions", ()))
         if entry.get("startMiB") and "sizeMiB" in entry
     ]
-    for (_, start, end), (index, other_start, other_end) in combinations(sized, 2):
-        if start < other_end and other_start < end:
+    used_until = 0
+    for index, start, end in sorted(sized, key=lambda entry: entry[1]):
+        if start < used_until:
             report.error((*path, "partitions", index), "partitions overlap")
+        used_until = max(used_until, end)
     for key, problem in (
         ("number", "partition numbers collide"),
         ("label", "cannot use the same partition label twice"),
@@ -246,7 +274,8 @@ def _check_disk(value: Object, path: Path, version: Version, report: Report) -> 
 
 def _duplicate_indexes(items: Sequence[Any]) -> Iterator[int]:
     """Yield the indexes of items that repeat an earlier item, ignoring empty values and 0."""
-    return (index for index, item in enumerate(items) if item and item in items[:index])
+    first: dict[Any, int] = {}
+    return (n for n, item in enumerate(items) if item and first.setdefault(item, n) != n)
 
 
 def _check_partition(value: Object, path: Path, version: Version, report: Report) -> None:

@@ -233,4 +233,4 @@ def test_features_of_later_spec_versions():
     assert "unrecognized hash function: want sha512" in errors(read(checked, "3.0.0"))[0]
     assert read(checked, "3.1.0").findings == ()
     assert errors(read(filesystem(format="none"), "3.2.0"))
-    assert desired(filesystem(format="none"), "3.3.0").filesystems == ()
+    assert desired(filesystem(format="none"), "3.3.0").filesystems[0].kind == "none"

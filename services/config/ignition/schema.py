@@ -8,10 +8,14 @@ Ignition's output.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 from services.config import spelling
+from services.config.ignition import unused
 from services.config.ignition.report import Path, Report
+from services.config.ignition.values import decimal_mode
+from services.config.limits import Budget
 
 Version = tuple[int, int]
 Schema = Mapping[str, Mapping[str, str]]
@@ -320,6 +324,7 @@ def version_name(version: Version) -> str:
     return "{}.{}.0".format(*version)
 
 
+@cache
 def kind_of(entry: str) -> tuple[str, bool]:
     """Return the type name of a schema entry, and whether the entry is a list."""
     kind = entry.split(" ")[0]
@@ -331,6 +336,7 @@ def _empty_value(kind: str) -> Any:
     return {"str": "", "int": 0, "bool": False}.get(kind, {})
 
 
+@cache
 def since(entry: str) -> Version:
     """Return the first spec version that has a schema entry."""
     major, _, minor = [*entry.split(" "), "0.0"][1].partition(".")
@@ -352,6 +358,7 @@ class SchemaFilter:
         schema: Schema,
         version: Version,
         report: Report,
+        budget: Budget,
         scalar: Callable[[Any, str], Any] = typed,
         name: Callable[[Version], str] = version_name,
     ) -> None:
@@ -363,6 +370,7 @@ class SchemaFilter:
         self._schema = schema
         self._version = version
         self._report = report
+        self._budget = budget
         self._scalar = scalar
         self._name = name
 
@@ -385,15 +393,10 @@ class SchemaFilter:
 
     def _report_type_error(self, value: Any, expected: str, path: Path) -> None:
         name = next((part for part in reversed(path) if isinstance(part, str)), "the config")
-        advice = ""
-        if (
-            name == "mode"
-            and isinstance(value, str)
-            and value.isdigit()
-            and not set(value) & {*"89"}
-        ):
-            octal = f"{value} is {int(value, 8)} in decimal"
-            advice = f": {octal}" if value[0] == "0" else f": remove the quotes; octal {octal}"
+        text = self._scalar(value, "str")
+        advice = _quoted_mode_advice(text, self._scalar is typed) if name == "mode" and text else ""
+        if tag := getattr(value, "tag", ""):
+            advice = f": the YAML tag {tag} was not resolved"
         expected = _TYPE_NAMES.get(expected, expected)
         self._report.error(path, f'incorrect type for "{name}" (want {expected}){advice}')
 
@@ -403,19 +406,23 @@ class SchemaFilter:
         }
         spelled = {key.lower(): key for key in known}
         values: dict[str, Any] = {}
-        unused = False
+        ignored: dict[str, str] = {}
         for key, item in value.items():
             name = key if key in known else spelled.get(key.lower(), "")
             if not name or (name != key and name in value):
-                unused = True
+                self._budget.unknown_keys.spend(line=self._report.lines((*path, key)))
                 self._report.warn((*path, key), f"unused key {key}{self._hint(key, kind, known)}")
+                if not name:
+                    ignored[key] = spelling.closest(key, self._schema[kind])
                 continue
             if name != key:
                 self._report.warn((*path, key), f"key {key} is read as {name}")
             values[name] = self.apply(item, known[name], (*path, key))
-        if unused and kind in ("Reference", "Resource") and "source" not in values:
-            self._report.error(path, "source is required: without it, there is no content")
-        return {key: values[key] for key in known if values.get(key) is not None}
+        result = {key: values[key] for key in known if values.get(key) is not None}
+        for key, intended in ignored.items():
+            if problem := unused.danger(kind, key, intended, result, self._version):
+                self._report.error(path, problem)
+        return result
 
     def _hint(self, key: str, kind: str, known: Mapping[str, str]) -> str:
         if key in self._schema[kind]:
@@ -424,6 +431,19 @@ class SchemaFilter:
             return f": {_KEY_HINTS[key]}"
         suggestion = spelling.closest(key, known)
         return f", did you mean {suggestion}?" if suggestion else ""
+
+
+def _quoted_mode_advice(text: str, is_json: bool) -> str:
+    """Say how to write a mode that is in quotes. JSON has no octal numbers, but YAML has."""
+    if not (text.isascii() and text.isdigit() and len(text) <= 5):
+        return ""
+    octal = not set(text) & {"8", "9"} and (text[0] == "0" or decimal_mode(int(text)) is not None)
+    if not octal or (text[0] == "0" and not is_json):
+        return ": remove the quotes"
+    if not is_json:
+        return f": remove the quotes, and add a leading zero: 0{text}"
+    conversion = f"{text} is {int(text, 8)} in decimal"
+    return f": {conversion}" if text[0] == "0" else f": remove the quotes; octal {conversion}"
 
 
 def objects(

@@ -8,13 +8,17 @@ import re
 from services.lib.systemd import unit_file
 
 MAX_MODE = 0o7777
+MAX_PATH = 4096
+_MAX_TIMEOUT_S = 1 << 31
 
 _GUID = re.compile(r"(?:[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12})?")
 _UNITS = frozenset(
     "service socket device mount automount swap target path timer snapshot slice scope".split()
 )
 _NETWORK = frozenset({"link", "netdev", "network"})
-_INSTANCE = re.compile(r"(.+?)@(.+)\.(\w+)")
+_INSTANCE = re.compile(r"([^@]++)@(.+)\.(\w++)")
+_HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_HEADER_VALUE = re.compile(r"[\t -~\xa0-\xff]+")
 MAX_LABELS = {"btrfs": 256, "ext4": 16, "swap": 15, "vfat": 11, "xfs": 12}
 """The maximum label length of each filesystem type."""
 
@@ -25,6 +29,8 @@ def path_problem(path: str) -> str:
         return "path not specified"
     if not path.startswith("/"):
         return "path not absolute"
+    if len(path) > MAX_PATH:
+        return f"path is longer than {MAX_PATH} characters"
     clean = normalize(path)
     return "" if path == clean else f"path is not fully simplified: {path} is {clean}"
 
@@ -45,14 +51,34 @@ def decimal_mode(mode: int) -> int | None:
     if len(digits) not in (3, 4) or set(digits) & {"8", "9"}:
         return None
     intended = int(digits, 8)
-    return intended if _is_plausible(intended) and not _is_plausible(mode) else None
+    return intended if is_plausible(intended) and not is_plausible(mode) else None
 
 
-def _is_plausible(mode: int) -> bool:
+def is_plausible(mode: int) -> bool:
     """Return whether a mode is plausible: owner-readable, and no wider for group or others."""
     owner, group, others = mode >> 6 & 7, mode >> 3 & 7, mode & 7
     nested = group & ~owner == 0 and others & ~group == 0
     return nested and owner & 4 != 0 and mode < 0o1000
+
+
+def header_name_problem(name: str) -> str:
+    """Check the name of an HTTP header. It is not quoted, because it may hold the value too."""
+    if not name:
+        return "HTTP header name can't be empty"
+    return "" if _HEADER_NAME.fullmatch(name) else "invalid HTTP header name: want a single word"
+
+
+def header_value_problem(value: str) -> str:
+    """Check the value of an HTTP header. It is not quoted, because it may be a credential."""
+    if not value:
+        return "unable to parse HTTP header"
+    advice = "remove line breaks and other special characters"
+    return "" if _HEADER_VALUE.fullmatch(value) else f"invalid HTTP header value: {advice}"
+
+
+def timeout_problem(seconds: int) -> str:
+    """Check a timeout."""
+    return "" if 0 <= seconds < _MAX_TIMEOUT_S else "invalid timeout: want seconds, or 0 for none"
 
 
 def label_problem(label: str) -> str:

@@ -1,0 +1,286 @@
+"""Plans files, directories and links."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from services.config.apply import once
+from services.config.apply.machine import Machine, Node
+from services.config.apply.steps import MakeDirectory, MakeLink, Mark, Owner, Remove, Step, Write
+from services.config.desired import DesiredState, Directory, EnvFile, File, Instance, Link, Remote
+from services.config.hostnames import HOSTNAME
+from services.config.writable_paths import LINKS, resolve, within
+
+DEFAULTS = (
+    HOSTNAME,
+    "/etc/ca-certificates.conf",
+    "/etc/containers/containers.conf",
+    "/etc/containers/storage.conf",
+    "/etc/environment",
+    "/etc/fstab",
+    "/etc/inputrc",
+    "/etc/ld.so.cache",
+    "/etc/localtime",
+    "/etc/networks",
+    "/etc/nsswitch.conf",
+    "/etc/security/opasswd",
+    "/etc/sudoers.d/core",
+    "/etc/sysctl.conf",
+    *(f"/etc/systemd/{name}.conf" for name in ("journald", "logind", "resolved", "timesyncd")),
+)
+"""Files that this image ships but Flatcar and Fedora CoreOS configs expect to create.
+
+They can be replaced without `overwrite`.
+"""
+
+
+def steps(desired: DesiredState, machine: Machine, refusals: list[str]) -> Iterator[Step]:
+    """Yield the steps for directories, then files, then links."""
+    for directory in desired.directories:
+        yield from _directory(directory, machine, refusals)
+    files = {file.path: file for file in pending_files(desired, machine)}
+    variables: dict[str, list[EnvFile]] = {}
+    for item in desired.env_files:
+        variables.setdefault(item.path, []).append(item)
+        if item.path not in files:
+            source = next((path for path in (item.path, item.base) if _is_file(machine, path)), "")
+            files[item.path] = File(item.path, machine.content(source) if source else b"")
+    for file in files.values():
+        if is_on_new_mount(file.path, desired):
+            yield _unmounted_file(file)
+        else:
+            yield from _file(
+                file, variables.get(file.path, ()), desired.instance, machine, refusals
+            )
+    for link in desired.links:
+        yield from _link(link, machine, refusals)
+
+
+def is_on_new_mount(path: str, desired: DesiredState) -> bool:
+    """Return whether `path` is on a filesystem that is mounted only while the config is applied."""
+    return any(
+        entry.path and within(resolve(path), resolve(entry.path)) for entry in desired.filesystems
+    )
+
+
+def pending_files(desired: DesiredState, machine: Machine) -> tuple[File, ...]:
+    """Return one `File` per path, without those that are written once and have been.
+
+    `runcmd` runs only once, and may edit the files of its config. Writing them on every boot would
+    undo that, so in such a config all files are written once, as in cloud-init.
+    """
+    all_once = any(script.name == "runcmd" for script in desired.scripts)
+    pending = []
+    for file in _folded(desired.files):
+        if (file.once or all_once) and not file.fingerprint:
+            file = replace(file, once=True, fingerprint=_fingerprint(file))
+        entry = once.Entry(desired.instance.id, file.fingerprint)
+        if not (
+            file.once and machine.node(file.path) and once.is_done(machine, _marker(file), entry)
+        ):
+            pending.append(file)
+    return tuple(pending)
+
+
+def _folded(files: Sequence[File]) -> Iterator[File]:
+    """Merge the entries for each path. An entry replaces the earlier ones, unless it appends."""
+    groups: dict[str, list[File]] = {}
+    for file in files:
+        if not file.keep_existing:
+            groups[file.path] = []
+        groups.setdefault(file.path, []).append(file)
+    for first, *others in groups.values():
+        appended = [*first.append]
+        for other in others:
+            appended += other.append
+            first = replace(
+                first,
+                mode=first.mode if other.mode is None else other.mode,
+                user=other.user or first.user,
+                group=other.group or first.group,
+                own_parents=first.own_parents or other.own_parents,
+                once=first.once or any(isinstance(part, Remote) for part in other.append),
+            )
+        yield replace(first, append=tuple(appended))
+
+
+def _fingerprint(file: File) -> str:
+    parts: list[bytes | str] = [
+        part if isinstance(part, bytes) else repr((part.url, part.headers, part.fallback))
+        for part in (file.content, *file.append)
+    ]
+    return once.fingerprint([repr((file.mode, file.user, file.group)), *parts], Instance())
+
+
+def _marker(file: File) -> str:
+    is_volatile = any(within(file.path, top) for top in ("/run", "/tmp", "/var/run"))
+    directory = once.VOLATILE_DIRECTORY if is_volatile else once.DIRECTORY
+    return once.path_of("file", file.path, directory)
+
+
+def _refused(
+    item: File | Directory | Link, machine: Machine, node: Node | None, refusals: list[str]
+) -> bool:
+    """Return whether `item` cannot be created at its path, and add the reason to `refusals`."""
+    if machine.is_read_only(item.path):
+        reason = "is on the read-only system: use /etc, /opt, /usr/local or /var"
+    elif node is not None and node.kind == "directory" and not isinstance(item, Directory):
+        reason = "is a directory"
+    else:
+        return False
+    refusals.append(f"{item.path} {reason}")
+    return True
+
+
+def _file(
+    item: File,
+    variables: Sequence[EnvFile],
+    instance: Instance,
+    machine: Machine,
+    refusals: list[str],
+) -> Iterator[Step]:
+    node = machine.node(item.path)
+    if _refused(item, machine, node, refusals):
+        return
+    present = _present_content(item, node, machine)
+    if present is None and item.keep_existing:
+        refusals.append(f"{item.path} is not a regular file, so its content cannot be kept")
+        return
+    fragments = [_bytes(part) for part in item.append]
+    if item.keep_existing and item.once:
+        fragments = _missing(fragments, present or b"", again=bool(machine.node(_marker(item))))
+    content = (present or b"" if item.keep_existing else _bytes(item.content)) + b"".join(fragments)
+    for env_file in variables:
+        content = _with_variables(content, env_file)
+    entry = once.Entry(instance.id, item.fingerprint)
+    marker = once.marker(_marker(item), [entry]) if item.once else None
+    if node and present == content and _has_mode_and_owner(item, node, machine):
+        yield from [Mark(marker)] if marker else []
+    elif node and present != content and not (item.keep_existing or _may_replace(item)):
+        refusals.append(f"{item.path} exists and `overwrite` is not set")
+    else:
+        owner = Owner(item.user, item.group)
+        yield Write(
+            item.path, content, item.mode, owner, own_parents=item.own_parents, marker=marker
+        )
+
+
+def _may_replace(item: File | Link) -> bool:
+    return item.overwrite or item.path in DEFAULTS
+
+
+def _present_content(item: File, node: Node | None, machine: Machine) -> bytes | None:
+    """Return the file's content, b"" if it is missing, or None if it is not a regular file.
+
+    A link to a file of the read-only system stands for a default, which appending starts from.
+    """
+    if node is None:
+        return b""
+    if node.kind == "file":
+        return machine.content(item.path)
+    if node.kind == "link" and item.keep_existing:
+        link = posixpath.join(posixpath.dirname(item.path), machine.readlink(item.path))
+        target = posixpath.normpath(link)
+        if within(target, "/usr") and machine.is_read_only(target) and _is_file(machine, target):
+            return machine.content(target)
+    return None
+
+
+def _missing(fragments: list[bytes], present: bytes, *, again: bool) -> list[bytes]:
+    """Return the fragments that have not been appended yet.
+
+    A power cut can come between a write and its marker. `again` means that other fragments were
+    appended earlier, from an older config or on another instance.
+    """
+    if present.endswith(b"".join(fragments)):
+        return []
+    lines = b"\n" + present
+    return [part for part in fragments if not (again and b"\n" + part in lines)]
+
+
+def _unmounted_file(item: File) -> Write:
+    """Plan a file on a filesystem that is not mounted yet, so existing content is checked later."""
+    content = b"".join(
+        map(_bytes, item.append if item.keep_existing else (item.content, *item.append))
+    )
+    return Write(
+        item.path,
+        content,
+        item.mode,
+        Owner(item.user, item.group),
+        append=item.keep_existing,
+        exclusive=not (item.overwrite or item.keep_existing),
+        resumed=item.once,
+    )
+
+
+def _bytes(content: bytes | Remote) -> bytes:
+    if isinstance(content, Remote):
+        raise TypeError("remote content was not fetched")
+    return content
+
+
+def _has_mode_and_owner(item: File | Directory, node: Node, machine: Machine) -> bool:
+    """Return whether a node has the configured mode and owner."""
+    return (
+        item.mode in (None, node.mode)
+        and (not item.user or _resolve_id(item.user, machine.uid) == node.uid)
+        and (not item.group or _resolve_id(item.group, machine.gid) == node.gid)
+    )
+
+
+def _resolve_id(name: str, lookup: Callable[[str], int | None]) -> int | None:
+    return int(name) if name.isdecimal() else lookup(name)
+
+
+def _directory(item: Directory, machine: Machine, refusals: list[str]) -> Iterator[Step]:
+    if item.path in LINKS:
+        item = replace(item, path=LINKS[item.path])
+    node = machine.node(item.path)
+    if _refused(item, machine, node, refusals):
+        return
+    if node and node.kind == "directory":
+        if not _has_mode_and_owner(item, node, machine):
+            yield MakeDirectory(item.path, item.mode, Owner(item.user, item.group))
+        return
+    if node and not item.overwrite:
+        refusals.append(f"{item.path} exists and is not a directory")
+        return
+    if node:
+        yield Remove(item.path)
+    yield MakeDirectory(item.path, item.mode, Owner(item.user, item.group))
+
+
+def _link(item: Link, machine: Machine, refusals: list[str]) -> Iterator[Step]:
+    node = machine.node(item.path)
+    if _refused(item, machine, node, refusals):
+        return
+    if (
+        node
+        and node.kind == "link"
+        and not item.hard
+        and machine.readlink(item.path) == item.target
+    ):
+        return
+    if node and not _may_replace(item):
+        refusals.append(f"{item.path} exists and `overwrite` is not set")
+        return
+    yield MakeLink(item.path, item.target, item.hard, Owner(item.user, item.group))
+
+
+def _with_variables(content: bytes, env_file: EnvFile) -> bytes:
+    lines = content.decode("utf-8", "surrogateescape").splitlines()
+    for key, value in env_file.values:
+        indexes = [n for n, line in enumerate(lines) if line.partition("=")[0].strip() == key]
+        for extra in reversed(indexes[1:]):
+            del lines[extra]
+        index = indexes[0] if indexes else len(lines)
+        lines[index : index + 1] = [f"{key}={value}"]
+    return "".join(f"{line}\n" for line in lines).encode("utf-8", "surrogateescape")
+
+
+def _is_file(machine: Machine, path: str) -> bool:
+    node = machine.node(path) if path else None
+    return node is not None and node.kind == "file"

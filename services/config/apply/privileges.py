@@ -1,0 +1,75 @@
+"""Plans the passwords and sudo rules that cloud-init's keys ask for."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from services.config.apply import once
+from services.config.apply.machine import Machine
+from services.config.apply.steps import Remove, Run, Step, Write
+from services.config.desired import DesiredState, Instance, Password, User
+
+SUDOERS = "/etc/sudoers.d"
+_VISUDO = ("visudo", "--check", "--quiet", "--file=-")
+"""A rule with a syntax error must not reach sudoers."""
+
+
+def sudoers_name(user: str) -> str:
+    """Return a user's part of a file name in sudoers.d, where names with a dot are ignored."""
+    return user.replace(".", "+")
+
+
+def sudo_steps(
+    users: Sequence[User], machine: Machine, source: str, *, prune: bool
+) -> Iterator[Step]:
+    """Yield one sudoers file per user. With `prune`, remove the other files of `source`."""
+    prefix = f"90-config-{source}-"
+    wanted = set()
+    for user in users:
+        name = prefix + sudoers_name(user.name)
+        if user.sudo_rules or user.keys_only:
+            wanted.add(name)
+        if user.sudo_rules:
+            path = f"{SUDOERS}/{name}"
+            quoted = user.name if user.name.islower() else f'"{user.name}"'  # or it is an alias
+            content = "".join(f"{quoted} {rule}\n" for rule in user.sudo_rules).encode()
+            if machine.node(path) is None or machine.content(path) != content:
+                yield Write(path, content, 0o440, validate=_VISUDO)
+    for name in machine.listdir(SUDOERS) if prune else ():
+        if name.startswith(prefix) and name not in wanted:
+            yield Remove(f"{SUDOERS}/{name}")
+
+
+def password_steps(
+    desired: DesiredState, machine: Machine, exists: Callable[[str], bool], refusals: list[str]
+) -> Iterator[Run]:
+    """Yield the changes of passwords. They are made once, so that users can choose their own."""
+    changes: dict[str, list[Password]] = {}
+    for password in desired.passwords:
+        changes.setdefault(password.user, []).append(password)
+    for name, group in changes.items():
+        path = once.path_of("password", name)
+        text = repr([(item.secret, item.locked, item.expired) for item in group])
+        entry = once.Entry(desired.instance.id, once.fingerprint([name, text], Instance()))
+        if not exists(name):
+            refusals.append(f"the password of {name} is not set: the user does not exist")
+        elif machine.uid(name) is None or not once.is_done(machine, path, entry):
+            runs = [run for item in group for run in _commands(item, desired.instance)]
+            # The marker goes with the step that matters most, so that a failure is retried.
+            main = next((run for run in reversed(runs) if run.stdin), runs[-1])
+            marker = once.marker(path, [entry])
+            yield from (replace(run, marker=marker) if run is main else run for run in runs)
+
+
+def _commands(password: Password, instance: Instance) -> Iterator[Run]:
+    name = password.user
+    if password.secret is None:
+        yield Run(("usermod", "--lock" if password.locked else "--unlock", name))
+        return
+    method = ("--encrypted",) if password.hashed else ("--crypt-method", "YESCRYPT")
+    yield Run(("chpasswd", *method), stdin=f"{name}:{password.secret}\n")
+    if password.locked:
+        yield Run(("usermod", "--lock", name))
+    if password.expired and not instance.adopted:  # it would stop the logins of running automation
+        yield Run(("passwd", "--quiet", "--expire", name))

@@ -1,0 +1,128 @@
+"""Runs a cloud-init script as a transient unit, and finds out which of its commands failed.
+
+As in cloud-init, the entries of `runcmd` share one shell, and a failure does not stop the next
+entry. cloud-init sees only the exit status of the last entry. Here, every entry reports its own.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import subprocess
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from services.config.apply.scripts import UNIT_OPTIONS
+from services.config.apply.steps import RunScript
+from services.config.desired import Command
+from services.lib import files
+
+DIRECTORY = "run/strake/config"
+
+_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin"
+_PROGRAM = re.compile(r"\s*'?([\w./-]{1,60})'?(?:\s|$)")
+_LAUNCHER = """#!/bin/sh
+{script}
+status=$?
+echo "end $status" >>{results}
+! grep -qv ' 0$' {results}
+"""
+"""Records the script's own exit status, and fails the unit if anything has failed."""
+_RECORD = '_record() {{ set -- "$1" "$?"; echo "$1 $2" >>{results}; return "$2"; }}\n'
+"""Records the exit status of an entry, and leaves `$?` as it was."""
+
+
+def run(step: RunScript, root: Path) -> list[str]:
+    """Run a script to its end. Return a message for each failure. Raises OSError."""
+    name, commands = step.script.name, step.script.commands
+    script, launcher, results = (
+        root / DIRECTORY / f"{name}{suffix}" for suffix in ("", "-launcher", "-results")
+    )
+    script.parent.mkdir(parents=True, exist_ok=True)
+    quoted = {"script": shlex.quote(str(script)), "results": shlex.quote(str(results))}
+    statements = list(_statements(commands))
+    text = step.script.program or "#!/bin/sh\n" + _RECORD.format(**quoted) + "".join(
+        # `&& :` keeps `set -e` from ending the script where it would not have ended.
+        f"{statement.text}\n" + (f"_record {index} && :\n" if is_complete else "")
+        for index, (statement, is_complete) in enumerate(statements)
+    )
+    files.write(script, text.encode(), mode=0o700)
+    files.write(launcher, _LAUNCHER.format(**quoted).encode(), mode=0o700)
+    files.write(results, b"", mode=0o600)
+    subprocess.run(
+        ("systemctl", "reset-failed", f"{name}.service"), capture_output=True, check=False
+    )
+    process = subprocess.run(
+        _start_command(step, launcher),
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=False,
+    )
+    failures = list(_failures(results.read_text(), [statement for statement, _ in statements]))
+    if process.returncode and not failures:
+        failures = [" ".join(process.stderr.split()[:30]) or "it was interrupted"]
+    return [f"{name} failed: {failure}; see journalctl -u {name}" for failure in failures]
+
+
+def _start_command(step: RunScript, launcher: Path) -> tuple[str, ...]:
+    return (
+        "systemd-run",
+        *UNIT_OPTIONS,
+        f"--unit={step.script.name}",
+        "--service-type=oneshot",
+        "--property=KillMode=process",  # programs that were started in the background keep running
+        f"--property=SyslogIdentifier={step.script.name}",
+        "--working-directory=/",
+        f"--setenv=PATH={_PATH}",
+        f"--setenv=INSTANCE_ID={step.instance_id}",
+        str(launcher),
+    )
+
+
+def _statements(commands: Sequence[Command]) -> Iterator[tuple[Command, bool]]:
+    """Join entries that continue each other, such as the lines of an `if` or a here-document.
+
+    Yield each statement and whether it is complete. Only the last one can be incomplete.
+    """
+    pending: Command | None = None
+    for command in commands:
+        if pending:
+            command = Command(f"{pending.text}\n{command.text}", pending.line)
+        elif all(line.lstrip()[:1] in ("", "#") for line in command.text.split("\n")):
+            continue
+        pending = None if _is_complete(command.text) else command
+        if not pending:
+            yield command, True
+    if pending:
+        yield pending, False
+
+
+def _is_complete(text: str) -> bool:
+    # A here-document that is still open would swallow the stray parenthesis.
+    return not text.endswith("\\") and _parses(f"{text}\n") and not _parses(f"{text}\n)\n")
+
+
+def _parses(text: str) -> bool:
+    process = subprocess.run(
+        ("/bin/sh", "-n"), input=text.encode(), capture_output=True, check=False
+    )
+    return process.returncode == 0
+
+
+def _failures(results: str, statements: Sequence[Command]) -> Iterator[str]:
+    """Describe the failures in a results file. They never quote arguments, which may be secret."""
+    statuses = dict(line.partition(" ")[::2] for line in results.splitlines())
+    end = statuses.pop("end", "0")
+    for index, statement in enumerate(statements):
+        status = statuses.get(str(index))
+        program = _PROGRAM.match(statement.text)
+        what = f"the command on line {statement.line}" + (f" ({program[1]})" if program else "")
+        if status is None:
+            if end != "0":
+                yield f"{what} ended the script with status {end}"
+            return
+        if status != "0":
+            yield f"{what} exited with status {status}"
+    if not statements and end != "0":
+        yield f"it exited with status {end}"

@@ -1,0 +1,59 @@
+"""Decompresses gzip (RFC 1952) in pieces, so that a size limit applies before memory is used."""
+
+from __future__ import annotations
+
+import io
+import zlib
+from collections.abc import Iterator
+
+from services.config.limits import Allowance
+
+MAGIC = b"\x1f\x8b"
+
+_INPUT_BYTES = 1 << 14
+_OUTPUT_BYTES = 1 << 20
+_MAX_MEMBERS = 20_000
+"""More than bgzip, which writes the most members, needs for the largest download."""
+
+
+class GzipError(ValueError):
+    """The data is not valid gzip."""
+
+
+def measure(data: bytes, allowance: Allowance, line: int = 1) -> None:
+    """Count the decompressed size against `allowance`. Raises GzipError or LimitError."""
+    for piece in _pieces(data):
+        allowance.spend(len(piece), line)
+
+
+def gunzip(data: bytes, allowance: Allowance, line: int = 1) -> bytes:
+    """Decompress one or more concatenated members. Raises GzipError or LimitError."""
+    measure(data, allowance, line)
+    output = io.BytesIO()
+    output.writelines(_pieces(data))
+    return output.getvalue()
+
+
+def _pieces(data: bytes) -> Iterator[bytes]:
+    if not data.startswith(MAGIC):
+        raise GzipError("not compressed with gzip")
+    offset = 0
+    for _ in range(_MAX_MEMBERS):
+        decompressor = zlib.decompressobj(zlib.MAX_WBITS | 16)
+        while not decompressor.eof:
+            if not (chunk := decompressor.unconsumed_tail):
+                chunk = data[offset : offset + _INPUT_BYTES]
+                offset += len(chunk)
+            try:
+                piece = decompressor.decompress(chunk, _OUTPUT_BYTES)
+            except zlib.error as error:
+                raise GzipError("compressed with gzip, but corrupt: compress it again") from error
+            if not (chunk or piece or decompressor.eof):
+                raise GzipError(
+                    "compressed with gzip, but truncated: it may exceed the cloud's size limit"
+                )
+            yield piece
+        offset -= len(decompressor.unused_data)
+        if not data.startswith(MAGIC, offset):
+            return
+    raise GzipError(f"compressed with gzip, but in more than {_MAX_MEMBERS} members")

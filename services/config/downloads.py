@@ -1,0 +1,190 @@
+"""Replaces the remote content of a desired state with bytes, within one limit for all of it."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import posixpath
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import IO
+
+from services.config import compression
+from services.config.apply.machine import Machine
+from services.config.desired import DesiredState, File, Remote
+from services.config.errors import ConfigError
+from services.config.limits import MAX_BYTES, MAX_DOWNLOAD_BYTES, Allowance, LimitError
+from services.config.redaction import redact_url
+
+Fetch = Callable[[Remote], bytes]
+"""Downloads, decompresses and verifies remote content. Raises ConfigError."""
+
+LOCAL = "file://"
+_SPOOL = "/var/tmp"
+_MAX_LINKS = 8
+
+
+@dataclass(slots=True)
+class Fetched:
+    """A desired state without remote content."""
+
+    desired: DesiredState
+    problems: list[str] = field(default_factory=list)
+    """The files of a cloud-config that were left out, with the reasons."""
+    notes: list[str] = field(default_factory=list)
+
+
+def memory_limit() -> int:
+    """Return how much remote content this machine can hold in memory until it is written."""
+    with suppress(OSError), open("/proc/meminfo") as meminfo:
+        for line in meminfo:
+            if line.startswith("MemAvailable:"):
+                return min(MAX_DOWNLOAD_BYTES, int(line.split()[1]) * 1024 * 4 // 5)
+    return MAX_DOWNLOAD_BYTES
+
+
+def too_large(remote: Remote) -> LimitError:
+    """Return the error for content that exceeds `remote.max_bytes`."""
+    url, size = redact_url(remote.url), max(remote.max_bytes, 0) >> 20
+    return LimitError(f"{url} is larger than the {size} MiB that remain of the config's size limit")
+
+
+def unpack(remote: Remote, data: bytes) -> bytes:
+    """Decompress downloaded data and verify its digest. Raises ConfigError."""
+    if remote.compression == "gzip":
+        data = _gunzip(remote, data)
+    kind, _, expected = remote.digest.partition("-")
+    if expected and (actual := hashlib.new(kind, data).hexdigest()) != expected.lower():
+        url = redact_url(remote.url)
+        raise ConfigError(f"{url} has {kind} {actual}, expected {expected}", "check the file")
+    return data
+
+
+def _gunzip(remote: Remote, data: bytes) -> bytes:
+    try:
+        return compression.gunzip(data, Allowance(remote.max_bytes, too_large(remote).message))
+    except compression.GzipError as error:
+        raise ConfigError(f"{redact_url(remote.url)} is {error}") from error
+
+
+def resolve(
+    desired: DesiredState,
+    fetch: Fetch,
+    machine: Machine | None = None,
+    max_bytes: int = MAX_DOWNLOAD_BYTES,
+) -> Fetched:
+    """Fetch all remote content. `file://` URLs are read from `machine`.
+
+    A file of a cloud-config whose content is unavailable is left out, so it stays as it is.
+
+    Raises:
+        ConfigError: a file of a first-boot config is unavailable, or `max_bytes` is exceeded.
+    """
+    result = Fetched(desired)
+    remotes = [part for file in desired.files for part in _parts(file) if isinstance(part, Remote)]
+    if not remotes:
+        return result
+    served = [remote for remote in remotes if not remote.url.startswith(LOCAL)]
+    contents = _download(served, fetch, max_bytes, all_or_nothing=desired.first_boot_only)
+    files: list[File] = []
+    for file in desired.files:
+        for part in _parts(file):
+            if isinstance(part, Remote) and part.url.startswith(LOCAL):
+                contents[part] = _read_local(part.url.removeprefix(LOCAL), files, machine)
+        try:
+            content, *append = (_content(p, file, contents, result.notes) for p in _parts(file))
+        except ConfigError as error:
+            result.problems.append(f"{file.path} is not written: {error.message}")
+        else:
+            files.append(replace(file, content=content, append=tuple(append)))
+    result.desired = replace(desired, files=tuple(files))
+    return result
+
+
+def _parts(file: File) -> tuple[bytes | Remote, ...]:
+    return (file.content, *file.append)
+
+
+def _content(
+    part: bytes | Remote,
+    file: File,
+    contents: Mapping[Remote, bytes | ConfigError],
+    notes: list[str],
+) -> bytes:
+    if isinstance(part, bytes):
+        return part
+    content = contents[part]
+    if isinstance(content, bytes):
+        return content
+    if part.fallback is None:
+        raise content
+    notes.append(f"{file.path} gets its inline content: {content.message}")
+    return part.fallback
+
+
+def _download(
+    remotes: Iterable[Remote], fetch: Fetch, max_bytes: int, *, all_or_nothing: bool
+) -> dict[Remote, bytes | ConfigError]:
+    """Download everything before anything is decompressed or kept in memory."""
+    from tempfile import SpooledTemporaryFile  # imported lazily: most configs download nothing
+
+    total = Allowance(max_bytes, f"the remote files are larger than {max_bytes >> 20} MiB in total")
+    results: dict[Remote, bytes | ConfigError] = {}
+    stored: dict[Remote, tuple[int, int]] = {}
+    """The size of each download, as it was served and decompressed."""
+    directory = _SPOOL if os.access(_SPOOL, os.W_OK) else None
+    try:
+        with SpooledTemporaryFile(MAX_BYTES // 2, dir=directory) as spool:
+            for remote in remotes:
+                try:
+                    if remote not in stored and remote not in results:
+                        stored[remote] = _store(remote, fetch, spool, total.remaining)
+                except ConfigError as error:
+                    if all_or_nothing or isinstance(error, LimitError):
+                        raise
+                    results[remote] = error
+                total.spend(stored.get(remote, (0, 0))[1])
+            spool.seek(0)
+            for remote, (served, size) in stored.items():
+                results[remote] = unpack(replace(remote, max_bytes=size), spool.read(served))
+    except OSError as error:
+        raise ConfigError(f"cannot store a download: {(error.strerror or '').lower()}") from error
+    return results
+
+
+def _store(remote: Remote, fetch: Fetch, spool: IO[bytes], max_bytes: int) -> tuple[int, int]:
+    """Add a download to `spool`. Return its size as it was served and decompressed."""
+    raw = replace(remote, compression="", digest="", max_bytes=max_bytes)
+    data = fetch(raw)
+    size = len(data)
+    if remote.compression == "gzip":
+        allowance = Allowance(max_bytes, too_large(raw).message)
+        try:
+            compression.measure(data, allowance)
+        except compression.GzipError as error:
+            raise ConfigError(f"{redact_url(remote.url)} is {error}") from error
+        size = max_bytes - allowance.remaining
+    return spool.write(data), size
+
+
+def _read_local(path: str, earlier: list[File], machine: Machine | None) -> bytes | ConfigError:
+    """Read a file as it will be after the `earlier` files of the config have been written."""
+    written = next((file for file in reversed(earlier) if file.path == path), None)
+    parts = [part for part in _parts(written) if isinstance(part, bytes)] if written else []
+    if written and not written.keep_existing:
+        return b"".join(parts)
+    target = path
+    try:
+        for _ in range(_MAX_LINKS):
+            if machine is None or (node := machine.node(target)) is None:
+                return ConfigError(f"{path} does not exist")
+            if node.kind == "file":
+                return b"".join((machine.content(target), *parts))
+            if node.kind != "link":
+                break
+            link = posixpath.join(posixpath.dirname(target), machine.readlink(target))
+            target = posixpath.normpath(link)
+    except OSError as error:
+        return ConfigError(f"cannot read {path}: {(error.strerror or '').lower()}")
+    return ConfigError(f"{path} is not a regular file")

@@ -1,0 +1,44 @@
+"""Downloads the SSH keys that a cloud-config imports from GitHub, Launchpad or another URL."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.config.apply.accounts import KeyStore
+from services.config.apply.machine import Machine
+from services.config.desired import Remote, User
+from services.config.downloads import Fetch
+from services.config.errors import ConfigError
+from services.config.redaction import redact_url
+from services.config.sources.decoding import as_text, get_list, get_str, parse_json
+from services.config.sources.metadata import valid_keys
+
+_MAX_BYTES = 1 << 20
+
+
+def with_imported_keys(
+    user: User, fetch: Fetch, machine: Machine, store: KeyStore
+) -> tuple[User, list[str]]:
+    """Return the user with the keys from `key_urls`, and the problems.
+
+    If a download fails, the keys of the previous boot are kept.
+    """
+    lines: list[str] = []
+    problems: list[str] = []
+    for url in user.key_urls:
+        try:
+            data = fetch(Remote(url, max_bytes=_MAX_BYTES))
+        except ConfigError as error:
+            problems.append(error.message)
+            continue
+        if as_text(data).startswith("["):
+            lines += [get_str(entry, "key") for entry in get_list(parse_json(data, problems))]
+        elif (found := valid_keys(as_text(data).splitlines())[0]) or not data.strip():
+            lines += found
+        else:
+            problems.append(f"{redact_url(url)} lists no SSH keys")
+    stored = f"{store.directory}/{user.name}"
+    if problems and machine.node(stored):
+        lines += machine.content(stored).decode().splitlines()
+    user = replace(user, keys=(*user.keys, *valid_keys(lines)[0]))
+    return user, [f"keys of {user.name}: {problem}" for problem in problems]
