@@ -1,4 +1,4 @@
-"""The platforms' network configs and Google's metadata, with the image's own services.
+"""The platforms' network configs, disk names and Google's metadata, with the image's own services.
 
 The mock of the metadata service runs inside the system, on its loopback interface.
 """
@@ -77,6 +77,19 @@ echo 'Google Compute Engine' >/run/class/dmi/id/product_name
 mount --bind /run/class /sys/class
 systemctl restart strake-config.service
 """
+TEST_DISK = """\
+set -e
+cd "$(mktemp -d)"
+disk=devices/controller/0:0:0:1/$name
+mkdir -p class/block $disk/queue
+touch devices/controller/uevent $disk/../uevent $disk/queue/io_timeout
+echo '{f8b3781a-1e82-4818-a1c3-63d806ec15bb}' >devices/controller/device_id
+ln -s /sys/class/block $disk/subsystem
+cat >$disk/uevent
+export SYSTEMD_DEVICE_VERIFY_SYSFS=0
+unshare --mount sh -c "mount --bind . /sys && udevadm test /sys/$disk 2>&1"
+"""
+"""Runs udev's rules on a fake disk. That runs no programs, so their results are in `uevent`."""
 
 
 @pytest.fixture(scope="module")
@@ -133,5 +146,23 @@ def test_google_changes_keys_and_routes_while_the_machine_runs(system: System) -
     until(system, "! systemctl status strake-gce-watch | grep -q python3")
 
 
-def test_the_udev_rules_are_valid(system: System) -> None:
-    assert "Success: 1" in system.run("udevadm verify /usr/lib/udev/rules.d/66-cloud-*").text
+@pytest.mark.parametrize(
+    ("name", "properties", "expected"),
+    [
+        ("nvme1n1", "ID_MODEL=nvme_card-pd", 'io_timeout}="4294967295"'),
+        ("nvme1n1", "ID_MODEL=Amazon Elastic Block Store", 'io_timeout}="4294967295"'),
+        ("nvme1n1", "ID_MODEL=MSFT NVMe Accelerator v1.0", 'io_timeout}="240000"'),
+        ("nvme1n1", "ID_MODEL=Microsoft NVMe Direct Disk v2", "disk_names /dev/nvme1n1"),
+        ("nvme1n1", "EC2_DISK_NAME=xvdb", " /dev/xvdb\n"),
+        ("nvme1n1p2", "EC2_DISK_NAME=sdf", " /dev/sdf2\n"),
+        ("nvme1n1p2", "GOOGLE_DISK_NAME=data", " /dev/disk/by-id/google-data-part2\n"),
+        ("nvme1n1", "AZURE_DISK_TYPE=data,AZURE_DISK_LUN=3", " /dev/disk/azure/data/by-lun/3\n"),
+        ("sdb", "ID_VENDOR=Google,ID_SERIAL_SHORT=data", " /dev/disk/by-id/google-data\n"),
+        ("sdb", "ID_VENDOR=Msft", " /dev/disk/azure/resource\n"),
+    ],
+)
+def test_udev_names_a_disk(system: System, name: str, properties: str, expected: str) -> None:
+    kind = "partition" if name.endswith("p2") else "disk"
+    lines = ["MAJOR=259", "MINOR=99", f"DEVNAME={name}", f"DEVTYPE={kind}", *properties.split(",")]
+    uevent = "".join(f"{line}\n" for line in lines)
+    assert expected in system.run(f"name={name}; {TEST_DISK}", stdin=uevent.encode()).text

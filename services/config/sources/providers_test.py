@@ -13,7 +13,8 @@ import pytest
 from qa.cloud_mocks import CLOUDS, SSH_KEY, Instance, drives, serve_metadata
 from qa.cloud_mocks.service import MockRequest, MockResponse
 from services.config.apply import record
-from services.config.read import is_first_boot_only
+from services.config.desired import Context
+from services.config.read import is_first_boot_only, read
 from services.config.sources import PLATFORMS, erase_applied_config, local, network, platform
 from services.config.sources.client import Client, Request
 from services.config.sources.metadata import Metadata, SourceError
@@ -214,6 +215,17 @@ def test_a_failure_to_erase_is_reported(tmp_path: Path, monkeypatch: pytest.Monk
     machine = FakeSystem(tmp_path, VMWARE, APPLIED, variables={"userdata": IGNITION.decode()})
     (problem,) = erase_applied_config(platform(machine), machine)
     assert problem.endswith("refused to set guestinfo.userdata: denied")
+
+
+@pytest.mark.parametrize("user", ["", "admin", "root"])
+def test_proxmox_gives_no_warnings(tmp_path: Path, user: str) -> None:
+    disk = drives.proxmox(GIVEN, user, "$5$salt$Gcm6FsVtF/Qa77ZKD.iwsJlCVPY0XSMgLJL0Hnww/c1")
+    machine = FakeSystem(tmp_path, disks={"sr0": disk})
+    found = local(platform(machine), machine)
+    parsed = read(found.user_data, Context())
+    assert (found.notes, list(parsed.findings)) == ((), [])
+    (owner,) = (item for item in parsed.desired.users if item.password)
+    assert (owner.name, owner.keys) == (user or "core", GIVEN.keys)
 
 
 def test_a_network_config_needs_no_user_data(tmp_path: Path) -> None:
