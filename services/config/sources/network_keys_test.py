@@ -174,6 +174,11 @@ bridges:
     assert "STP=yes\nForwardDelaySec=4s\n" in first["zy-br0.netdev"]
 
 
+def test_a_later_pattern_does_not_take_an_interface_from_dhcp() -> None:
+    files = clean("version: 2\nethernets: {eth0: {dhcp4: true}, rest: {match: {name: 'e*'}}}")
+    assert "DHCP=ipv4" in files[min(files)]
+
+
 def test_a_bond_keeps_the_mtu_of_its_members() -> None:
     files = clean(v2("mtu: 9000") + "\nbonds: {bond0: {interfaces: [eth0], dhcp4: true}}")
     assert "MTUBytes=9000" in files["zy-bond0.network"]

@@ -38,6 +38,8 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
     """
     result = []
     says_nothing = not any(link.has_addresses or link.is_manual for link in links)
+    # The default sorts last, so it would lose an interface to any pattern that also matches it.
+    broad = [link for link in links if link.name_pattern or link.driver or " " in link.mac]
     for link in links:
         uppers = [upper for upper in links if link.name in upper.members]
         if sum(upper.kind != "vlan" for upper in uppers) > 1:
@@ -55,7 +57,8 @@ def files(links: Sequence[Link], notes: list[str]) -> tuple[File, ...]:
             )
         # A config that gives no interface an address leaves the addresses to DHCP.
         uses_dhcp = link.dhcp4 or (says_nothing and not uppers and not link.kind)
-        if uppers or not uses_dhcp or _has_settings(link):
+        is_contested = any(other is not link for other in broad)
+        if uppers or not uses_dhcp or is_contested or _has_settings(link):
             groups = _network(_with_bond_mtu(link, links), uppers, notes, dhcp4=uses_dhcp)
             result.append(File(f"{path}.network", _text(*groups)))
     return tuple(result)

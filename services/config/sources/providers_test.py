@@ -222,7 +222,7 @@ def test_proxmox_gives_no_warnings(tmp_path: Path, user: str) -> None:
     disk = drives.proxmox(GIVEN, user, "$5$salt$Gcm6FsVtF/Qa77ZKD.iwsJlCVPY0XSMgLJL0Hnww/c1")
     machine = FakeSystem(tmp_path, disks={"sr0": disk})
     found = local(platform(machine), machine)
-    parsed = read(found.user_data, Context())
+    parsed = read(found.user_data, Context(), lambda remote: b"")
     assert (found.notes, list(parsed.findings)) == ((), [])
     (owner,) = (item for item in parsed.desired.users if item.password)
     assert (owner.name, owner.keys) == (user or "core", GIVEN.keys)
