@@ -111,9 +111,9 @@ def schedule(delay: datetime.timedelta = GRACE) -> None:
         print(f"a reboot is needed, but {_off(config)}")
         return
     print(f"reboot scheduled for {at:%Y-%m-%d %H:%M} UTC", flush=True)
-    # A relative time cannot be in the past when a slow machine has created the timer.
     when = f"--on-calendar={at:%Y-%m-%d %H:%M:%S} UTC"
     if at - now <= max(delay, datetime.timedelta(minutes=1)):
+        # A calendar time could be in the past before a slow machine has created the timer.
         when = f"--on-active={(at - now).total_seconds():.0f}s"
     run(["systemd-run", "--quiet", f"--unit={SERVICE}", "--timer-property=AccuracySec=1s", when])
 
@@ -167,7 +167,7 @@ def main() -> int:
     """Run update-reboot.service: reboot now if everything allows it, or else arrange a retry."""
     try:
         with claim.exclusive(wait=True):
-            _attempt()
+            return _attempt()
     except LockError as error:
         notices.post(notices.POSTPONED, error)
         return RETRY
@@ -178,17 +178,22 @@ def main() -> int:
     return 0
 
 
-def _attempt() -> None:
+def _attempt() -> int:
     config, now, state = settings.load(), utc_now(), status.load()
     pending = need(state)
     if pending is None or config.strategy is Strategy.OFF:
         print(_off(config) if pending else "no update is staged")
         REQUESTED.unlink(missing_ok=True)
         notices.clear(notices.POSTPONED)
-    elif next_reboot(config, now, pending.since) == now:
+        return 0
+    at = next_reboot(config, now, pending.since)
+    if at == now:
         perform_reboot(config, pending.version)
+    elif at is not None and at - now <= GRACE:
+        return RETRY  # A timer that fires while this service still runs would have no effect.
     else:
-        schedule(datetime.timedelta(seconds=1))
+        schedule()
+    return 0
 
 
 def _check_again(before: Settings, version: str) -> None:

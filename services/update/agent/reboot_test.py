@@ -66,8 +66,10 @@ def test_uncoordinated_machine_waits_for_its_own_time_in_the_window(machine):
     machine.settings = Settings(window=NIGHT)
     at = reboot.report(machine.settings, machine.state, machine.now).at
     assert OPENING <= at <= OPENING + 45 * MINUTE
+    machine.now = at - timedelta(seconds=11)
+    assert (reboot.main(), machine.commands[-1]) == (0, f"{TIMER} --on-active=11s")
     machine.now = at - timedelta(seconds=1)
-    assert (reboot.main(), machine.rebooted) == (0, False)
+    assert (reboot.main(), machine.rebooted) == (RETRY, False)
     machine.now = at
     assert (reboot.main(), machine.rebooted) == (0, True)
 

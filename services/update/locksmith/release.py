@@ -70,7 +70,7 @@ def finish(current: Claim) -> None:
         # This does not wait for the health checks, because they may need fleet's units.
         current = _uncordon(current)
     except LockError as error:
-        obstacle = error
+        obstacle = LockError(f"it cannot be uncordoned yet: {error.message}", error.hint)
     if current.lock is not None:
         failed = _rolled_back(current)
         obstacle = _failure(current, current.lock) if failed else _unhealthy(current) or obstacle
@@ -86,7 +86,7 @@ def finish(current: Claim) -> None:
             )
     if current.cordoned:
         assert obstacle is not None
-        raise LockError(f"this machine is still cordoned: {obstacle.message}", obstacle.hint)
+        raise LockError(f"this machine was drained for its reboot, and {obstacle.message}", obstacle.hint)
     claim.save(None)
 
 
