@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -364,3 +365,8 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
     assert places == {"os/brands/acme", "os/kernel"}
     assert acme.by_kind("qcow2").name == "acme_324.0.0.qcow2"
     assert not any("strake" in each.name for each in acme.specs)
+    extended = artifact_set(tree.root, replace(load_brand(other), extensions=("gpu",)), version)
+    assert {each.name: each.address for each in extended.specs if each.kind == "sysext"} == {
+        "acme_324.0.0-docker.raw": "os/brands/acme:docker",
+        "acme_324.0.0-gpu.raw": "os/brands/acme:extension-gpu",
+    }

@@ -27,6 +27,7 @@ from release.brand import (
     internal_names,
     replace_test_key,
 )
+from release.brand.consistency import find_inconsistencies
 from release.brand.packages import (
     BrandPackagesError,
     brand_lock,
@@ -40,6 +41,8 @@ from release.errors import ReleaseError
 from release.keys import open_rsa
 from release.testkit import NOW, fail_on_prompt
 from services.lib.version import Version
+from services.update.extensions.host import assignments
+from services.update.extensions.matching import os_release_of
 from tools.brand import PINNED_ROOT, ScanRules, load_brand, rebrand, render_files
 from tools.debian.lock import Lock, LockedPackage, dump
 from tools.debian.wanted import load as load_wanted
@@ -412,6 +415,27 @@ def test_lock_is_removed_with_the_last_package(tmp_path: Path) -> None:
     assert lock_packages(tmp_path, tmp_path, brand, print).packages == ()
     assert (brand.directory / "BUILD").read_text() == "# mine\nbrand_image()\n"
     assert not (brand.directory / "packages.lock").exists()
+
+
+def test_own_extensions_must_be_listed_built_and_present(tmp_path: Path) -> None:
+    brand = replace(create(tmp_path, "acme"), extensions=("gpu-tools",))
+    (brand.directory / "extensions/forgotten/overlay").mkdir(parents=True)
+    unbuilt, absent, unlisted = find_inconsistencies(tmp_path, brand)
+    assert 'extensions=["gpu-tools"]' in unbuilt
+    assert "gpu-tools is listed" in absent
+    assert "forgotten exists" in unlisted
+    (brand.directory / "extensions/forgotten").rename(brand.directory / "extensions/gpu-tools")
+    lock_packages(tmp_path, tmp_path, brand, print)
+    assert 'brand_image(extensions=["gpu-tools"])' in (brand.directory / "BUILD").read_text()
+    assert find_inconsistencies(tmp_path, brand) == []
+    files = render_files(brand, Version(324, 0, 0))
+    assert files["usr/lib/strake/published-extensions"] == b"gpu-tools\n"
+
+
+def test_the_agent_predicts_the_level_of_a_release(tmp_path: Path) -> None:
+    brand, version = create(tmp_path, "acme"), Version(400, 1, 2)
+    actual = assignments(render_files(brand, version)["usr/lib/os-release"].decode())
+    assert os_release_of(version, {}).items() <= actual.items()
 
 
 PACKAGES_TOML = """\

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from tools.image import tarball
-from tools.image.sysext_step import release_file, subtree
+from tools.image.errors import ImageError
+from tools.image.nodes import content, file
+from tools.image.sysext_step import check_overlay, divert, release_file, subtree
 
 RELEASES = "lib/extension-release.d/extension-release."
 
@@ -26,3 +28,16 @@ def test_an_extension_may_have_any_file_name(tmp_path: Path, image: str) -> None
     node = release_file("docker", "acme", 324)
     tarball.write(subtree({node.path: node}, "usr"), tmp_path / "usr.tar", epoch=0)
     assert accepted(tmp_path / "usr.tar", image)
+
+
+def test_a_wrapper_moves_the_packages_program_aside() -> None:
+    tree = {path: file(path, b"program", "package") for path in ("usr/bin/docker", "usr/bin/ctr")}
+    divert(tree, [file("usr/bin/docker", b"wrapper", "overlay")], "docker")
+    assert content(tree, "usr/libexec/docker/docker") == b"program"
+    assert "usr/libexec/docker/ctr" not in tree
+
+
+@pytest.mark.parametrize("path", ["etc/a.conf", "opt/a", "usr/local/bin/a", "usr/lib/os-release"])
+def test_a_file_that_would_have_no_effect_is_an_error(path: str) -> None:
+    with pytest.raises(ImageError, match=f"cannot contain /{path}"):
+        check_overlay([file("usr/bin/a", b"", "overlay"), file(path, b"", "overlay")], "tools")

@@ -214,3 +214,19 @@ def test_staged_rollback_is_not_replaced_by_a_newer_release(world: World) -> Non
     assert world.host.reboot().version == v("324.0.0")
     world.host.mark_good()
     assert world.attempt().staged == v("326.0.0")
+
+
+@pytest.mark.parametrize("served", [0, 1, 2])
+def test_a_server_that_stops_serving_ranges(
+    world: World, monkeypatch: pytest.MonkeyPatch, served: int
+) -> None:
+    part, budget = trust.DirectoryFetcher.part, iter(range(served))
+
+    def refusing(*args: object) -> Iterator[bytes]:
+        if next(budget, None) is None:
+            raise trust.RangeNotSupportedError("200 instead of 206")
+        return part(*args)
+
+    monkeypatch.setattr(trust.DirectoryFetcher, "part", refusing)
+    assert world.attempt().size > len(world.releases["326.0.0"].slot)
+    assert world.host.reboot().version == v("326.0.0")

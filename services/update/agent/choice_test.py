@@ -158,3 +158,23 @@ def test_rollout_is_proportional_and_monotonic() -> None:
     early = {one for one in machines if in_rollout(one, replace(TWO, rollout=10))}
     other = {one for one in machines if in_rollout(one, replace(THREE, rollout=10))}
     assert len(early & other) < len(early) / 2
+
+
+@pytest.mark.parametrize(
+    ("rollout", "wariness", "included"),
+    [
+        (0, 0.0, False),
+        (1, 0.0, True),
+        (6, 0.07, False),
+        (7, 0.07, True),
+        (99, 1.0, False),
+        (100, 1.0, True),
+    ],
+)
+def test_wariness_replaces_the_machines_own_place(
+    rollout: int, wariness: float, included: bool
+) -> None:
+    criteria = ReleaseCriteria(v("1.0.0"), "abc", wariness=wariness)
+    assert (
+        choose(channel(offer("2.0.0", rollout=rollout)), criteria).offer is not None
+    ) == included

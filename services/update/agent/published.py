@@ -9,9 +9,6 @@ repository. FILE is created only if the download matches the channel's signed me
 from __future__ import annotations
 
 import datetime
-import os
-import re
-import shlex
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -25,10 +22,6 @@ from services.update.agent.attempt import WORK
 from services.update.agent.engine import effective_channel
 from services.update.agent.installer import fetcher
 from services.update.errors import NotOfferedError
-from services.update.extensions.host import Host, assignments
-
-_UNIT = "update-engine.service"
-_NETWORK_VARIABLE = re.compile(r"(https?|all|no)_proxy|SSL_CERT_(FILE|DIR)", re.IGNORECASE)
 
 
 @contextmanager
@@ -38,26 +31,12 @@ def connect() -> Iterator[tuple[trust.Session, str]]:
     Raises:
         StrakeError: the settings name no repository, or its metadata cannot be verified.
     """
-    os.environ.update(agent_environment(Host()))
     config = settings.load()
     channel = effective_channel(config, status.load())
     source = trust.Source.at(config.repository_url(channel), fetcher(config))
     root, now = trust.PINNED_ROOT.read_bytes(), datetime.datetime.now(datetime.UTC)
     with trust.session(WORK / "trust", root, source, now) as session:
         yield session, channel
-
-
-def agent_environment(host: Host) -> dict[str, str]:
-    """Return the proxy and CA variables that systemd gives the agent, from drop-ins or defaults."""
-
-    def show(name: str, *unit: str) -> str:
-        return host.run("systemctl", "show", "--value", f"--property={name}", *unit, check=False)
-
-    words = shlex.split(f"{show('Environment')} {show('Environment', _UNIT)}")
-    found = dict(word.partition("=")[::2] for word in words)
-    for line in show("EnvironmentFiles", _UNIT).splitlines():
-        found |= assignments(host.text(line.rpartition(" (")[0]))
-    return {name: value for name, value in found.items() if _NETWORK_VARIABLE.fullmatch(name)}
 
 
 def fetch(session: trust.Session, channel: str, version: Version, suffix: str, file: Path) -> None:
@@ -76,8 +55,9 @@ def main(argv: Sequence[str]) -> int:
     """Download from this machine's repository and channel, and return the exit status."""
     version, suffix, file = argv
     try:
+        release = parse_version(version)
         with connect() as (session, channel):
-            fetch(session, channel, parse_version(version), suffix, Path(file))
+            fetch(session, channel, release, suffix, Path(file))
     except StrakeError as error:
         print(error.render(), file=sys.stderr)
         return 1

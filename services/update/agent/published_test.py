@@ -9,6 +9,7 @@ from release.repository import add
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import trust
 from services.lib.version import parse_version
+from services.update.agent import published, settings, status
 from services.update.agent.published import fetch, main
 from services.update.errors import NotOfferedError
 
@@ -31,3 +32,12 @@ def test_download_an_artifact(tmp_path: Path) -> None:
 def test_invalid_version_prints_an_error(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["new", "-toolbox.tar", "/nowhere"]) == 1
     assert capsys.readouterr().err.startswith("error: ")
+
+
+def test_the_followed_channel_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A promoted image still names the channel that it was built for."""
+    image = settings.Settings(channel="alpha", servers={"alpha": "http://127.0.0.1:1"})
+    monkeypatch.setattr(settings, "load", lambda: image)
+    monkeypatch.setattr(status, "load", lambda: status.State(followed="stable"))
+    with pytest.raises(settings.SettingsError, match="channel stable"), published.connect():
+        pass

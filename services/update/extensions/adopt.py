@@ -34,9 +34,7 @@ def adopt(survey: Survey, other: Version | None) -> Iterator[str]:
         if name not in lists.load(host).enabled:
             lists.add(host, name, lists.ADOPTED)
         versions = _releases(_level(image), survey, other)
-        for version in versions:
-            if not store.has(version, name):
-                store.put(image.content, version, name)
+        _keep(store, image, name, [each for each in versions if not store.has(each, name)])
         _replace(store, image, name, other if other in versions else None)
         yield f"adopted {image.path} as the extension {name} of {' and '.join(map(str, versions))}"
     if other is not None:
@@ -49,6 +47,17 @@ def _releases(level: int, survey: Survey, other: Version | None) -> list[Version
     if str(level) == survey.system.get("SYSEXT_LEVEL"):
         found.append(survey.running)
     return found or [Version(level, 0, 0)]
+
+
+def _keep(store: Store, image: Image, name: str, versions: list[Version]) -> None:
+    """Put an image into the store. The target of a link stays the owner's, so it is copied."""
+    source, copy = image.content, image.path.is_symlink()
+    for version in versions:
+        store.put(source, version, name, copy=copy)
+        source, copy = store.file(version, name), False
+        # The agent has no capabilities, and could not read the private file of another user.
+        os.chown(source, os.geteuid(), os.getegid())
+        source.chmod(0o644)
 
 
 def _replace(store: Store, image: Image, name: str, fallback: Version | None) -> None:

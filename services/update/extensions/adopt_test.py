@@ -120,3 +120,9 @@ def test_a_full_disk_loses_nothing(world, monkeypatch):
     world.reboot(healthy=False)
     assert world.host.path("/run/strake/extensions/enabled/docker").exists()
     assert path.read_bytes() == build(world.directory, "docker", ONE)
+
+
+def test_a_private_copy_becomes_readable_for_the_agent(world):
+    copy(world).chmod(0o600)
+    world.reboot()
+    assert world.store.file(ONE, "docker").stat().st_mode & 0o777 == 0o644

@@ -209,3 +209,15 @@ def test_a_tampered_extension_stops_the_update(world):
     with pytest.raises(trust.MismatchError):
         world.update()
     assert (world.disk.machine.previous, world.store.versions("docker")) == (None, [ONE])
+
+
+def test_a_merged_extension_that_the_agent_cannot_see_holds_the_update_back(world):
+    world.write("/usr/.systemd-sysext/extensions", "tools\n")
+    world.write("/usr/lib/extension-release.d/extension-release.tools", "ID=acme\nSYSEXT_LEVEL=324")
+    link = world.host.path("/etc/extensions/tools.raw")
+    link.parent.mkdir()
+    link.symlink_to(world.host.path("/home/core/tools.raw"))
+    with pytest.raises(HeldError, match="tools"):
+        world.update()
+    link.unlink()
+    assert world.update().staged == THREE

@@ -7,7 +7,9 @@ any user can read. The update agent may not mount, and has strake-extensions-sca
 from __future__ import annotations
 
 import json
+import os
 import re
+import stat
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
@@ -44,6 +46,11 @@ class Image:
     release: ReleaseFile | None = None
 
     @property
+    def is_directory(self) -> bool:
+        """Whether the image is a directory tree, and not a disk image."""
+        return os.path.isdir(self.content)
+
+    @property
     def family(self) -> tuple[str, str]:
         """The kind, and the name without a version. Builds for different releases share it."""
         name = self.release.name if self.release and self.release.name else self.name
@@ -58,7 +65,7 @@ def find(host: Host, *, scan: bool) -> tuple[Image, ...]:
     """
     entries = [image for kind in (SYSEXT, CONFEXT) for image in _entries(host, kind)]
     index = _load_index(host)
-    unknown = [each for each in entries if not each.content.is_dir() and _key(each) not in index]
+    unknown = [each for each in entries if not each.is_directory and _key(each) not in index]
     if scan and unknown and mounting.may_mount(host):
         index = _scan(host, entries, index)
     elif scan and unknown:
@@ -71,44 +78,49 @@ def _entries(host: Host, kind: Kind) -> Iterator[Image]:
     store, seen = Store(host), set()
     for directory in kind.directories:
         for path in sorted(host.path(directory).glob("[!.]*")):
-            with suppress(OSError):
-                content = _pick(host, path) if path.suffix == ".v" else path.resolve()
-                name = path.name.removesuffix(".v")
-                is_file = content.is_file() and name.endswith(".raw")
-                if (is_file or content.is_dir() or content.is_block_device()) and not store.owns(
-                    path
-                ):
-                    name = name.removesuffix(".raw").removesuffix(f".{kind.name}")
-                    yield Image(kind, name, path, content, name in seen)
-                    seen.add(name)
+            file_name = path.name.removesuffix(".v")
+            name = file_name.removesuffix(".raw").removesuffix(f".{kind.name}")
+            content = _pick(host, path) if path.suffix == ".v" else Path(os.path.realpath(path))
+            if content is None or store.owns(path):
+                continue
+            try:
+                mode = content.stat().st_mode
+                is_file = stat.S_ISREG(mode) and file_name.endswith(".raw")
+                is_image = is_file or stat.S_ISDIR(mode) or stat.S_ISBLK(mode)
+            except OSError:  # The link may lead into a home directory, which the agent cannot see.
+                is_image = name in host.merged(kind)
+            if is_image:
+                yield Image(kind, name, path, content, name in seen)
+                seen.add(name)
 
 
-def _pick(host: Host, directory: Path) -> Path:
+def _pick(host: Host, directory: Path) -> Path | None:
     """Return the entry of a versioned directory that systemd uses. See systemd.v(7)."""
     suffix = ("--suffix=.raw",) if directory.name.endswith(".raw.v") else ()
     picked = host.run("systemd-vpick", *suffix, str(directory), check=False)
-    if not picked:
-        raise FileNotFoundError(directory)
-    return Path(picked).resolve()
+    return Path(os.path.realpath(picked)) if picked else None
 
 
 def _release(host: Host, image: Image, index: dict[str, ReleaseFile]) -> ReleaseFile | None:
+    """Return an image's release file. If it is out of reach, the merged hierarchy may have it."""
+    found = index.get(_key(image))
     with suppress(OSError):
-        if image.content.is_dir():
-            return mounting.read_directory(image.content / image.kind.release_directory, image.name)
-        if found := index.get(_key(image)):
-            return found
-        if image.name in host.merged(image.kind):
+        if image.is_directory:
+            found = mounting.read_directory(
+                image.content / image.kind.release_directory, image.name
+            )
+    with suppress(OSError):
+        if not (found and found.fields) and image.name in host.merged(image.kind):
             merged = mounting.read_directory(host.path(image.kind.release_directory), image.name)
             # Of the files of all merged images, only one that has this image's name is its own.
             if merged.name and image.name.startswith(merged.name):
                 return replace(merged, any_name=False)
-    return None
+    return found
 
 
 def _scan(host: Host, entries: list[Image], old: dict[str, ReleaseFile]) -> dict[str, ReleaseFile]:
     index = {}
-    for image in (each for each in entries if not each.content.is_dir()):
+    for image in (each for each in entries if not each.is_directory):
         # An image that cannot be mounted stays unknown, and is reported as unreadable.
         with suppress(StrakeError, OSError):
             key = _key(image)
@@ -123,7 +135,10 @@ def _scan(host: Host, entries: list[Image], old: dict[str, ReleaseFile]) -> dict
 
 
 def _key(image: Image) -> str:
-    status = image.content.stat()
+    try:
+        status = image.content.stat()
+    except OSError:
+        return ""
     return f"{image.path} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
 
 

@@ -139,7 +139,7 @@ def _why_not_loaded(survey: Survey, name: str) -> tuple[str, str]:
 def _own(survey: Survey, image: Image) -> Entry:
     host, kind = survey.host, image.kind
     loaded = image.name in host.merged(kind)
-    is_mask = image.content.is_dir() and not any(image.content.iterdir())
+    is_mask = image.is_directory and not any(image.content.glob("*"))
     enabled = loaded or (host.merges_at_boot(kind) and not is_mask)
     problem = hint = None
     if enabled and not loaded and not _has_loaded_sibling(survey, image):

@@ -87,13 +87,14 @@ class Store:
         self.create(running)
         (self.top / str(running) / _SELECTS).touch()
 
-    def put(self, source: Path, version: Version, name: str) -> None:
-        """Make a file the image of an extension, with a hard link if possible."""
+    def put(self, source: Path, version: Version, name: str, *, copy: bool = False) -> None:
+        """Make a file the image of an extension. Without `copy`, use a hard link if possible."""
         self.create(version)
         part = self.file(version, name, "copy.part")
         part.unlink(missing_ok=True)
         try:
-            files.link_or_copy(source, part)
+            if copy or not files.link(source, part):
+                shutil.copyfile(source, part)
             self.commit(part, version, name)
         finally:
             part.unlink(missing_ok=True)

@@ -99,7 +99,7 @@ def copied_extension(host: Host, image: Image) -> str:
         and release.fields.get("SYSEXT_LEVEL", "").isdecimal()
         and image.kind is SYSEXT
         and image.path.suffix == ".raw"
-        and not (image.content.is_dir() or image.content.is_block_device())
+        and not (image.is_directory or image.content.is_block_device())
         and not image.path.is_relative_to(host.path("/run"))
     ):
         return release.name
