@@ -1,4 +1,4 @@
-"""The frame of the package's commands: privileges, locking and error output."""
+"""The frame of the package's commands: privileges and error output."""
 
 from __future__ import annotations
 
@@ -11,13 +11,12 @@ from services.lib.errors import StrakeError
 
 
 def run_as_root(name: str, machine: Machine, action: Callable[[], int]) -> int:
-    """Call `action` while other merges are locked out, and return the exit status of `name`."""
+    """Call `action`, and return the exit status of the command `name`."""
     os.umask(0o022)
     try:
-        if not os.access(machine.path("/etc/shadow"), os.W_OK) and os.geteuid() != 0:
+        if os.geteuid() not in (0, machine.root.stat().st_uid):
             raise StrakeError("this command requires root", "run it again", command=f"sudo {name}")
-        with machine.locked():
-            return action()
+        return action()
     except StrakeError as error:
         print(error.render(), file=sys.stderr)
     except BrokenPipeError:

@@ -132,27 +132,39 @@ def _restore(machine: Machine, options: argparse.Namespace) -> int:
             raise StrakeError(
                 f"{path} is not restored, because the machine's accounts or identity would be lost"
             )
+        if path.startswith(f"{ca_store.STORE}/"):
+            raise StrakeError(
+                f"{ca_store.STORE} is generated from {ca_store.SELECTION} and your certificates",
+                "to rebuild it",
+                command="sudo update-ca-certificates",
+            )
         if path not in image:
             raise StrakeError(
                 f"the release has no file {path}",
                 "to list the files that you changed",
                 command=f"sudo {_NAME} diff",
             )
-    if machine.has_files_in_memory():
-        merge.merge(machine)
-    for path in options.paths:
-        local = machine.read(path)
-        if local == image[path]:
-            print(f"{path} is the release's version already.")
-            continue
-        record.back_up(machine, path)
-        machine.check_stored()
-        machine.put(path, image[path])
-        machine.check_stored()
-        print(f"Restored {path}." + (f" Yours is in {record.BACKUP}{path}." if local else ""))
-    if any(path.startswith((ca_store.STORE, ca_store.SELECTION)) for path in options.paths):
-        certificates.update(machine, image, image)
-    return _forget(machine, options.paths)
+    with machine.locked():
+        if machine.has_files_in_memory():
+            merge.merge(machine)
+        for path in options.paths:
+            _restore_file(machine, path, image[path])
+        if ca_store.SELECTION in options.paths:
+            certificates.update(machine, image, image)
+        _forget(machine, options.paths)
+    return 0
+
+
+def _restore_file(machine: Machine, path: str, shipped: Entry) -> None:
+    local = machine.read(path)
+    if local == shipped:
+        print(f"{path} is the release's version already.")
+        return
+    record.back_up(machine, path)
+    machine.check_stored()
+    machine.put(path, shipped)
+    machine.check_stored()
+    print(f"Restored {path}." + (f" Yours is in {record.BACKUP}{path}." if local else ""))
 
 
 def _keep(machine: Machine, options: argparse.Namespace) -> int:
@@ -162,10 +174,12 @@ def _keep(machine: Machine, options: argparse.Namespace) -> int:
             raise StrakeError(
                 f"there is no note about {path}", "to list the notes", command="strakectl status"
             )
-    return _forget(machine, options.paths)
+    with machine.locked():
+        _forget(machine, options.paths)
+    return 0
 
 
-def _forget(machine: Machine, paths: Sequence[str]) -> int:
+def _forget(machine: Machine, paths: Sequence[str]) -> None:
     """Make the running release the base of `paths`."""
     stored = record.load(machine)
     stored.conflicts = [path for path in stored.conflicts if path not in paths]
@@ -174,11 +188,11 @@ def _forget(machine: Machine, paths: Sequence[str]) -> int:
         stored.account_notes.pop(path, None)
     record.save(machine, stored)
     machine.check_stored()
-    return 0
 
 
 def _merge(machine: Machine, _options: argparse.Namespace) -> int:
-    outcome = merge.merge(machine)
+    with machine.locked():
+        outcome = merge.merge(machine)
     print(printable("\n".join([*outcome.messages, *outcome.notes])) or "/etc is up to date.")
     if failures := certificates.run_hooks(machine):
         raise StrakeError("; ".join(failures))

@@ -35,7 +35,7 @@ class StorageError(StrakeError):
     def __init__(self, error: OSError) -> None:
         super().__init__(
             f"cannot store the changes to /etc: {error.strerror}",
-            "free some space in /var or /home, then run",
+            "free some space in /var or /home, then reboot or run",
             command="sudo strakectl etc merge",
         )
 

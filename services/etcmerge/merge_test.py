@@ -104,7 +104,6 @@ def conflicted(machine):
 def test_diff(conflicted, capsys):
     conflicted.write("/etc/own", b"")
     conflicted.path("/etc/gshadow").unlink()
-    conflicted.path("/etc/.pwd.lock").unlink()
     assert ctl.main(["diff"], conflicted) == 0
     assert (
         capsys.readouterr().out == "A /etc/.pwd.lock\nC /etc/a.conf\nD /etc/gshadow\nA /etc/own\n"
@@ -134,7 +133,13 @@ def test_restored_file_is_backed_up_and_follows_releases(conflicted):
 
 @pytest.mark.parametrize(
     "arguments",
-    ["restore /etc/passwd", "restore /etc/a.conf /etc/none", "keep /etc/none", "diff /etc/none"],
+    [
+        "restore /etc/passwd",
+        "restore /etc/a.conf /etc/none",
+        "restore /etc/ssl/certs/a.pem",
+        "keep /etc/none",
+        "diff /etc/none",
+    ],
 )
 def test_refused_commands_change_nothing(conflicted, capsys, arguments):
     before = contents(conflicted)

@@ -29,12 +29,13 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _update(machine: Machine, options: argparse.Namespace) -> int:
-    if machine.has_files_in_memory():
-        merge.merge(machine)
     print(f"Updating certificates in {STORE}...", flush=True)
-    image = record.load_image(machine)
-    base = record.load_base(machine) or image
-    report = certificates.update(machine, base, image, all_shipped=options.default)
+    with machine.locked():
+        if machine.has_files_in_memory():
+            merge.merge(machine)
+        image = record.load_image(machine)
+        base = record.load_base(machine) or image
+        report = certificates.update(machine, base, image, all_shipped=options.default)
     machine.check_stored()
     for warning in report.warnings:
         print(f"warning: {printable(warning)}", file=sys.stderr)

@@ -103,22 +103,29 @@ def apply(accounts: Accounts, files: Mapping[str, str], ids: Mapping[str, int]) 
             _add_member(accounts, line)
 
 
-def without_removable(text: str, accounts: Accounts) -> str:
-    """Comment out the memberships and the regular accounts in a sysusers.d file.
+def for_machines(files: Mapping[str, str], accounts: Accounts) -> dict[str, str]:
+    """Return the sysusers.d files with those lines commented out that machines must not apply.
 
-    An administrator may remove these, and systemd-sysusers on the machine would add them again.
+    systemd-sysusers would restore the memberships and regular accounts that an administrator
+    removed, and would warn about each line that an earlier one overrides.
     """
+    seen: set[tuple[str, str]] = set()
 
-    def is_removable(line: _Line) -> bool:
-        if line.kind == "m":
-            return True
+    def applies(line: _Line) -> bool:
+        key = (line.kind.rstrip("!"), line.name)
+        if line.kind == "m" or key in seen:
+            return False
+        seen.add(key)
         number = accounts.groups[line.name] if line.kind == "g" else accounts.users[line.name].uid
-        return number in REGULAR_IDS
+        return number not in REGULAR_IDS
 
-    return "".join(
-        f"# Applied at build time: {raw}" if any(map(is_removable, _parse("", raw))) else raw
-        for raw in text.splitlines(keepends=True)
-    )
+    return {
+        name: "".join(
+            raw if all(map(applies, _parse(name, raw))) else f"# Only for the build: {raw}"
+            for raw in files[name].splitlines(keepends=True)
+        )
+        for name in sorted(files)
+    }
 
 
 def _parse(name: str, text: str) -> Iterable[_Line]:

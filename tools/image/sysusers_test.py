@@ -2,9 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from tools.image import sysusers
 from tools.image.errors import DataError
-from tools.image.sysusers import Accounts, User, apply
+from tools.image.sysusers import Accounts, User, apply, for_machines
 
 DAY = 86400
 
@@ -91,9 +90,7 @@ def test_shadow_has_nine_fields() -> None:
     assert [line.count(":") for line in text.splitlines()] == [8, 8]
 
 
-def test_removable_entries_are_commented_out() -> None:
-    text = "g docker 112\nu bus 9\nu core 1000\nm core docker\n"
-    accounts = sysusers.Accounts()
-    sysusers.apply(accounts, {"a.conf": text}, {})
-    lines = sysusers.without_removable(text, accounts).splitlines()
+def test_machines_get_only_the_first_definition_of_system_accounts() -> None:
+    text = "g docker 112\nu bus 9\nu core 1000\nm core docker\nu! bus -\n"
+    lines = for_machines({"x.conf": text}, accounts(text))["x.conf"].splitlines()
     assert [line for line in lines if not line.startswith("#")] == ["g docker 112", "u bus 9"]

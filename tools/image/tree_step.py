@@ -105,10 +105,9 @@ def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -
         if path.startswith(_SYSUSERS) and path.endswith(".conf")
     }
     sysusers.apply(accounts, files, rules.ids)
-    for name, text in files.items():
-        if (shipped := sysusers.without_removable(text, accounts)) != text:
-            path = _SYSUSERS + name
-            tree[path] = replace(tree[path], blob=Blob.of(shipped.encode()))
+    for name, text in sysusers.for_machines(files, accounts).items():
+        if text != files[name]:
+            tree[_SYSUSERS + name] = replace(tree[_SYSUSERS + name], blob=Blob.of(text.encode()))
     shadow = accounts.groups.get("shadow", 0)
     for path, (text, mode) in accounts.files(epoch).items():
         node = file(path, text.encode(), "sysusers.d", mode)

@@ -81,9 +81,18 @@ def test_hanging_check_times_out(root: Path, comment: str, seconds: int) -> None
     assert f"timed out after {seconds} s" in result.text
 
 
-def test_non_executable_file_is_ignored(root: Path) -> None:
-    (root / "etc/strake/health.d/README").write_text("text\n")
-    assert health(root).returncode == 0
+def test_check_that_cannot_be_run_is_named(root: Path) -> None:
+    (root / "etc/strake/health.d/50-plain").write_text("#!/bin/sh\nexit 1\n")
+    (root / "etc/strake/health.d/60-gone").symlink_to("missing")
+    result = health(root)
+    assert result.returncode == 0
+    assert "50-plain is not executable" in result.text
+    assert "60-gone links to a file that does not exist" in result.text
+
+
+def test_check_with_a_space_in_its_name_runs(root: Path) -> None:
+    write_script(root / "etc/strake/health.d/50 my check", "exit 1")
+    assert health(root).returncode == 1
 
 
 @pytest.mark.parametrize(
