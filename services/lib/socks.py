@@ -34,12 +34,15 @@ def connect(
     """Ask the proxy at the other end of a socket to connect it to a host.
 
     Raises:
-        OSError: the host name is unknown, or the connection failed. SocksError, a subclass: the
-            proxy refused.
+        OSError: the connection failed. SocksError, a subclass: the proxy refused, or the host
+            name is unknown.
     """
     if scheme in ("socks", "socks4", "socks5"):
         family = socket.AF_UNSPEC if scheme == "socks5" else socket.AF_INET
-        found = socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
+        try:
+            found = socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
+        except socket.gaierror as error:
+            raise SocksError(f"{host} does not resolve here; socks5h resolves it there") from error
         # Which addresses the proxy can reach is unknown, and IPv4 is the safer guess.
         host = str(min(found, key=lambda entry: entry[0] != socket.AF_INET)[4][0])
     if scheme.startswith("socks5"):

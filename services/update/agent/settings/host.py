@@ -68,9 +68,10 @@ class Host:
 
     def can_read_oem(self) -> bool:
         """Return False if access to /oem would wait for a partition that the machine lacks."""
-        mounts = (line.split() for line in (self.read("/proc/self/mounts") or "").splitlines())
-        kinds = [fields[2] for fields in mounts if fields[1] == "/oem"]
-        return kinds[-1:] != ["autofs"] or self.has(_OEM_DEVICE)
+        table = self.path("/proc/self/mounts")
+        mounts = map(bytes.split, table.read_bytes().splitlines() if table.exists() else ())
+        kinds = [fields[2] for fields in mounts if fields[1] == b"/oem"]
+        return kinds[-1:] != [b"autofs"] or self.has(_OEM_DEVICE)
 
     def conditions_hold(self, conditions: Sequence[str]) -> bool:
         """Return whether a unit with these `Condition…=` and `Assert…=` lines would start now.

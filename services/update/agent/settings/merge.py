@@ -26,6 +26,7 @@ from services.update.agent.windows import Window, WindowError, Windows, parse_wi
 
 _IMAGE_FILES = ("/usr/share/coreos/release", "/usr/share/coreos/update.conf")
 _OEM_FILE = "/oem/update.conf"
+_OEM_HOOK = "/oem/bin/oem-postinst"
 _FLATCAR_FILE = "/etc/flatcar/update.conf"
 """The same file as `model.UPDATE_CONF`, unless the owner has replaced the link /etc/flatcar."""
 _CONFIG_FAILED = "/run/strake/config-failed"
@@ -72,6 +73,10 @@ def _files(host: Host) -> Iterator[Source]:
     try:
         if host.can_read_oem() and (text := host.read(_OEM_FILE)) is not None:
             yield update_conf.read(_OEM_FILE, text)
+        if host.can_read_oem() and host.has(_OEM_HOOK):
+            cause = f"{_OEM_HOOK} could veto an update, but is not run"
+            remedy = "turn it into a drain hook in /etc/strake/drain.d, and remove it"
+            yield Source(_OEM_HOOK, {}, (Limit(cause, remedy),))
     except SettingsError as error:
         yield Source(_OEM_FILE, {}, (Limit.of(error, stops_updates=True),))
     names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}

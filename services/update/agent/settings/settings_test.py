@@ -62,6 +62,11 @@ def test_oem_is_not_touched_if_its_partition_is_missing(host: FakeHost) -> None:
     assert host.with_files({"/dev/disk/system/OEM": ""}).disabled
 
 
+def test_flatcars_post_install_hook_is_not_passed_over(host: FakeHost) -> None:
+    found = host.with_files({"/oem/bin/oem-postinst": "#!/bin/sh\nexit 1\n"})
+    assert found.off_reason == "/oem/bin/oem-postinst could veto an update, but is not run"
+
+
 def test_flatcars_directory_is_read_if_it_has_replaced_the_link(host: FakeHost) -> None:
     host.path("/etc/flatcar").unlink()
     found = host.with_files({CONF: "GROUP=stable", "/etc/flatcar/update.conf": "SERVER=disabled"})

@@ -27,6 +27,8 @@ _DIRECTORIES = (
 )
 """The unit directories that the owner can write to, in order of decreasing precedence."""
 _PRESETS = tuple(f"{top}/systemd/system-preset" for top in ("/etc", "/run", "/usr/local/lib"))
+_MANAGER_DROP_INS = ("/etc/systemd/system.conf.d", "/run/systemd/system.conf.d")
+_INHERITED = re.compile(r"^(?:LOCKSMITHD|REBOOT)_|_PROXY$")
 _LISTS = ("Environment", "EnvironmentFile", "ExecStart")
 _MENTIONS_KEY = re.compile(r"\b(?:LOCKSMITHD_|REBOOT_)\w+ *=|^(?:SERVER|GROUP) *=")
 
@@ -79,6 +81,20 @@ def changes(host: Host, unit: str) -> Changes:
         elif not is_set_aside(path.rpartition("/")[2]):
             found.limits.append(Limit(f"{path} is not read", "end its name with .conf"))
     return found
+
+
+def default_environment(host: Host) -> Iterator[update_conf.Source]:
+    """Yield the variables for locksmithd and the proxies that systemd gives to every unit.
+
+    Raises:
+        SettingsError: a file cannot be read.
+    """
+    drop_ins = (path for path in _by_name(host, _MANAGER_DROP_INS) if path.endswith(".conf"))
+    for path in ("/etc/systemd/system.conf", *drop_ins):
+        for entry in unit_file.entries(host.read(path) or ""):
+            if entry.key == "DefaultEnvironment":
+                values = environment(path, entry.value).values.items()
+                yield update_conf.Source(path, {k: v for k, v in values if _INHERITED.search(k)})
 
 
 def environment(path: str, assignment: str) -> update_conf.Source:

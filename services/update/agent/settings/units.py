@@ -49,6 +49,7 @@ class _Unit:
 _UNITS = (
     _Unit("update-engine.service", True, misspelling="update_engine.service"),
     _Unit(TIMER, True, "timers.target"),
+    _Unit("update-engine-check.service", True),
     _Unit("update-reboot.service", False),
     _Unit("locksmithd.service", False, "multi-user.target", True, "locksmith.service"),
     _Unit("zincati.service", True, "multi-user.target", True),
@@ -73,6 +74,10 @@ class UnitSettings:
 def read(host: Host) -> UnitSettings:
     """Read the state and the owner's files of all units. What cannot be read becomes a limit."""
     found = UnitSettings()
+    try:
+        found.variables += unit_files.default_environment(host)
+    except StrakeError as error:
+        found.limits.append(Limit.of(error))
     expected_active = []
     for unit in _UNITS:
         try:

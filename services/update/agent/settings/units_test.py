@@ -12,6 +12,7 @@ STOPS_UPDATES = {
     "update-engine.service": True,
     "update_engine.service": True,
     "update-engine.timer": True,
+    "update-engine-check.service": True,
     "zincati.service": True,
     "locksmithd.service": False,
     "locksmith.service": False,
@@ -144,3 +145,10 @@ def test_downloads_use_the_proxy_of_the_agent_and_not_that_of_the_lock(host: Fak
         }
     )
     assert (found.proxies, found.notes) == ({"all": "socks5://a", "no": ".example.org"}, ())
+
+
+def test_the_environment_of_all_units(host: FakeHost) -> None:
+    text = "[Manager]\nDefaultEnvironment=GROUP=web REBOOT_STRATEGY=off https_proxy=http://a\n"
+    found = host.with_files({"/etc/systemd/system.conf.d/10-default-env.conf": text})
+    assert (found.strategy, found.channel, found.notes) == (Strategy.OFF, "alpha", ())
+    assert found.proxies == {"https": "http://a"}
