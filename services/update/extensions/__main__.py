@@ -46,8 +46,6 @@ def sync_with_retries(
             print(f"<4>{error.message}; trying again in {pause} s", flush=True)
             sleep(pause)
     report.record_error(host, None)
-    if host.run("systemctl", "is-failed", "strake-health.service", check=False) == "failed":
-        host.run("systemctl", "start", "--no-block", "boot-complete.target")
 
 
 def main(argv: Sequence[str] | None = None) -> int:

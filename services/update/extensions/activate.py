@@ -12,6 +12,11 @@ from services.update.extensions.survey import Survey
 
 _CHECK = "/usr/lib/strake/check-extensions"
 _SERVICE, _SOCKET = "docker.service", "docker.socket"
+_BOOT_CHECKS = {
+    "strake-health.service": "boot-complete.target",
+    "strake-units.service": "strake-units.service",
+}
+"""Units that a missing extension makes fail, and the unit to start so that each runs again."""
 _SETUP = (("sysusers.d", ("systemd-sysusers",)), ("tmpfiles.d", ("systemd-tmpfiles", "--create")))
 """Directories in /usr/lib whose files take effect at boot, and the programs that apply them."""
 
@@ -46,6 +51,10 @@ def activate(host: Host, *, replaced: bool = False) -> None:
                 "check the log",
                 command="journalctl -b -u systemd-sysext",
             )
+    if all(
+        host.is_loaded(name) or store.has(survey.running, name, "absent") for name in survey.managed
+    ):
+        _start(host, [unit for failed, unit in _BOOT_CHECKS.items() if _has_failed(host, failed)])
 
 
 def _merge(host: Host) -> None:
@@ -61,12 +70,11 @@ def _merge(host: Host) -> None:
 @contextmanager
 def _switching_to_engine(host: Host) -> Iterator[None]:
     """Stop podman's stand-ins for Docker's units, and afterwards start the real ones."""
-    failed = _property(host, _SERVICE, "ActiveState") == "failed"
+    waiting = _left_out(host)
     stopped = _stop(host, _SERVICE, _SOCKET, "docker-socket.service")
     yield
     if not host.is_loaded(DOCKER):
         return
-    waiting = [_SERVICE, *_never_started(host)] if failed else []
     host.run("systemctl", "start", _SOCKET, check=False)
     host.run("systemctl", "restart", "--no-block", "docker-restart.service", check=False)
     _start(host, [*stopped, *waiting])
@@ -75,6 +83,7 @@ def _switching_to_engine(host: Host) -> Iterator[None]:
 @contextmanager
 def _switching_to_podman(host: Host) -> Iterator[None]:
     """Stop Docker Engine, and afterwards give its socket and its users back to podman."""
+    waiting = _left_out(host)
     stopped = _stop(host, _SERVICE, "containerd.service")
     yield
     # The extension upholds the socket, and a client may have started the service again.
@@ -82,7 +91,7 @@ def _switching_to_podman(host: Host) -> Iterator[None]:
     socket = host.path("/run/docker.sock")
     socket.unlink(missing_ok=True)
     socket.symlink_to("/run/podman/podman.sock")
-    _start(host, stopped)
+    _start(host, [*stopped, *waiting])
 
 
 def _stop(host: Host, *units: str) -> list[str]:
@@ -109,14 +118,20 @@ def _users(host: Host) -> list[str]:
     ]
 
 
-def _never_started(host: Host) -> list[str]:
-    """Return the units that the boot wanted, but left out because docker.service failed."""
-    return [
+def _left_out(host: Host) -> list[str]:
+    """If docker.service failed, return it and the units that the boot left out for that reason."""
+    if not _has_failed(host, _SERVICE):
+        return []
+    return [_SERVICE] + [
         unit
         for unit in _users(host)
         if _property(host, unit, "WantedBy")
         and _property(host, unit, "InactiveExitTimestampMonotonic") == "0"
     ]
+
+
+def _has_failed(host: Host, unit: str) -> bool:
+    return _property(host, unit, "ActiveState") == "failed"
 
 
 def _is_flagged(host: Host) -> bool:

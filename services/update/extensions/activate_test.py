@@ -42,6 +42,7 @@ def test_a_late_download_starts_the_units_that_the_boot_left_out(world):
     world.write(lists.OWN, "docker\n")
     properties = {
         ("docker.service", "ActiveState"): "failed",
+        ("strake-health.service", "ActiveState"): "failed",
         ("docker.service", "RequiredBy"): "web.service manual.service",
         ("web.service", "WantedBy"): "multi-user.target",
         ("web.service", "InactiveExitTimestampMonotonic"): "0",
@@ -50,3 +51,4 @@ def test_a_late_download_starts_the_units_that_the_boot_left_out(world):
     with_units(world, properties)
     manage.sync(world.host, world.connect)
     assert "systemctl start --no-block -- docker.service web.service" in world.calls
+    assert world.calls[-1] == "systemctl start --no-block -- boot-complete.target"
