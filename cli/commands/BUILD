@@ -3,6 +3,14 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
+        "config_test.py": {
+            "dependencies": [
+                "//:build-tool",
+                "os/image:cmdline.toml",
+                "os/inventory",
+                "os/kernel:fragments",
+            ],
+        },
         ("cut_test.py", "product_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

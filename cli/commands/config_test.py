@@ -4,7 +4,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cli import image_inventory
 from cli.commands.config import config
+from tools.workspace import repo_root
 
 BUTANE = """variant: strake
 version: 1.0.0
@@ -56,3 +58,34 @@ def test_check_ignores_the_hosts_kernel_command_line(folder):
     (folder / "node.bu").write_text(f"variant: strake\nversion: 1.0.0\n{arguments}")
     code, output, _ = run("check", folder / "node.bu")
     assert code == 1 and "cannot be added to the kernel command line" in output
+
+
+def test_check_knows_the_images_kernel_command_line(folder):
+    arguments = "kernel_arguments:\n  should_exist: [console=tty0]\n  should_not_exist: [quiet]\n"
+    (folder / "node.bu").write_text(f"variant: strake\nversion: 1.0.0\n{arguments}")
+    code, output, _ = run("check", folder / "node.bu")
+    assert code == 1 and "quiet cannot be removed" in output and "console" not in output
+
+
+def test_json_has_the_parsed_config(folder):
+    arguments = ("check", "--json", "-d", folder, folder / "node.bu")
+    output = json.loads(run(*arguments)[1])
+    assert (output["valid"], output["findings"]) == (True, [])
+    assert output["config"]["files"][0]["content"] == {"bytes": 5}
+    assert '"text": "hello"' in run(*arguments, "--show-contents")[1]
+
+
+def test_check_knows_the_overlay_of_a_brand(folder, monkeypatch):
+    for name in ("inventory", "image", "kernel"):
+        (folder / "os").mkdir(exist_ok=True)
+        (folder / "os" / name).symlink_to(repo_root() / "os" / name)
+    units = folder / "os/brands/acme/overlay/usr/lib/systemd/system"
+    units.mkdir(parents=True)
+    (units / "acme.service").write_text("[Install]\nWantedBy=multi-user.target\n")
+    (folder / "os/brands/acme/brand.toml").touch()
+    monkeypatch.setattr(image_inventory, "repo_root", lambda: folder)
+    (folder / "a").write_text(
+        "#cloud-config\ncoreos: {units: [{name: acme.service, enable: true}]}"
+    )
+    assert "acme.service does not exist" in run("check", folder / "a")[1]
+    assert run("check", "--brand", "acme", folder / "a")[1] == "applied on every boot: 1 unit\n"

@@ -121,7 +121,7 @@ def changes(desired: DesiredState) -> tuple[str, ...]:
     """Return the dry-run output: one line per refusal, step and note."""
     machine = LocalMachine()
     try:
-        change_plan = plan(fetch_remote_content(desired, _fetch), machine)
+        change_plan = plan(fetch_remote_content(desired, _fetch, machine), machine)
     except PermissionError as error:
         raise ConfigError(f"only root may read {error.filename}", "run it with sudo") from None
     except (OSError, ValueError) as error:  # a name is too long or contains a NUL byte
@@ -129,13 +129,14 @@ def changes(desired: DesiredState) -> tuple[str, ...]:
     refusals = [f"refused: {refusal}" for refusal in change_plan.refusals]
     if desired.first_boot_only and refusals:
         return (*refusals, "nothing would be changed")
-    steps = (*change_plan.steps, *change_plan.commands)
+    steps = (*change_plan.early, *change_plan.steps, *change_plan.commands, *change_plan.scripts)
     lines = [*refusals, *(str(s) for s in steps if not isinstance(s, Mark)), *change_plan.notes]
     return tuple(lines) or ("no changes: the machine already matches the config",)
 
 
 def _fetch(remote: Remote) -> bytes:
-    return fetching.fetch(remote)
+    """Download content, but do not wait for a server as a booting machine does."""
+    return fetching.fetch(remote, max_retry_s=3)
 
 
 def _check(args: argparse.Namespace) -> int:

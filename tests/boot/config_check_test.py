@@ -46,6 +46,7 @@ for text in json.load(sys.stdin):
 """
 """Provisions a throwaway copy of the fresh machine with each config, and prints the outcomes."""
 
+RESTARTING = "systemctl show -P NRestarts etcd | grep -q '[1-9]'"
 FAULTY = kit.butane(
     users=[{"name": "zed", "shell": "/bin/zsh", "ssh_authorized_keys": [kit.KEY]}],
     files=[kit.file("/etc/systemd/user-preset/a.preset", "enable podman-auto-update.timer\n")],
@@ -134,8 +135,7 @@ def test_check_knows_every_option_of_sshd(fresh: System) -> None:
 def test_status_names_lockouts_and_failing_units_on_every_boot(lab: Lab) -> None:
     system = lab.start("faulty", [Credential("strake.user-data", FAULTY.encode())])
     for _ in ("first boot", "second boot"):
-        system.run("until journalctl -bu etcd | grep -q 'restart counter'; do sleep 0.5; done")
-        system.run("until systemctl show etcd | grep -q =auto-restart; do sleep 0.1; done")
+        system.run(f"until {RESTARTING}; do sleep 0.5; done", timeout=120)
         status = system.run("strakectl config status").text
         assert status.splitlines()[0].endswith(", but 2 units are not working")
         assert "zed cannot log in: its shell /bin/zsh does not exist" in status

@@ -76,11 +76,26 @@ def env_files(coreos: Record, report: Report) -> Iterator[EnvFile]:
     """Yield the update and reboot settings for update.conf."""
     values = dict(_variables(coreos.record("update"), keys.UPDATE, report))
     values |= _variables(coreos.record("locksmith"), keys.LOCKSMITH, report)
+    values |= _misspelled(coreos.record("update"), "", values)
+    values |= _misspelled(coreos.record("locksmith"), "LOCKSMITHD_", values)
     if any(unit.flag("mask") for unit in _units_named(coreos, LOCKSMITH)):
         values["REBOOT_STRATEGY"] = "off"
     if values:
         quoted = ((name, f'"{value}"' if " " in value else value) for name, value in values.items())
         yield EnvFile(UPDATE_CONF, tuple(quoted))
+
+
+def _misspelled(record: Record, prefix: str, known: Mapping[str, str]) -> dict[str, str]:
+    """Return the unknown keys of a section as variables.
+
+    One of them may be meant to limit reboots. The update agent names it, and does not reboot.
+    """
+    variables = {prefix + name.upper(): _text(value) for name, value in record.unknown.items()}
+    return {
+        name: text
+        for name, text in variables.items()
+        if text and name.isidentifier() and name not in known
+    }
 
 
 def _units_named(coreos: Record, name: str) -> list[Record]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from itertools import islice
+from urllib.parse import unquote, urlsplit
 
 from services.config.apply.plan import plan
 from services.config.apply.steps import Run
@@ -39,9 +39,9 @@ def predict(desired: DesiredState, base: Base) -> Prediction:
     for kind, name in _ADDS_ACCOUNT.findall(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
     lost = list(_existing_users(desired, machine))
-    failures = list(islice(_apply(_without_downloads(desired), machine), MAX_PER_CHECK))
+    failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
     setup = Setup(machine, Intent.of(desired), _scripts(desired))
-    notices = [failure.notice for failure in failures]
+    notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
     notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
     if reason := commands.interpreter_problem(desired.script or "", setup):
         notices.append(Notice(f"the script cannot run: {reason}"))
@@ -63,6 +63,18 @@ def _apply(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
         yield Failure(Notice(refusal, (subject[0] if subject else "",), Level.ERROR))
     yield from execute(changes.steps, machine)
     yield from execute((step for step in changes.commands if isinstance(step, Run)), machine)
+
+
+def _local_sources(desired: DesiredState, machine: Simulation) -> Iterator[Failure]:
+    """Yield the `file://` sources that do not exist, unless `bootcmd` may create them."""
+    written = {file.path for file in desired.files}
+    for file in () if _scripts(desired, early_only=True) else desired.files:
+        for part in (file.content, *file.append):
+            if isinstance(part, Remote) and part.url.startswith("file:") and part.fallback is None:
+                path = unquote(urlsplit(part.url).path)
+                if path not in written and machine.is_missing(path):
+                    text = f"{file.path} is skipped: its source {path} does not exist"
+                    yield Failure(Notice(text, (file.path,), Level.ERROR))
 
 
 def _without_downloads(desired: DesiredState) -> DesiredState:

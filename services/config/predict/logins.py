@@ -20,6 +20,7 @@ _KEYS_COMMAND = "/usr/lib/strake/authorized-keys"
 """It prints the keys from the platform and the config, whatever AuthorizedKeysFile says."""
 _NO_LOGIN = ("nologin", "false", "true")
 _TOKEN = re.compile("%.")
+_MAX_USERS = 500
 _DAY_S = 86400
 _ADMINISTRATORS = ("admin", "admins", "sudoers", "sudoer")
 
@@ -30,7 +31,7 @@ def check(setup: Setup) -> Iterator[Notice]:
     users = setup.machine.accounts.users
     homes = {path.partition("/.ssh/")[0] for path in setup.intent.paths if "/.ssh/" in path}
     names = (*setup.intent.users, *(user.name for user in users.values() if user.home in homes))
-    logins = [_Login(setup, config, users[n]) for n in dict.fromkeys(names) if n in users]
+    logins = [_Login(setup, config, users[n]) for n in dict.fromkeys(names[:_MAX_USERS]) if n in users]
     others = any(login.user.name != DEFAULT_USER and login.keys() for login in logins)
     if DEFAULT_USER in users and DEFAULT_USER not in names and not others:
         logins.append(_Login(setup, config, users[DEFAULT_USER]))

@@ -178,6 +178,11 @@ def _conflicts(values: Values) -> Iterator[tuple[str, str]]:
     ):
         if name in etcd and needed not in etcd:
             yield f"ETCD_{name}", f"ETCD_{name} requires ETCD_{needed}"
+    for side in ("", "PEER_"):
+        is_on = etcd.get(f"{side}CLIENT_CERT_AUTH", "").lower() in ("1", "t", "true")
+        if is_on and f"{side}TRUSTED_CA_FILE" not in etcd:
+            name = f"ETCD_{side}CLIENT_CERT_AUTH"
+            yield name, f"{name} requires ETCD_{side}TRUSTED_CA_FILE"
     methods = [f"ETCD_{n}" for n in ("INITIAL_CLUSTER", "DISCOVERY", "DISCOVERY_SRV") if n in etcd]
     if len(methods) > 1:
         yield methods[0], f"{' and '.join(methods)} are mutually exclusive"

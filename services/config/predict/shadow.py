@@ -199,6 +199,7 @@ def _usermod(name: str, options: Options, machine: Simulation) -> None:
             raise ValueError(f"its home directory cannot move to {user.home}, which exists")
         _create_home(user, machine)
         machine.put(machine.resolve(user.home), node)
+        machine.remove_tree(old_home)
     home = machine.stat(user.home)
     if user.uid != before and home and home.uid == before and not machine.is_read_only(user.home):
         machine.put(machine.resolve(user.home), replace(home, uid=user.uid))
@@ -210,6 +211,10 @@ def _userdel(name: str, options: Options, machine: Simulation) -> None:
     if name in _RUNNING:
         raise ValueError("it runs processes")
     del accounts.users[name]
+    if "--remove" in options and (home := machine.stat(user.home)):
+        if home.uid != user.uid:
+            raise ValueError(f"its home directory {user.home} belongs to another user")
+        machine.remove_tree(user.home)
     for members in accounts.members.values():
         members.discard(name)
     in_use = any(other.gid == user.gid for other in accounts.users.values())

@@ -60,6 +60,8 @@ class Simulation:
         self._data: dict[str, bytes] = {}
         self._children: dict[str, set[str]] = {}
         self._base_children: dict[str, list[str]] = {}
+        self._resolved: dict[str, str] = {}
+        self._removed: list[str] = []
         self.denied: set[str] = set()
         """The paths that this process may not read. A prediction about them is a guess."""
         self.mounts: list[str] = []
@@ -100,6 +102,8 @@ class Simulation:
     def listdir(self, directory: str) -> list[str]:
         """Return the sorted entries of a directory, or nothing if it does not exist."""
         real = self.resolve(directory)
+        if self._node(real) is None:
+            return []
         if real not in self._base_children:
             try:
                 self._base_children[real] = self._base.listdir(real)
@@ -152,8 +156,14 @@ class Simulation:
 
     def resolve(self, path: str, *, follow: bool = True) -> str:
         """Resolve the symlinks in a path. In a loop, the remaining links are left as they are."""
-        pending = path.split("/")[::-1]
-        real, links = "", 0
+        directory, _, last = path.rpartition("/")
+        if directory not in self._resolved:
+            self._resolved[directory] = self._walk("", f"{directory}/.", follow=True)
+        return self._walk(self._resolved[directory], last, follow=follow) or "/"
+
+    def _walk(self, real: str, relative: str, *, follow: bool) -> str:
+        pending = relative.split("/")[::-1]
+        links = 0
         while pending:
             name = pending.pop()
             if name == "..":
@@ -168,7 +178,7 @@ class Simulation:
                     pending += target.split("/")[::-1]
             if len(real) > _PATH_MAX:
                 break
-        return real or "/"
+        return real
 
     def walk_up(self, path: str, *, follow: bool = True) -> Iterator[tuple[str, Node]]:
         """Yield the existing directories above `path`, from the nearest to the root."""
@@ -200,12 +210,21 @@ class Simulation:
             raise failure(errno.ENAMETOOLONG)
         if self.is_read_only(real):
             raise failure(errno.EROFS)
+        if any(each and each.kind == "link" for each in (node, self._node(real))):
+            self._resolved.clear()
         self._nodes[real] = node
         self._children.setdefault(parent, set()).add(name)
         if data is not None:
             self._data[real] = data
             if real in accounts.FILES:
                 self.accounts = self._read_accounts()
+
+    def remove_tree(self, path: str) -> None:
+        """Remove a directory with everything in it."""
+        real = self.resolve(path)
+        self._removed.append(real)
+        self._resolved.clear()
+        self._nodes = {name: n for name, n in self._nodes.items() if not within(name, real)}
 
     def make_directories(self, path: str, uid: int = 0, gid: int = 0) -> None:
         """Create a directory and its missing parents, like `mkdir -p`. Raises OSError."""
@@ -224,6 +243,8 @@ class Simulation:
 
     def _node(self, real: str) -> Node | None:
         if real not in self._nodes:
+            if any(within(real, directory) for directory in self._removed):
+                return None
             try:
                 self._nodes[real] = self._base.node(real)
             except (OSError, ValueError) as error:  # a step that uses such a path reports it

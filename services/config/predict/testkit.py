@@ -144,8 +144,9 @@ _PATHS = (
 )
 _ODD_PATHS = (
     "/etc/ssh", "/etc/hosts", "/etc/hosts/a", "/etc/motd", "/etc/os-release", "/etc/os-release/a",
-    "/etc/flatcar", "/etc/flatcar/a", "/etc/mtab", "/etc/xdg/systemd/user/a", "/var/run/a", "/var/log",
-    "/home/core/.bashrc", "/home/ann", "/home/ann/.profile", "/usr/bin/a", "/data", "/usr/local/bin",
+    "/etc/flatcar", "/etc/flatcar/a", "/etc/mtab", "/etc/xdg/systemd/user/a",
+    "/var/run/a", "/var/log", "/usr/local/bin",
+    "/home/core/.bashrc", "/home/ann", "/home/ann/.profile", "/usr/bin/a", "/data",
     "/etc/" + "n" * 256, "/etc/a\0b", "/etc/app/a/b", "/root/a", "/etc/resolv.conf", "/opt",
 )  # fmt: skip
 _INSTALLS = (
@@ -154,7 +155,8 @@ _INSTALLS = (
     "[Install]\nWantedBy=a.target,b.target\n", "[Install]\nRequiredBy=a.target\nAlso=no.service\n",
 )  # fmt: skip
 _ODD_UNITS = (
-    "docker.service", "dokcer.service", "etcd2.service", "dbus.service", "sshd.socket", "t@.service",
+    "docker.service", "dokcer.service", "etcd2.service", "dbus.service", "sshd.socket",
+    "t@.service",
     "t@1.service", "systemd-remount-fs.service", "fleet.service", "sshd.service", "ssh.service",
 )  # fmt: skip
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from functools import cached_property
 
 from services.config.apply import quadlets
 from services.config.predict.simulation import Simulation
@@ -26,18 +26,17 @@ def template_of(name: str) -> str:
     return re.sub(r"@.*\.", "@.", name)
 
 
-@dataclass(frozen=True, slots=True)
 class UnitFiles:
-    """The units of the system manager, or with `scope` "user", those of all user managers."""
+    """The units of the system manager, or with `scope` "user", those of all user managers.
 
-    machine: Simulation
-    scope: str = "system"
+    Listings are cached, so use a new instance after unit files have been added.
+    """
 
-    @property
-    def directories(self) -> tuple[str, ...]:
-        """The load path, in order of precedence."""
+    def __init__(self, machine: Simulation, scope: str = "system") -> None:
+        self.machine = machine
         roots = ("/etc", "/run", "/usr/local/lib", "/usr/lib")
-        return tuple(f"{root}/systemd/{self.scope}" for root in roots)
+        self.directories = tuple(f"{root}/systemd/{scope}" for root in roots)
+        """The load path, in order of precedence."""
 
     def path(self, name: str) -> str:
         """Return the unit file or symlink for a unit or its template, or ""."""
@@ -75,24 +74,26 @@ class UnitFiles:
             path = re.sub(r"\\x(\w\w)", _unescape, "/" + stem.replace("-", "/"))
             mounted = path in ("//", "/etc", "/run", "/state") or self.machine.is_read_only(path)
             return mounted or path in self.machine.text("/etc/fstab").split()
-        return template_of(name) in self.quadlets() or name.startswith("systemd-fsck@")
+        return template_of(name) in self.quadlets or name.startswith("systemd-fsck@")
 
+    @cached_property
     def quadlets(self) -> dict[str, str]:
-        """Return the Quadlet file of each unit that podman generates."""
+        """The Quadlet file of each unit that podman generates."""
         patterns = (f"{d}/{depth}" for d in quadlets.DIRECTORIES for depth in ("*", "*/*"))
         paths = [path for pattern in patterns for path in self.machine.glob(pattern)]
         names = {quadlets.unit_name(path, self.machine.text(path)): path for path in paths}
         return {name: path for name, path in names.items() if name}
 
+    @cached_property
     def names(self) -> set[str]:
-        """Return the names of all unit files."""
+        """The names of all unit files."""
         found = (name for d in self.directories for name in self.machine.listdir(d))
-        return {*filter(is_valid_name, found), *self.quadlets()}
+        return {*filter(is_valid_name, found), *self.quadlets}
 
     def sources(self, name: str) -> list[str]:
         """Return the unit file and the drop-ins of a unit, in the order in which they apply."""
         real = self.real_name(name)
-        aliases = [n for n in self._aliases() if self.real_name(n) == real]
+        aliases = [n for n in self._aliases if self.real_name(n) == real]
         drop_ins: dict[str, str] = {}
         for directory in self.directories:
             for each in dict.fromkeys((real, template_of(real), *aliases)):
@@ -112,12 +113,16 @@ class UnitFiles:
 
     def is_enabled(self, name: str) -> bool:
         """Return whether a `.wants` or `.requires` directory links to the unit."""
-        patterns = (f"{d}/*.{kind}" for d in self.directories for kind in ("wants", "requires"))
-        directories = (path for pattern in patterns for path in self.machine.glob(pattern))
-        return any(self.machine.node(f"{path}/{name}") for path in directories)
+        return name in self._linked
 
+    @cached_property
+    def _linked(self) -> set[str]:
+        patterns = (f"{d}/*.{kind}/*" for d in self.directories for kind in ("wants", "requires"))
+        return {path.rpartition("/")[2] for each in patterns for path in self.machine.glob(each)}
+
+    @cached_property
     def _aliases(self) -> list[str]:
-        """Return the names that have drop-ins and are symlinks."""
+        """The names that have drop-ins and are symlinks."""
         found = (n for d in self.directories for n in self.machine.listdir(d) if n.endswith(".d"))
         names = (name.removesuffix(".d") for name in found)
         return [name for name in names if self.real_name(name) != name]

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from services.config import spelling
 from services.config.apply import presets, quadlets
 from services.config.apply.units import MISSPELLED
+from services.config.cloudconfig import services
 from services.config.desired import Level
 from services.config.predict import directives, enable
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
@@ -79,7 +80,7 @@ def _is_absent(name: str, setup: Setup) -> bool:
 def _suggestion(name: str, units: UnitFiles) -> str:
     """Return an existing unit of which `name` may be a misspelling."""
     stem, _, kind = name.rpartition(".")
-    names = units.names()
+    names = units.names
     if kind not in TYPES:
         return spelling.closest(name, names)
     stems = [other.removesuffix(f".{kind}") for other in names if other.endswith(f".{kind}")]
@@ -91,7 +92,8 @@ def _missing(setup: Setup, own: list[OwnFile]) -> Iterator[Notice]:
     intent = setup.intent
     configured = [file.unit for file in own if file.is_drop_in]
     for name in dict.fromkeys((*intent.enabled, *intent.started, *configured)):
-        if _is_absent(name, setup) and name not in intent.stopped:
+        is_reported = name in services.MISSING and not intent.first_boot_only  # by the parser
+        if _is_absent(name, setup) and name not in intent.stopped and not is_reported:
             advice = did_you_mean(_suggestion(name, setup.units))
             if alternative := _ALTERNATIVES.get(name.rpartition(".")[0]):
                 advice = f": {alternative}"

@@ -1,0 +1,42 @@
+import pytest
+
+from services.config.predict import settings
+from services.etcd.server import config, flags
+from services.fleet.agent import settings as fleet
+from services.lib.errors import StrakeError
+
+VALUES = (
+    "1", "2", "30s", "1.5", "-1", "2000", "99999", "true", "maybe", "off", "on", "new", "a=b,c=d",
+    "a=b,c", "=b", "10.0.0.1:2379", "http://10.0.0.1:2379", "http://10.0.0.1", "http://host:2379",
+    "http://10.0.0.1:2379/v2", "https://[::1]:1,http://localhost:2", '["http://a:1"]', "[http://a",
+    "a=http://10.0.0.1:2380", "a=10.0.0.1",
+)  # fmt: skip
+
+
+def is_accepted(variables):
+    try:
+        fleet.read("", variables)
+        config.configure(flags.parse([], variables))
+    except StrakeError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize("name", settings.RULES)
+def test_check_accepts_the_values_that_the_programs_accept(name):
+    for value in VALUES:
+        variables = {"ETCD_ADVERTISE_CLIENT_URLS": "http://a:1", name: value}
+        assert (not list(settings.problems(variables))) is is_accepted(variables), value
+
+
+@pytest.mark.parametrize(
+    "variables",
+    [
+        {"ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379"},
+        {"ETCD_PEER_CERT_FILE": "/etc/a.pem"},
+        {"ETCD_DISCOVERY": "https://a/b", "ETCD_INITIAL_CLUSTER": "a=http://a:1"},
+    ],
+)
+def test_conflicting_settings(variables):
+    assert list(settings.problems(variables)) and not is_accepted(variables)
+    assert not list(settings.problems(variables, has_flags=True))
