@@ -15,6 +15,7 @@ _TYPES = (
     "service socket target timer mount automount path slice swap device scope snapshot"
     " network netdev link"
 ).split()
+_MAX_DROP_IN_NAME = 250
 _NETWORK = (".network", ".netdev", ".link")
 
 
@@ -76,7 +77,7 @@ def _drop_ins(unit: str, record: Record, report: Report) -> Iterator[DropIn]:
         if not (name and content):
             missing = "content" if name else "name"
             report.remark(drop_in.line, f"a drop-in of {unit} without {missing} is skipped")
-        elif "/" in name:
+        elif "/" in name or "\0" in name or len(name.encode()) > _MAX_DROP_IN_NAME:
             report.remark(drop_in.line, f"{name}: not a valid drop-in name, so it is skipped")
         else:
             if not name.endswith(".conf"):

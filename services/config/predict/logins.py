@@ -31,7 +31,9 @@ def check(setup: Setup) -> Iterator[Notice]:
     users = setup.machine.accounts.users
     homes = {path.partition("/.ssh/")[0] for path in setup.intent.paths if "/.ssh/" in path}
     names = (*setup.intent.users, *(user.name for user in users.values() if user.home in homes))
-    logins = [_Login(setup, config, users[n]) for n in dict.fromkeys(names[:_MAX_USERS]) if n in users]
+    logins = [
+        _Login(setup, config, users[n]) for n in dict.fromkeys(names[:_MAX_USERS]) if n in users
+    ]
     others = any(login.user.name != DEFAULT_USER and login.keys() for login in logins)
     if DEFAULT_USER in users and DEFAULT_USER not in names and not others:
         logins.append(_Login(setup, config, users[DEFAULT_USER]))

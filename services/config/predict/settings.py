@@ -21,6 +21,7 @@ FLEET_CONF = "/etc/fleet/fleet.conf"
 Values = Mapping[str, str]
 
 _URL = re.compile(r"(?i:https?)://(?:[^/@]*@)?(\[[^\]]*\]|[^/:]*):\d*")
+_DISCOVERY = re.compile(r"https?://(?:[\w.-]+|\[[\w:.]+\])(?::\d+)?(?:/\S*)?")
 _ADDRESS_VARIABLE = re.compile(r"\$(?:private|public)_ipv([46])")
 _UNEXPANDED = re.compile(r"\$|\{|%[a-zA-Z%]|<")
 _MIN_TTL_S = 2
@@ -98,7 +99,7 @@ def _pairs(text: str) -> None:
 RULES: Mapping[str, Callable[[str], object]] = {
     "ETCD_ADVERTISE_CLIENT_URLS": _advertised_urls,
     "ETCD_CLIENT_CERT_AUTH": _boolean,
-    "ETCD_DISCOVERY": lambda text: _require(re.match("https?://.", text), "expected a URL"),
+    "ETCD_DISCOVERY": lambda text: _require(_DISCOVERY.fullmatch(text), "expected a URL"),
     "ETCD_ELECTION_TIMEOUT": _number,
     "ETCD_HEARTBEAT_INTERVAL": _number,
     "ETCD_INITIAL_ADVERTISE_PEER_URLS": _advertised_urls,

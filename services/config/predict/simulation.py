@@ -143,8 +143,11 @@ class Simulation:
         return self.accounts.gid(name)
 
     def volume(self, device: str) -> Volume | None:
-        """Probe a block device."""
-        return self._base.volume(device)
+        """Probe a block device. If this process cannot, assume that it is empty."""
+        try:
+            return self._base.volume(device)
+        except (OSError, ValueError):
+            return Volume()
 
     def is_missing(self, path: str) -> bool:
         """Return whether it is certain that nothing exists at `path`."""
