@@ -19,6 +19,7 @@ python_tests(
                 "services/etcd/server",
                 "services/etcd/utl",
                 "services/fleet/ctl",
+                "services/update/locksmith/ctl",
             ],
         },
     },

@@ -98,7 +98,7 @@ def strake(root: Path, generated: Path, archive: bytes) -> Package:
     tree = Tree(root, generated)
     found = closure(tree, PACKAGES)
     requires = metadata.requirements(root, found.third_party)
-    summary = "etcd, a client for it, and fleetctl"
+    summary = "etcd, a client for it, fleetctl and locksmithctl"
     version = str(load_version(root / VERSION))
     dist_info = metadata.files(root, "strake", version, summary, requires, {"strake": COMMAND})
     files = {**_installed(tree, found), f"strake/{FILE}": archive}

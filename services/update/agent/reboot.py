@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import datetime
+import signal
 import socket
 import sys
 import time
@@ -27,6 +28,7 @@ from services.update.agent.reboot_report import Report as Report
 from services.update.agent.reboot_timing import Timing, position
 from services.update.agent.settings import Settings, Strategy
 from services.update.agent.status import Operation, State
+from services.update.errors import UpdateError
 from services.update.locksmith import claim, departure, discovery, host, locks, notices
 from services.update.locksmith.errors import LockError, WaitError
 from services.update.locksmith.fleet_units import DRAIN_TIMEOUT_S
@@ -253,5 +255,19 @@ def _off(config: Settings) -> str:
     return f"automatic reboots are off: {config.off_reason or 'REBOOT_STRATEGY=off'}"
 
 
+def _stopped(number: int, _frame: object) -> None:
+    """Record that the service was stopped, and die. The unit then has the lock released."""
+    try:
+        hint = "it is retried after the next update check, or with"
+        command = f"sudo systemctl start {SERVICE}"
+        notices.post(
+            notices.POSTPONED, UpdateError(f"{SERVICE} was stopped", hint, command=command)
+        )
+    finally:
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)
+
+
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, _stopped)
     sys.exit(main())

@@ -83,9 +83,12 @@ class Connection:
         if isinstance(error, AuthError) or "user name is empty" in error.message:
             return LockError(
                 f"{where}: {error.message}",
-                "check the etcd user name and password; the user needs read and write access to"
+                "check the etcd user name and password (LOCKSMITHD_ETCD_USERNAME in update.conf, or"
+                " --etcd-username); the user must be able to read and write"
                 " the prefix /coreos.com/updateengine/rebootlock/",
             )
+        if isinstance(error.__cause__, PermissionError):
+            return LockError(f"{where}: {error.message}", "run the command with sudo")
         if isinstance(error, DeadlineError):
             return LockError(
                 f"{where} is unreachable or has no quorum: {error.message}", error.hint

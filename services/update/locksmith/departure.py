@@ -103,8 +103,12 @@ class Departure:
         if older and claim.PATH.exists():
             downgrade.install(planned)
         check_inhibitors(UpdateError)
-        run(["systemctl", "reboot"])
         release.REBOOTING.touch()
+        try:
+            run(["systemctl", "reboot"])
+        except StrakeError:
+            release.REBOOTING.unlink()
+            raise
 
     def _record(self, changed: Claim) -> None:
         claim.save(changed)
@@ -140,7 +144,9 @@ def departing(
         yield departure
     except BaseException:
         try:
-            release.cancel(boot_id)
+            # The shutdown itself interrupts this process, and must not release the lock.
+            if claim.PATH.exists() and not release.is_rebooting():
+                release.cancel(boot_id)
         except StrakeError:
             run(["systemctl", "start", "--no-block", release.SERVICE], check=False)
         raise

@@ -6,13 +6,17 @@ from dataclasses import replace
 
 import pytest
 
-from services.etcd.client.results import Header, Status
-from services.etcd.client.testkit import cluster
+from services.etcd.client.results import Header, Permission, PermissionType, Status
+from services.etcd.client.testkit import Node, cluster
+from services.lib.transport.testkit_certs import write_pem
 from services.update.locksmith import member, quorum
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.discovery import Etcd, from_units
 from services.update.locksmith.errors import LockError, WaitError
-from services.update.locksmith.testkit import SERVERS
+from services.update.locksmith.etcd_lock import EtcdLock
+from services.update.locksmith.semaphore import PREFIX
+from services.update.locksmith.testkit import SERVERS, holder
+from services.update.locksmith.units import Unit
 from tools.testing.ports import reserve
 
 NOBODY = frozenset()
@@ -44,6 +48,60 @@ def test_leader_hands_over_and_then_stays_for_a_member_that_is_down(tmp_path, se
         next(node for node in running.nodes if node.name == rebooting.name).stop()
         with pytest.raises(WaitError, match=f"member {rebooting.name} is down"):
             quorum.check(member.survey(local), NOBODY)
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_members_own_certificate_and_a_restricted_user_suffice(tmp_path, server):
+    pem = write_pem(tmp_path)
+    options = {
+        "cert-file": pem["certificate"],
+        "key-file": pem["key"],
+        "trusted-ca-file": pem["ca"],
+    }
+
+    async def enable_auth(etcd):
+        await etcd.auth.add_role("lock")
+        access = Permission(PermissionType.READWRITE, PREFIX.encode(), f"{PREFIX[:-1]}0".encode())
+        await etcd.auth.grant_permission("lock", access)
+        for name in ("root", "lock"):
+            await etcd.auth.add_user(name, "secret")
+            await etcd.auth.grant_role(name, name)
+        await etcd.auth.enable()
+
+    with cluster(
+        tmp_path, 1, SERVERS[server], {**options, "bcrypt-cost": "4"}, scheme="https"
+    ) as running:
+        unit = Unit(loaded=True, active=True, wanted=True, arguments=running[0].argv)
+        from_units({}, unit, Unit(), Unit()).cluster.run(enable_auth)
+        user = {"LOCKSMITHD_ETCD_USERNAME": "lock", "LOCKSMITHD_ETCD_PASSWORD": "secret"}
+        etcd = from_units(user, unit, Unit(), Unit())
+        assert member.find_local(etcd, None)[1].local_member.problem == ""
+        lock, me = EtcdLock(etcd.cluster), holder("a", "2.0.0")
+        lock.acquire(me, lambda _: 0)
+        assert lock.keep(me, failed=True)
+        lock.release(replace(me, version="3.0.0"))
+        assert lock.read().holders("") == ()
+
+
+def test_learner_may_leave_and_takes_the_lock_through_a_voter(tmp_path):
+    with cluster(tmp_path, 1, SERVERS["ours"]) as running:
+        client, peer = (f"http://127.0.0.1:{port}" for port in reserve(2))
+        Connection(running.endpoints).run(lambda etcd: etcd.cluster.add([peer], learner=True))
+        initial = next(word for word in running[0].argv if word.startswith("--initial-cluster="))
+        flags = (
+            f"--name=learner --data-dir={tmp_path}/learner --initial-cluster-state=existing"
+            f" {initial},learner={peer} --listen-peer-urls={peer} --listen-client-urls={client}"
+            f" --initial-advertise-peer-urls={peer} --advertise-client-urls={client}"
+        )
+        learner = Node("learner", (*SERVERS["ours"], *flags.split()), client, tmp_path / "log")
+        running.nodes.append(learner)
+        learner.start()
+        learner.wait_ready()
+        view = member.survey(Connection((client,)))
+        assert view.local_member.is_learner
+        quorum.check(view, NOBODY)
+        EtcdLock(Connection((client, running[0].endpoint))).acquire(holder("a"), lambda _: 0)
+        assert member.survey(Connection((running[0].endpoint,))).staying(NOBODY) == []
 
 
 def test_member_outside_etcd_service_is_found_by_its_address(tmp_path):

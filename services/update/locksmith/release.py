@@ -41,7 +41,7 @@ SERVICE = "locksmith-release.service"
 RETRY = 75
 """The exit status that makes systemd run a service again soon."""
 REBOOTING = Path("/run/strake/rebooting")
-"""Created when the reboot has been requested. logind can delay the shutdown for a while."""
+"""Created when the reboot is requested. logind can delay the shutdown for a while."""
 _SHUTDOWN_DELAY_S = 600
 
 T = TypeVar("T")
@@ -86,7 +86,9 @@ def finish(current: Claim) -> None:
             )
     if current.cordoned:
         assert obstacle is not None
-        raise LockError(f"this machine was drained for its reboot, and {obstacle.message}", obstacle.hint)
+        raise LockError(
+            f"this machine was drained for its reboot, and {obstacle.message}", obstacle.hint
+        )
     claim.save(None)
 
 
@@ -193,7 +195,8 @@ def _same(one: Lock | None, other: Lock) -> bool:
     return one is not None and (type(one), one.group) == (type(other), other.group)
 
 
-def _is_rebooting() -> bool:
+def is_rebooting() -> bool:
+    """Return whether the machine is shutting down, or is about to."""
     if run(["systemctl", "is-system-running"], check=False).text.strip() == "stopping":
         return True
     return REBOOTING.exists() and time.time() - REBOOTING.stat().st_mtime < _SHUTDOWN_DELAY_S
@@ -202,7 +205,7 @@ def _is_rebooting() -> bool:
 def main() -> int:
     """Make one attempt, and return `RETRY` if another one is needed."""
     with claim.exclusive(wait=False) as alone:
-        if not alone or _is_rebooting():
+        if not alone or is_rebooting():
             return RETRY
         try:
             cancel(boot_id())

@@ -10,6 +10,7 @@ import pytest
 
 from services.etcd.client.testkit import cluster
 from services.lib import files
+from services.lib.errors import StrakeError
 from services.lib.version import parse_version
 from services.update.agent import reboot
 from services.update.agent.settings import Settings, Strategy
@@ -194,6 +195,19 @@ def test_lock_that_is_lost_during_the_notice_stops_the_reboot(machine, lock):
     with pytest.raises(WaitError, match="released by somebody else"):
         reboot.perform_reboot(machine.settings, "2.0.0", sleep)
     assert not machine.rebooted
+
+
+@pytest.mark.parametrize(("error", "held"), [(KeyboardInterrupt, (MACHINE,)), (StrakeError, ())])
+def test_lock_is_released_if_the_reboot_fails_but_not_if_it_interrupts_us(
+    machine, lock, monkeypatch, error, held
+):
+    def fail(_):
+        raise error("systemctl reboot")
+
+    monkeypatch.setattr("services.update.locksmith.departure.run", fail)
+    with pytest.raises(error):
+        reboot.perform_reboot(machine.settings, "2.0.0")
+    assert holders(lock) == held
 
 
 def test_lock_of_a_killed_process_is_released(machine, lock, fleet):
