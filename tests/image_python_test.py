@@ -14,7 +14,13 @@ from tools.testing.programs import package_tree
 from tools.testing.python import image_python
 
 ROOT = Path(__file__).resolve().parents[1]
-PACKAGES = ("services/config", "services/fleet", "services/lib", "services/update")
+PACKAGES = (
+    "services/config",
+    "services/etcmerge",
+    "services/fleet",
+    "services/lib",
+    "services/update",
+)
 WITHOUT_TESTS = {"services/fleet", "services/update"}
 """Directories that contain only subpackages and shared definitions."""
 BROWSER_TEST = "services/fleet/api/web_page_test.py"

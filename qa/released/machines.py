@@ -36,6 +36,13 @@ _OWNER_DATA = (
 )
 """Commands that print what the used machine's owner has stored or started."""
 
+_TRUSTS_ALL_CAS = (
+    "openssl verify -no-CApath -no-CAstore -no_check_time"
+    " -CAfile /etc/ssl/certs/ca-certificates.crt"
+    " /etc/ssl/certs/own.pem /usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt"
+)
+"""The used machine's CA bundle has only its owner's CA. The update must restore the public CAs."""
+
 _RETRY = 'for _ in $(seq 90); do out=$({}) && echo "$out" && exit; sleep 2; done; exit 1'
 """Services such as fleet's units start some time after the boot has finished."""
 
@@ -83,9 +90,11 @@ def check_used_machine(disk: Path, target: UpdateTarget, work: Path) -> str:
         update.update(machine)
         update.expect_version(update.reboot(machine), target.release.version)
         expect_equal("the data after the update", _owner_data(machine), before)
+        machine.ssh(_TRUSTS_ALL_CAS)
         machine.ssh("sudo strakectl status && sudo strakectl history && sudo strakectl rollback")
         update.expect_version(update.reboot(machine), old)
         expect_equal("the data after the rollback", _owner_data(machine), before)
+        machine.ssh(_TRUSTS_ALL_CAS)
         machine.ssh("sudo strakectl status && sudo strakectl history")
     return f"{old} updates and rolls back with its data, containers and units"
 

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -165,8 +166,7 @@ class Rollout:
         others = [system for system in self._systems if system is not first]
         self._expect_waiting({system: boots[system] for system in others})
         self._on_all(others, "update_engine_client -reset_status")
-        first.run("locksmithctl unlock", check=False)
-        first.run(_FREE)
+        first.run(f"locksmithctl unlock && {_FREE}")
 
     def _member_down_and_dead_holder(self) -> None:
         down, *members = self._systems[:MEMBERS]
@@ -192,12 +192,15 @@ class Rollout:
         """Check that the machines do not reboot, and that their status gives a reason."""
         time.sleep(self._quiet_s)
         for system, boot in boots.items():
-            if self._probe(system, _BOOT_ID) != boot:
-                raise ScenarioError(f"{system.name} rebooted, although it had to wait")
-            reason = json.loads(system.run("strakectl status --json").text)["restart_held"]
-            if not reason:
-                raise ScenarioError(f"the status of {system.name} does not say why it waits")
+            poll = partial(self._reason_for_waiting, system, boot)
+            reason = self._await(f"{system.name} says why it waits", poll, quiet=True)
             self._log(f"{system.name} waits: {reason}")
+
+    def _reason_for_waiting(self, system: System, boot: str) -> str | None:
+        if self._probe(system, _BOOT_ID) != boot:
+            raise ScenarioError(f"{system.name} rebooted, although it had to wait")
+        reason: str | None = json.loads(system.run("strakectl status --json").text)["restart_held"]
+        return reason
 
     def _await_reboots(self, boots: dict[System, str]) -> None:
         waiting = dict(boots)
