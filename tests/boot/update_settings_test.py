@@ -31,7 +31,7 @@ def status(system: System) -> Any:
         ("stop locksmithd", "start locksmithd", "locksmithd.service is stopped"),
         ("stop zincati", "start zincati", "zincati.service is stopped"),
         ("disable zincati", "enable zincati", "zincati.service is disabled"),
-        ("disable update-engine", "enable update-engine", "update-engine is disabled"),
+        ("disable update-engine", "enable update-engine", "update-engine.service is disabled"),
         ("mask --runtime update-engine", "unmask --runtime update-engine", "is masked"),
     ],
 )

@@ -20,6 +20,8 @@ from services.update.agent.settings.update_conf import Source
 
 TIMER = "update-engine.timer"
 
+_TIMER_LINK = f"timers.target.wants/{TIMER}"
+_WANTS = "multi-user.target.wants"
 _IMAGE = "/usr/lib/systemd/system"
 _LOCKSMITHD = ("/usr/lib/locksmith/locksmithd", "/usr/lib64/locksmith/locksmithd")
 _UPDATE_CONF = re.compile(r"/(?:etc|usr/share)/(?:coreos|flatcar)/update\.conf")
@@ -31,14 +33,14 @@ class _Unit:
 
     Attributes:
         stops_updates: whether that stops the periodic check, and not only reboots.
-        wanted_by: the target for which the image enables the unit, if it does.
+        link: the link below /etc/systemd/system that `systemctl enable` makes for the unit.
         is_switch: whether the unit stands in for a program that the image does not have.
         misspelling: a wrong name that is common enough to be accepted.
     """
 
     name: str
     stops_updates: bool
-    wanted_by: str = ""
+    link: str = ""
     is_switch: bool = False
     misspelling: str = ""
 
@@ -47,12 +49,12 @@ class _Unit:
 
 
 _UNITS = (
-    _Unit("update-engine.service", True, misspelling="update_engine.service"),
-    _Unit(TIMER, True, "timers.target"),
+    _Unit("update-engine.service", True, _TIMER_LINK, misspelling="update_engine.service"),
+    _Unit(TIMER, True, _TIMER_LINK),
     _Unit("update-engine-check.service", True),
     _Unit("update-reboot.service", False),
-    _Unit("locksmithd.service", False, "multi-user.target", True, "locksmith.service"),
-    _Unit("zincati.service", True, "multi-user.target", True),
+    _Unit("locksmithd.service", False, f"{_WANTS}/locksmithd.service", True, "locksmith.service"),
+    _Unit("zincati.service", True, f"{_WANTS}/zincati.service", True),
 )
 
 
@@ -108,26 +110,38 @@ def _read_unit(host: Host, unit: _Unit, found: UnitSettings) -> bool:
             flag = " --runtime" if path.startswith("/run/") else ""
             remedy = f"to undo that, run: sudo systemctl unmask{flag} {name}"
             off.append(unit.limit(f"{name} is masked", remedy))
-        elif path := unit_files.disabling_preset(host, name):
-            off.append(unit.limit(f"{name} is disabled by {path}", "to undo that, edit the file"))
+        elif (path := unit_files.disabling_preset(host, name)) and not _owner_enabled(host, unit):
+            remedy = _enable_hint(unit) if unit.link else "to undo that, edit the file"
+            off.append(unit.limit(f"{name} is disabled by {path}", remedy))
         changes = unit_files.changes(host, name)
         replaced |= changes.replaced
         off += _failed_conditions(host, unit, changes)
         found.limits += changes.limits
         _read_environment(host, unit, changes, found)
-    enabled_by_image = bool(unit.wanted_by) and host.has(f"{_IMAGE}/{unit.name}")
+    enabled_by_image = bool(unit.link) and host.has(f"{_IMAGE}/{unit.name}")
     if enabled_by_image and not off and not _is_enabled(host, unit):
-        name = "update-engine" if unit.name == TIMER else unit.name
-        remedy = f"to undo that, run: sudo systemctl enable --now {unit.name}"
-        off.append(unit.limit(f"{name} is disabled", remedy))
-    found.limits += off
+        off.append(unit.limit(f"{unit.name} is disabled", _enable_hint(unit)))
+    # The timer is disabled along with update-engine.service, and needs no note of its own.
+    if unit.name != TIMER or not any(one.remedy == _enable_hint(unit) for one in found.limits):
+        found.limits += off
     # The owner's copy of the original unit file expects a daemon, so it does not stay active.
-    return enabled_by_image and not off and not (replaced and unit.is_switch)
+    stays_active = unit.name == TIMER or (unit.is_switch and not replaced)
+    return enabled_by_image and stays_active and not off
 
 
-def _is_enabled(host: Host, unit: _Unit) -> bool:
-    links = (f"{top}/systemd/system/{unit.wanted_by}.wants/{unit.name}" for top in ("/etc", "/run"))
+def _is_enabled(host: Host, unit: _Unit, tops: tuple[str, ...] = ("/etc", "/run")) -> bool:
+    links = (f"{top}/systemd/system/{unit.link}" for top in tops)
+    # A deleted link is an empty device node in the upper layer of /etc, like a mask.
     return any(host.has(link) and not host.is_mask(link) for link in links)
+
+
+def _owner_enabled(host: Host, unit: _Unit) -> bool:
+    """Return whether the unit's link is the owner's and not the image's. It overrides a preset."""
+    return bool(unit.link) and _is_enabled(host, unit, ("/state/etc/upper", "/run"))
+
+
+def _enable_hint(unit: _Unit) -> str:
+    return f"to undo that, run: sudo systemctl enable --now {unit.link.rpartition('/')[2]}"
 
 
 def _failed_conditions(host: Host, unit: _Unit, changes: unit_files.Changes) -> Iterator[Limit]:

@@ -50,6 +50,16 @@ def test_presets(host: FakeHost, unit: str) -> None:
     assert not host.with_files({"/run/systemd/system-preset/10-on.preset": f"enable {unit}"}).notes
 
 
+def test_enabling_a_unit_again_overrides_the_preset_of_a_config(host: FakeHost) -> None:
+    host.write("/etc/systemd/system-preset/05-ignition.preset", "disable update-engine.service")
+    link, timer = ENABLED["update-engine.timer"], "/usr/lib/systemd/system/update-engine.timer"
+    host.path(link).unlink()
+    assert_off(host, "update-engine.service", "systemctl enable --now update-engine.timer")
+    for layer in (link, link.replace("/etc", "/state/etc/upper")):
+        host.link(layer, str(host.path(timer)))
+    assert not load(host).notes
+
+
 @pytest.mark.parametrize("unit", STOPS_UPDATES)
 def test_conditions_are_evaluated_at_every_load(host: FakeHost, unit: str) -> None:
     drop_in = {f"{UNITS}/{unit}.d/no.conf": "[Unit]\nConditionPathExists=!/etc/.noupdate\n"}
