@@ -16,6 +16,7 @@ _PATH = ("/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin")
 """Where systemd looks for a program that is given without a directory."""
 _EXEC = re.compile(r"Exec(?:Condition|Start|StartPre|StartPost|Reload|Stop|StopPost)")
 _PROGRAM = re.compile(r"""([-@:+!|]*)["']?([^\s"']+)""")
+_SCRIPT = re.compile(r"(?:/\S*/)?(?:bash|sh|python3?)\s+(/[\w./-]+)(?:\s|$)")
 _ADVICE = {
     "containerd": "it comes with the docker extension",
     "docker-compose": "install it in /opt/bin",
@@ -50,6 +51,8 @@ def _problem(entry: Entry, file: OwnFile, setup: Setup) -> str:
     if _EXEC.fullmatch(entry.key):
         match = _PROGRAM.match(entry.value)
         reason = _program_problem(match[2], setup) if match and "-" not in match[1] else ""
+        if (script := _SCRIPT.match(entry.value)) and setup.lacks(script[1]):
+            reason = reason or f"{script[1]} does not exist"
         return reason and f"{fails} in {entry.key}=: {reason}"
     if entry.key in ("User", "Group", "SupplementaryGroups", "SocketUser", "SocketGroup"):
         is_dynamic = setup.units.values(file.unit, "Service", "DynamicUser")

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from services.config.addresses import NAMES
 from services.config.predict.notice import Notice, about_file
 from services.config.predict.setup import Setup
+from services.lib.systemd import unit_file
 
 _ALWAYS = re.compile(
     r"""\{\{-?\s*\.?[A-Za-z_][\w.\[\]'"-]{0,80}\s*(?:\|[^{}]{0,80})?-?\}\}  # Jinja, Go, Mustache
@@ -40,6 +41,7 @@ _EXPANDS = re.compile(
     re.VERBOSE,
 )
 """Paths of files in which `${NAME}` is normal syntax."""
+_UNIT_DIRECTORIES = ("/etc/systemd/system/", "/run/systemd/system/")
 _FILLS_IN = re.compile(r"(?m)^.*\b(?:sed|envsubst)\b.*")
 
 
@@ -50,6 +52,9 @@ def check(setup: Setup) -> Iterator[Notice]:
     for path, text in setup.texts.items():
         if _TEMPLATE_FILE.search(path) or path in filled:
             continue
+        if path.startswith(_UNIT_DIRECTORIES) and (found := _in_unit(text, defined)):
+            message = f"{path} contains {found}, which was not filled in: systemd expands variables"
+            yield about_file(path, f"{message} only in commands", found)
         expands = text.startswith("#!") or _EXPANDS.search(path) is not None
         for line in text.split("\n"):
             if line.lstrip().startswith(("#", ";")):
@@ -66,6 +71,18 @@ def check(setup: Setup) -> Iterator[Notice]:
             if found and found not in filled:
                 yield about_file(path, f"{path} contains {found}, which was not filled in", found)
                 break
+
+
+def _in_unit(text: str, defined: set[str]) -> str:
+    """Return a variable in a setting of a unit that is not a command."""
+    for entry in unit_file.entries(text):
+        if not entry.key.isalnum() or entry.key.startswith(("Exec", "Description")):
+            continue
+        for match in _VARIABLE.finditer(entry.value):
+            # A command can pass the value of a variable to a shell, which expands it again.
+            if entry.key != "Environment" or not (match[1].isupper() or match[1] in defined):
+                return match[0]
+    return ""
 
 
 def _placeholder(line: str, expands: bool, defined: set[str]) -> str:

@@ -167,6 +167,9 @@ WITHOUT_EFFECT = {
     "has no [Install] section": cloud(
         coreos={"units": [{"name": "a.service", "enable": True, "content": SERVICE}]}
     ),
+    'did you mean "fstrim.timer"': butane(units=[{"name": "fstrim.service", "enabled": True}]),
+    "/etc/a.sh does not exist": service("ExecStart=/bin/bash /etc/a.sh"),
+    "contains ${PORT}": drop_in("sshd.socket", "[Socket]\nListenStream=${PORT}\n"),
     "has no Image=": with_file("/etc/containers/systemd/a.container", "[Container]\nimage=a\n"),
     "contains {{ token }}": with_file("/etc/app.conf", "token = {{ token }}\n"),
     "contains ${server_ip}": with_file("/etc/app.conf", "server = ${server_ip}\n"),
@@ -214,6 +217,31 @@ CORRECT = {
     "only the new user may log in": sshd("AllowUsers ann@10.0.0.*\nPermitRootLogin no\nPort 22"),
     "a shell of the config": butane(
         users=[{**ANN, "shell": "/opt/sh"}], files=[file("/opt/sh", "#!/bin/sh\n", mode=0o755)]
+    ),
+    "a socket as on CoreOS": cloud(
+        coreos={
+            "units": [
+                {
+                    "name": "sshd.socket",
+                    "command": "restart",
+                    "content": "[Socket]\nListenStream=2222\nFreeBind=true\nAccept=yes\n",
+                }
+            ]
+        }
+    ),
+    "the sshd_config of CoreOS": with_file(
+        "/etc/ssh/sshd_config",
+        "UsePrivilegeSeparation sandbox\nSubsystem sftp internal-sftp\nPermitRootLogin no\n"
+        "AllowUsers core\nPasswordAuthentication no\nChallengeResponseAuthentication no\n",
+        overwrite=True,
+    ),
+    "no home directory": ann(no_create_home=True),
+    "keys in a directory of root": butane(
+        users=[{"name": "ann"}],
+        files=[
+            file("/etc/ssh/keys/ann", KEY),
+            file("/etc/ssh/sshd_config.d/a.conf", "AuthorizedKeysFile /etc/ssh/keys/%u"),
+        ],
     ),
     "another SSH port": drop_in("sshd.socket", "[Socket]\nListenStream=\nListenStream=222\n"),
     "sshd without its socket": butane(

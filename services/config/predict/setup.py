@@ -18,7 +18,8 @@ _MAX_LINE = 4096
 _CODE = re.compile(r"/systemd/|/tmpfiles\.d/|/bin/|\.(?:sh|service|ya?ml)$")
 _COMMENT = re.compile(r"^[ \t]*(?:#|Description=).*", re.MULTILINE)
 _USE = re.compile(
-    r"^[ \t]*(?:#.*|(?:Description|EnvironmentFile|WorkingDirectory|User|Group)=.*|Exec\w+=\S+)",
+    r"^[ \t]*(?:#.*|(?:Description|EnvironmentFile|WorkingDirectory|User|Group)=.*"
+    r"|Exec\w+=(?:\S*(?:sh|python3?) +(?=/))?\S+)",
     re.MULTILINE,
 )
 """Text that needs something to exist, and so does not create it."""

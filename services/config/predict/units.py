@@ -67,6 +67,7 @@ def check(setup: Setup) -> Iterator[Notice]:
         yield from _dependencies(file, setup)
         if not file.is_drop_in:
             yield from _activation(file, setup)
+    yield from _static(setup)
     for path, text in setup.texts.items():
         yield from _quadlet(path, text)
         yield from _preset(path, text, setup)
@@ -215,6 +216,22 @@ def _activation(file: OwnFile, setup: Setup) -> Iterator[Notice]:
         triggers = {"timer", "path", "socket", "automount"} - {kind}
         if not any(units.path(f"{stem}.{other}") for other in triggers):
             yield file.notice(f"{name} is neither enabled nor started", level=Level.INFO)
+
+
+def _static(setup: Setup) -> Iterator[Notice]:
+    """Name the enabled units of the image that have no [Install] section."""
+    units = setup.units
+    for name in setup.intent.enabled:
+        real = units.real_name(name)
+        if not units.path(real).startswith("/usr/lib/") or name in setup.intent.started:
+            continue
+        keys = (*enable.DEPENDENCIES, "Alias", "Also")
+        if not (units.is_enabled(real) or any(units.values(real, "Install", key) for key in keys)):
+            stem = real.rpartition(".")[0]
+            others = (f"{stem}.{kind}" for kind in ("timer", "socket", "path"))
+            advice = did_you_mean(next((n for n in others if n != real and units.path(n)), ""))
+            text = f"enabling {name} has no effect, as it has no [Install] section{advice}"
+            yield Notice(text, (name,))
 
 
 def _quadlet(path: str, text: str) -> Iterator[Notice]:
