@@ -2,8 +2,8 @@
 
 Machines and units are synthetic, and no unit is started. Each unit is fed to the engine as if it
 had just been submitted. The measurement includes committing the decisions with the registry's
-transactions, through the gRPC store. The reported cost is the larger of the wall time and the
-combined CPU time of the engine and etcd, as if they shared one CPU.
+transactions, through etcd's JSON gateway as in fleetd. The reported cost is the larger of the wall
+time and the combined CPU time of the engine and etcd, as if they shared one CPU.
 
 At the end of a round, two thirds of the cluster's CPU capacity is allocated.
 """
@@ -16,18 +16,19 @@ import shutil
 import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
 from qa.bench import Row
 from qa.bench.etcd.load import cpu_seconds
 from qa.faults.processes import LocalCluster, from_work_tree
-from services.etcd.client import Client, ClientConfig
 from services.fleet.engine import Cluster, Decision, MachineSet, Ready, UnitSet, step
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.model import JobState, Machine, Requirements, Resources, Unit
 from services.fleet.registry import Registry
-from services.fleet.registry.etcd import EtcdStore
+from services.fleet.registry.gateway import GatewayStore
+from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient
 from services.fleet.sim.faults import Scenario
 
 GB = 1 << 30
@@ -102,7 +103,7 @@ def _round(size: ClusterSize, work: Path) -> Measurement:
     with LocalCluster(from_work_tree(), work, 1) as etcd, HeapFreezer(cluster) as freezer:
         etcd.wait_healthy()
         (member,) = etcd.members
-        return asyncio.run(_measure(size, cluster, freezer, member.endpoint, member.pid))
+        return asyncio.run(_measure(size, cluster, freezer, member.client_url, member.pid))
 
 
 def simulate_partitions(progress: Callable[[str], None]) -> Row:
@@ -160,14 +161,14 @@ def _rows(size: ClusterSize, rounds: Sequence[Measurement]) -> list[Row]:
 
 
 async def _measure(
-    size: ClusterSize, cluster: Cluster, freezer: HeapFreezer, endpoint: str, pid: int
+    size: ClusterSize, cluster: Cluster, freezer: HeapFreezer, url: str, pid: int
 ) -> Measurement:
     for machine in machines(size.machines):
         step(cluster, MachineSet(machine))
         freezer.maybe_freeze()
     step(cluster, Ready())
-    async with Client(ClientConfig(endpoints=(endpoint,), timeout=60.0)) as client:
-        registry = Registry(EtcdStore(client))
+    with closing(GatewayClient(EtcdConfig((url,), request_timeout=60.0))) as client:
+        registry = Registry(GatewayStore(client))
         await registry.open()
         placed, tenths = 0, []
         etcd, engine, began = cpu_seconds(pid), time.process_time(), time.monotonic()
