@@ -37,6 +37,30 @@ class CutOff(StrEnum):
     """Keep the unit running and never reschedule it automatically."""
 
 
+class Outcome(StrEnum):
+    """What became of a unit on a machine, where systemd's active state does not tell."""
+
+    NONE = ""
+    REFUSED = "refused"
+    """fleet does not control the unit, because the name belongs to a unit of the machine."""
+    NOT_STARTED = "not-started"
+    """systemd rejected the start, or a dependency or an assertion failed."""
+    SKIPPED = "skipped"
+    """A start condition is not met."""
+    FINISHED = "finished"
+    """The unit is meant to end, and it ended successfully."""
+    EXITED = "exited"
+    """The unit is meant to keep running, but its program exited successfully."""
+    STOPPED = "stopped"
+    """Something other than fleet stopped the unit."""
+    CRASH_LOOP = "crash-loop"
+    """systemd keeps restarting the unit."""
+
+
+NEVER_RAN = (Outcome.REFUSED, Outcome.NOT_STARTED)
+"""The outcomes about which systemd's status and the unit's journal say nothing."""
+
+
 @dataclass(frozen=True, slots=True)
 class Option:
     """One `name=value` setting of a unit file, with its section."""
@@ -104,6 +128,8 @@ class Requirements:
     cut_off: CutOff = CutOff.KEEP
     after: tuple[str, ...] = ()
     """`After=` in `[Unit]`: start only after these units have started or failed, on any machine."""
+    run_once: bool = False
+    """`RunOnce=`: after the unit has ended successfully, do not start it on another machine."""
 
 
 @dataclass(frozen=True)
@@ -115,7 +141,12 @@ class Unit:
     desired: JobState = JobState.INACTIVE
     requirements: Requirements = Requirements()
     restarted: float = 0.0
-    """A restart request: restart the unit if it was last started before this Unix time."""
+    """A restart request: restart the unit if it was last started before this Unix time.
+
+    For a unit that is only loaded, a later value is a request to stop it.
+    """
+    finished: bool = False
+    """Whether a `RunOnce=` unit has ended successfully since it was last started or changed."""
 
     @cached_property
     def hash(self) -> str:
@@ -136,14 +167,16 @@ class Machine:
     """The total resources available to units. A zero amount is unknown and treated as unlimited."""
     cordoned: bool = False
     """Whether the machine is unschedulable. Units that are already on it keep running."""
+    hostname: str = ""
+    disk_full: bool = False
+    """Whether /var is full. The machine then gets only the units that fit nowhere else."""
+    kept: tuple[str, ...] = ()
+    """The units that the machine keeps although the registry disagrees; see `agent.continuity`."""
 
 
 @dataclass(frozen=True, slots=True)
 class UnitState:
-    """The systemd state of a unit on one machine, as reported by the agent.
-
-    The field names are also the JSON keys in the registry.
-    """
+    """The systemd state of a unit on one machine, as reported by the agent."""
 
     name: str
     machine: str
@@ -155,6 +188,11 @@ class UnitState:
     """The Unix time of the last start, or 0 if the unit was never started or is being stopped."""
     used: Resources = Resources()
     """The measured resource usage, rounded to coarse steps."""
+    outcome: Outcome = Outcome.NONE
+    cause: str = ""
+    """Why the unit is not running normally. Every interface shows this same text."""
+    restarts: int = 0
+    """The number of recent automatic restarts by systemd."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,12 @@
 
 - `__main__` starts the agent, the engine and the API in one process.
 - `reconcile` is a pure function from assignments, unit states and the lease to actions.
-- `agent` renews the lease, watches the assignments, runs those actions and reports unit states.
-- `unit_manager` performs the actions, using `unit_files` and systemd's D-Bus API.
+- `agent` renews the lease, follows `assignments`, runs those actions and reports unit states.
+- `continuity` keeps units running if the registry is new or was restored from a backup.
+- `unit_manager` performs the actions, using `unit_files` and systemd's D-Bus API. `ownership` keeps
+  it away from the machine's own units, and `stopping` ends a unit together with its `containers`.
+- `unit_states` tracks the states. `outcomes` and `diagnosis` find the cause of a problem.
 - `usage` measures the resource usage of units, and `host` detects the machine's properties.
 - `settings` reads fleet 1.0's configuration format, and `watchdog` pings systemd's watchdog.
+- `tasks` runs the tasks of one connection to the registry.
 """

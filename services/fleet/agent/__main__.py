@@ -34,6 +34,7 @@ from services.fleet.model import VERSION, Machine
 from services.fleet.registry import Registry, Store, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.gateway_client import GatewayClient
+from services.fleet.registry.members import Members
 from services.fleet.registry.migration import PREFIX as OLD_PREFIX
 from services.fleet.registry.migration import V2Keys, migrate
 from services.fleet.registry.store import PREFIX
@@ -55,9 +56,12 @@ class Daemon:
     def __init__(self, file: Path | None) -> None:
         self._file, self._machine_id = file, host.read_machine_id()
         self.settings, self._access = self._read()
+        self._at_start = self.settings
 
     def _read(self) -> tuple[settings.Settings, access.Access]:
         loaded = settings.load(os.environ, self._file)
+        for warning in loaded.warnings:
+            log.warning("%s", warning)
         return loaded, access.read(
             Path(loaded.access_file)
         ) if loaded.access_file else access.Access()
@@ -74,6 +78,8 @@ class Daemon:
             log.warning("keeping the previous settings: %s", error)
         else:
             self.settings, self._access = loaded, roles
+            for name in settings.needing_restart(self._at_start, loaded):
+                log.warning("the change of %s takes effect after `systemctl restart fleet`", name)
 
     def _machine(self, units: UnitManager) -> Machine:
         return host.machine(self._machine_id, self.settings, units.declared_disk)
@@ -85,6 +91,7 @@ class Daemon:
             loop.add_signal_handler(signum, stop.set)
         loop.add_signal_handler(signal.SIGHUP, self.reload)
         etcd = GatewayClient(self.settings.etcd)
+        members = Members(etcd, self.settings.etcd)
         store = GatewayStore(etcd, self.settings.etcd_key_prefix)
         old = GatewayStore(etcd, _old_prefix(self.settings))
         registry = Registry(store)
@@ -94,12 +101,15 @@ class Daemon:
         listeners = activated(tls is not None) or [listen(SOCKET)]
         async with connected() as systemd:
             files = UnitFiles()
-            units = UnitManager(self._machine_id, files, systemd)
+            units = UnitManager(self._machine_id, files, systemd, self.settings.agent_ttl)
             await units.open()
             machine = partial(self._machine, units)
             agent = Agent(registry, machine, units, files, self.settings.agent_ttl)
             api = Api(
-                RegistryCluster(registry), lambda: self._access, metrics, lambda: agent.join_error
+                RegistryCluster(registry, members.health),
+                lambda: self._access,
+                metrics,
+                lambda: agent.join_error,
             )
             sd_notify("READY=1")
             async with asyncio.TaskGroup() as group:
@@ -108,7 +118,7 @@ class Daemon:
                     store, self._machine_id, journal_relay.run_query
                 )
                 serving = _serve_api(api, listeners, tls, agent.join_attempted)
-                parts = (agent.run(), relay, serving, watchdog.ping(os.environ))
+                parts = (agent.run(), members.follow(), relay, serving, watchdog.ping(os.environ))
                 tasks = [group.create_task(part) for part in parts]
                 if not self.settings.disable_engine:
                     engine = Engine(registry, self._machine_id, self._engine_ttl(), metrics)

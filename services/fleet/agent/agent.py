@@ -1,7 +1,7 @@
 """The agent loop: renew the machine's lease, watch its assignments, apply them and report states.
 
 While the registry is unreachable or the lease may have expired, units are left unchanged, except
-those with `CutOff=stop`. See `reconcile`.
+those with `CutOff=stop`. See `reconcile`, and `continuity` for a registry that has been replaced.
 """
 
 from __future__ import annotations
@@ -11,11 +11,14 @@ import logging
 import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Protocol
 
+from services.fleet.agent.assignments import Assignments
+from services.fleet.agent.containers import ContainerError
+from services.fleet.agent.continuity import Continuity, Memory
 from services.fleet.agent.reconcile import (
     STOP_FRACTION,
-    AssignedUnit,
     Load,
     LocalUnit,
     Session,
@@ -25,10 +28,10 @@ from services.fleet.agent.reconcile import (
     Unload,
     reconcile,
 )
+from services.fleet.agent.tasks import until_first_error
 from services.fleet.agent.unit_files import now
-from services.fleet.model import CutOff, JobState, Machine, Unit, UnitState
-from services.fleet.registry import Item, Registry, StoreError, changes
-from services.fleet.registry.feed import decode_units
+from services.fleet.model import CutOff, JobState, Machine, Outcome, Unit, UnitState
+from services.fleet.registry import Registry, StoreError, changes
 from services.lib.systemd.manager import SystemdError
 
 log = logging.getLogger("strake.fleet.agent")
@@ -39,6 +42,8 @@ _HEARTBEAT_FAILED = "Server monitor triggered: Monitor timed out before successf
 """fleet 1.0's log message for missed heartbeats. Existing scripts search the log for it."""
 _DEADLINE_POLL_S = 1.0
 """The interval between checks of the lease deadline while there are `CutOff=stop` units."""
+_MACHINE_POLL_S = 2.0
+"""The interval between checks of the machine's properties, such as a full disk."""
 _LEASE_FRACTION = 0.9
 """The lease TTL as a fraction of `agent_ttl`, because etcd extends leases when its leader fails."""
 _DELAY_PER_UNIT_S, _MAX_DELAY_S = 0.00025, 0.2
@@ -56,20 +61,20 @@ class LocalUnits(Protocol):
     def local(self) -> Mapping[str, LocalUnit]:
         """The loaded units, by name."""
 
-    async def load(self, unit: Unit) -> None:
+    async def load(self, unit: Unit, stop_request: float = 0.0) -> None:
         """Install a unit file and load it into systemd."""
 
-    async def start(self, name: str, not_before: float = 0.0) -> None:
+    async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
         """Start or restart a unit, and record a start time of at least `not_before`."""
 
     async def stop(self, name: str, deadline: float | None = None) -> None:
-        """Stop a unit, and kill any processes that remain at `deadline`."""
+        """Stop a unit and its containers, and kill them before `deadline`."""
 
     async def unload(self, name: str) -> None:
         """Remove a unit file and unload it from systemd."""
 
 
-class LeaseRecord(Protocol):
+class LeaseRecord(Memory, Protocol):
     """Storage for the lease's expiry time that survives a restart of the agent."""
 
     lease: float
@@ -98,17 +103,20 @@ class Agent:
         """Set after the first attempt to join the cluster, whether or not it succeeded."""
         self._expires = record.lease
         self._registered = machine()
+        self._wakeup = asyncio.Event()
         self._lease = 0
         self._current = False
-        self._assigned: dict[str, AssignedUnit] = {}
-        self._unfetched, self._fetch_needed = set[str](), asyncio.Event()
-        """The assigned units whose contents still have to be fetched."""
+        machine_id = self._registered.id
+        self._continuity = Continuity(self._store, machine_id, record, self._wakeup.set)
+        self._assignments = Assignments(
+            self._store, machine_id, self._on_assignment, self._wakeup.set
+        )
+        self._assigned = self._assignments.by_name
         self._reported: dict[str, UnitState] = {}
         self._released: dict[str, int] = {}
         """For each released unit, the revision of the assignment that requested the release."""
         self._busy: set[str] = set()
         self._reporting = False
-        self._wakeup = asyncio.Event()
         units.changed = self._wakeup.set
 
     async def run(self) -> None:
@@ -147,39 +155,61 @@ class Agent:
         disconnected = False
         while True:
             try:
-                await self._renew()
+                revision, announced = await self._connect()
                 self.join_attempted.set()
                 if disconnected:
                     log.info("reconnected to the registry")
-                disconnected = False
-                async with asyncio.TaskGroup() as group:
-                    group.create_task(self._keep_alive(), name="fleet-lease")
-                    group.create_task(self._fetch_units(), name="fleet-fetch")
-                    group.create_task(self._watch_assignments(), name="fleet-assignments")
-            except* StoreError as errors:
+                disconnected, self._current = False, True
+                self._wakeup.set()
+                await until_first_error(
+                    self._keep_alive(),
+                    self._watch_registration(revision),
+                    self._assignments.follow(revision),
+                    self._continuity.run(announced, self._report_again),
+                )
+            except StoreError as error:
                 if not disconnected:
                     prefix = "" if self.join_error else _HEARTBEAT_FAILED
-                    log.warning(
-                        "%sunits keep running without the registry: %s",
-                        prefix,
-                        errors.exceptions[0],
-                    )
+                    log.warning("%sunits keep running without the registry: %s", prefix, error)
                 disconnected = True
             self.join_attempted.set()
             self._current = False
             self._wakeup.set()
             await asyncio.sleep(RETRY_DELAY_S)
 
+    async def _connect(self) -> tuple[int, int]:
+        """Join, and verify the registry. Return the revisions of the assignments and kept units."""
+        await self._renew(register=True)
+        revision = await self._assignments.read()
+        if not await self._continuity.verify(self._units.local, self._assigned):
+            await self._registry.open()
+            self._lease = 0  # A backup has the old lease, with outdated keys attached to it.
+            await self._renew()
+        self._reported.clear()
+        self._released.clear()
+        self._continuity.review(self._units.local, self._assigned)
+        return revision, await self._continuity.announce(self._units.local, self._lease)
+
     async def _keep_alive(self) -> None:
-        lease = self._lease
+        lease, loop = self._lease, asyncio.get_running_loop()
         while lease == self._lease:
-            await asyncio.sleep(self._ttl / 3)
+            due = loop.time() + self._ttl / 3
+            while (left := due - loop.time()) > 0 and self._describe() == self._registered:
+                await asyncio.sleep(min(left, _MACHINE_POLL_S))
             await self._renew()
         raise StoreError("the machine's lease has expired")
 
-    async def _renew(self) -> None:
+    async def _watch_registration(self, revision: int) -> None:
+        key = f"machines/{self._registered.id}"
+        async for _ in self._store.watch(key, revision + 1, only_deletes=True):
+            raise StoreError("the machine's registration has been removed")
+
+    def _describe(self) -> Machine:
+        return replace(self._machine(), kept=tuple(sorted(self._continuity.kept)))
+
+    async def _renew(self, register: bool = False) -> None:
         """Renew the lease. If it has expired, obtain a new lease and register the machine again."""
-        sent, machine = now(), self._machine()
+        sent, machine = now(), self._describe()
         alive = self._lease and await self._store.renew(self._lease)
         if not alive:
             duplicate = await self._registry.find_duplicate(machine)
@@ -191,63 +221,32 @@ class Agent:
             self._current = False  # The units may have been reassigned to other machines.
             self._lease = await self._store.grant(self._ttl)
             self._reported.clear()
-        if not alive or machine != self._registered:
+        if register or not alive or machine != self._registered:
             await self._registry.join(machine, self._lease)
             self._registered = machine
         if self._time_to_cut_off() <= 0:
             self._wakeup.set()  # The `CutOff=stop` units may run again.
         self._expires = self._record.lease = max(self._expires, sent + self._ttl)
 
-    async def _watch_assignments(self) -> None:
-        """Read this machine's assignments, then watch them for changes."""
-        prefix = f"placed/{self._registered.id}/"
-        assignments, revision = await self._store.read(prefix)
-        for name in self._assigned.keys() - {_unit_name(assignment) for assignment in assignments}:
-            del self._assigned[name]
-        self._update_assignments(assignments)
-        self._current = True
+    def _on_assignment(self, name: str, is_new_or_gone: bool) -> None:
+        self._continuity.advance()
+        if is_new_or_gone:
+            self._report_again(name)  # A state cannot be reported without an assignment.
+
+    def _report_again(self, name: str) -> None:
+        self._reported.pop(name, None)
+        self._released.pop(name, None)
         self._wakeup.set()
-        async for items in self._store.watch(prefix, revision + 1):
-            self._update_assignments(items)
-        raise StoreError("the watch on this machine's assignments has ended")
-
-    def _update_assignments(self, items: Sequence[Item]) -> None:
-        """Record changed assignments, and queue the units whose contents must be fetched."""
-        for item in items:
-            name, before = _unit_name(item), self._assigned.pop(_unit_name(item), None)
-            if before is None:
-                self._reported.pop(name, None)  # An earlier report fails without an assignment.
-            if item.value is None:
-                self._released.pop(name, None)
-                self._reported.pop(name, None)
-                continue
-            assignment = changes.decode_assignment(item.value)
-            unit = before.unit if before else Unit(name, "")
-            self._assigned[name] = AssignedUnit(unit, assignment, item.revision)
-            if assignment.desired is not JobState.INACTIVE and unit.hash != assignment.hash:
-                self._unfetched.add(name)
-        (self._fetch_needed if self._unfetched else self._wakeup).set()
-
-    async def _fetch_units(self) -> None:
-        """Fetch the contents of newly assigned units, in batches."""
-        while True:
-            await self._fetch_needed.wait()
-            self._fetch_needed.clear()
-            names, self._unfetched = self._unfetched, set()
-            found = await self._store.get([f"units/{name}" for name in names])
-            for unit, _ in decode_units(found.values()):
-                if assigned := self._assigned.get(unit.name):
-                    self._assigned[unit.name] = AssignedUnit(
-                        unit, assigned.assignment, assigned.revision
-                    )
-            self._wakeup.set()
 
     # Reconciliation
 
     def _reconcile(self, group: asyncio.TaskGroup) -> None:
         session = Session(self._expires, self._ttl, self._current)
         local = self._units.local
-        plan = reconcile(self._assigned, local, self._reported, self._busy, session, now())
+        if self._current:
+            self._continuity.review(local, self._assigned)
+        kept = self._continuity.kept
+        plan = reconcile(self._assigned, local, self._reported, self._busy, session, now(), kept)
         self._busy.update(plan.steps)
         for name, steps in plan.steps.items():
             group.create_task(self._run_steps(name, steps), name=f"fleet-{name}")
@@ -261,30 +260,68 @@ class Agent:
         try:
             for step in steps:
                 match step:
-                    case Load(unit):
-                        await self._units.load(unit)
+                    case Load(unit, stop_request):
+                        await self._units.load(unit, stop_request)
                     case Start():
-                        assigned = self._assigned.get(name)
-                        await self._units.start(
-                            name, assigned.assignment.restarted if assigned else 0.0
-                        )
+                        await self._start(name)
                     case Stop(deadline):
+                        log.info("stopping %s: %s", name, self._stop_reason(name, deadline))
                         await self._units.stop(name, deadline)
                     case Unload():
                         await self._units.unload(name)
-        except (SystemdError, OSError) as error:
+        except (SystemdError, ContainerError, StoreError, OSError) as error:
             log.warning("%s: %s", name, error)
             await asyncio.sleep(_SYSTEMD_RETRY_S)
         finally:
             self._busy.discard(name)
             self._wakeup.set()
 
+    async def _start(self, name: str) -> None:
+        """Start a unit, unless it has finished or might then run twice. It is retried if not."""
+        assigned = self._assigned.get(name)
+        if assigned is None:
+            return
+        requirements, finished = assigned.unit.requirements, False
+        if requirements.run_once:
+            stored = await self._registry.unit(name)
+            finished = stored is not None and stored.finished
+        if requirements.cut_off is not CutOff.KEEP:
+            # Earlier steps may have taken so long that the machine has been cut off since.
+            allowed = await self._continuity.may_start_exclusive(name)
+            if not (allowed and self._current and self._time_to_cut_off() > 0):
+                await asyncio.sleep(RETRY_DELAY_S)
+                return
+        await self._units.start(name, assigned.assignment.restarted, finished=finished)
+
+    def _stop_reason(self, name: str, deadline: float | None) -> str:
+        assigned = self._assigned.get(name)
+        if deadline is not None:
+            return "it has CutOff=stop, and the machine has lost contact with the registry"
+        if assigned is None:
+            return "it is no longer assigned to this machine"
+        if assigned.assignment.desired is JobState.INACTIVE:
+            return assigned.reason
+        if assigned.assignment.hash != self._units.local[name].state.hash:
+            return "its unit file has changed"
+        return "its desired state is loaded"
+
+    def _has_finished(self, state: UnitState) -> bool:
+        assigned = self._assigned.get(state.name)
+        run_once = assigned is not None and assigned.unit.requirements.run_once
+        return run_once and state.outcome is Outcome.FINISHED
+
     async def _report(self, reports: Sequence[UnitState], releases: Mapping[str, int]) -> None:
         """Write unit states to the registry, and release the units that have been unloaded."""
         lease = self._lease
         try:
             if reports:
-                await self._store.commit([changes.report(state, lease) for state in reports])
+                kept = self._continuity.kept
+                await asyncio.gather(
+                    *map(self._registry.finish, filter(self._has_finished, reports))
+                )
+                await self._store.commit(
+                    [changes.report(state, lease, state.name in kept) for state in reports]
+                )
                 if lease == self._lease:
                     self._reported.update({state.name: state for state in reports})
             if releases:
@@ -306,7 +343,3 @@ class Agent:
         finally:
             self._reporting = False
             self._wakeup.set()
-
-
-def _unit_name(assignment: Item) -> str:
-    return assignment.key.rpartition("/")[2]

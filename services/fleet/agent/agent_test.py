@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import pytest
 
 from services.fleet import unit as units
 from services.fleet.agent import agent as module
+from services.fleet.agent import continuity
 from services.fleet.agent.agent import Agent
 from services.fleet.agent.reconcile import LocalUnit
 from services.fleet.agent.unit_files import now
+from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.model import Assignment, JobState, Machine, Placement, UnitState
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 
@@ -28,6 +30,7 @@ def unit(cut_off="keep", name="web.service"):
 @dataclass
 class LeaseRecord:
     lease: float = 0.0
+    registry: dict = field(default_factory=dict)
 
 
 class LocalUnits:
@@ -51,12 +54,14 @@ class LocalUnits:
             self._wakeup.clear()
             await self._wakeup.wait()
 
-    async def load(self, unit):
+    async def load(self, unit, stop_request=0.0):
         state = UnitState(unit.name, ME.id, unit.hash, "loaded", "inactive", "dead")
-        self.local[unit.name] = LocalUnit(state, unit.requirements.cut_off)
+        self.local[unit.name] = LocalUnit(
+            state, unit.requirements.cut_off, stop_request, unit.contents
+        )
         self._set(unit.name, "load")
 
-    async def start(self, name, not_before=0.0):
+    async def start(self, name, not_before=0.0, *, finished=False):
         self._set(name, "start", active="active", sub="running", since=max(1.0, not_before))
 
     async def stop(self, name, deadline=None):
@@ -84,8 +89,8 @@ class Store(MemoryStore):
 
 
 @asynccontextmanager
-async def running_agent(store, local_units, ttl=TTL_S):
-    agent = Agent(Registry(store), lambda: ME, local_units, LeaseRecord(), ttl)
+async def running_agent(store, local_units, ttl=TTL_S, record=None):
+    agent = Agent(Registry(store), lambda: ME, local_units, record or LeaseRecord(), ttl)
     running = asyncio.create_task(agent.run())
     try:
         yield
@@ -215,5 +220,78 @@ def test_assignments_from_an_expired_lease_are_ignored(suspend):
             suspend(10.0)
             await local_units.wait_for("load", "start", "stop", "unload", "load", "start")
             assert list(local_units.local) == ["db.service"]
+
+    run(test)
+
+
+def backup(store):
+    return {item.key: item.value for item in store.keys.read("") if "states/" not in item.key}
+
+
+async def restore(store, keys):
+    others = tuple(item.key for item in store.keys.read("") if item.key not in keys)
+    await store.commit([Change((), tuple(keys.items()), others)])
+
+
+async def kept(store, *names):
+    await wait_for_keys(
+        store, "kept/", lambda items: [i.key.split("/")[1] for i in items] == [*names]
+    )
+
+
+def test_empty_registry_stops_nothing_until_the_operator_decides():
+    async def test(store, local_units):
+        await assign(store, unit())
+        record = LeaseRecord()
+        async with running_agent(store, local_units, record=record):
+            await local_units.wait_for("load", "start")
+            await restore(store, {})
+            await kept(store, "web.service")
+        async with running_agent(store, local_units, record=record):  # The next agent keeps it too.
+            await asyncio.sleep(0.1)
+            assert [machine.kept for machine in await Registry(store).machines()] == [
+                ("web.service",)
+            ]
+            assert local_units.done == ["load", "start"]
+            await RegistryCluster(Registry(store)).recover(["web.service"], discard=True)
+            await local_units.wait_for("load", "start", "stop", "unload")
+            await wait_for_keys(store, "states/", lambda items: not items)
+
+    run(test)
+
+
+def test_older_backup_stops_nothing_and_a_current_one_ends_the_keeping():
+    async def test(store, local_units):
+        await assign(store, unit())
+        async with running_agent(store, local_units):
+            await local_units.wait_for("load", "start")
+            await wait_for_keys(store, "seen/", lambda items: items[0].value.endswith(b" 1"))
+            older = backup(store)
+            await assign(store, unit(name="db.service"))
+            await wait_for_keys(store, "seen/", lambda items: items[0].value.endswith(b" 2"))
+            current = backup(store)
+            await restore(store, older)
+            await kept(store, "db.service")
+            await restore(store, current)
+            await wait_for_keys(store, "states/", lambda items: len(items) == 2)
+            await kept(store)
+        assert local_units.done == ["load", "start"] * 2
+
+    run(test)
+
+
+def test_single_writer_does_not_start_while_another_machine_keeps_it(monkeypatch):
+    monkeypatch.setattr(module, "RETRY_DELAY_S", 0.01)
+    monkeypatch.setattr(continuity, "SETTLE_S", 0.0)
+
+    async def test(store, local_units):
+        await store.commit([Change(puts=(("kept/web.service/other", b"{}"),))])
+        await assign(store, unit("stay"))
+        async with running_agent(store, local_units, 60.0):
+            await local_units.wait_for("load")
+            await asyncio.sleep(0.1)
+            assert local_units.done == ["load"]
+            await store.commit([Change(deletes=("kept/web.service/other",))])
+            await local_units.wait_for("load", "start")
 
     run(test)

@@ -1,4 +1,4 @@
-"""Detection of the local machine's ID, IP address and resource capacity."""
+"""Detection of the local machine's ID, host name, IP address and resource capacity."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ MACHINE_ID = Path("/etc/machine-id")
 _ROUTES = Path("/proc/net/route")
 _LOOPBACK = "lo"
 _DISK_STEPS = 32
+_FULL_BYTES, _FULL_FRACTION, _FULL_INODES = 256 << 20, 0.02, 100
+"""A disk is full if it has less free space than both of the first two, or fewer free inodes."""
 _SIOCGIFADDR = 0x8915
 
 
@@ -35,9 +37,22 @@ def read_machine_id(path: Path = MACHINE_ID) -> str:
 
 def machine(machine_id: str, settings: Settings, declared_disk: int) -> Machine:
     """Describe the local machine. `declared_disk` is the bytes of disk that its units request."""
+    disk = os.statvfs("/var")
     return Machine(
-        machine_id, settings.public_ip or primary_ip(), settings.metadata, _capacity(declared_disk)
+        machine_id,
+        settings.public_ip or primary_ip(),
+        settings.metadata,
+        _capacity(disk, declared_disk),
+        hostname=socket.gethostname(),
+        disk_full=is_full(disk),
     )
+
+
+def is_full(disk: os.statvfs_result) -> bool:
+    """Return whether a file system is read-only, or almost out of space or of inodes."""
+    reserve = min(_FULL_BYTES, _FULL_FRACTION * disk.f_blocks * disk.f_frsize)
+    no_inodes = disk.f_files > 0 and disk.f_favail < _FULL_INODES
+    return disk.f_bavail * disk.f_frsize < reserve or no_inodes or bool(disk.f_flag & os.ST_RDONLY)
 
 
 def primary_ip() -> str:
@@ -59,9 +74,8 @@ def _interface_ip(interface: str) -> str:
     return socket.inet_ntoa(found[20:24])
 
 
-def _capacity(declared_disk: int) -> Resources:
+def _capacity(disk: os.statvfs_result, declared_disk: int) -> Resources:
     pages, page = os.sysconf("SC_PHYS_PAGES"), os.sysconf("SC_PAGE_SIZE")
-    disk = os.statvfs("/var")
     return Resources(
         cpu=float(len(os.sched_getaffinity(0))),
         memory=pages * page,

@@ -21,7 +21,7 @@ The lease is renewed after the first third. The second third allows failing over
 unresponsive etcd member.
 """
 
-RUNNING = frozenset({"active", "activating", "reloading", "deactivating"})
+RUNNING = frozenset({"active", "activating", "reloading", "refreshing", "deactivating"})
 """The systemd active states in which a unit may have processes."""
 
 
@@ -34,6 +34,8 @@ class AssignedUnit:
     assignment: Assignment
     revision: int = 0
     """The assignment's modification revision."""
+    reason: str = ""
+    """The engine's reason for the assignment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,9 @@ class LocalUnit:
     """The state from systemd, with the hash of the installed unit file."""
     cut_off: CutOff
     """The policy from the installed unit file."""
+    stop_request: float = 0.0
+    """The assignment's `restarted` when the unit was loaded. It is negative during a stop."""
+    contents: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +67,10 @@ class Session:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Write the unit file and load it into systemd."""
+    """Write or overwrite the unit file and load it into systemd."""
 
     unit: Unit
+    stop_request: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +80,7 @@ class Start:
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """Stop the unit. If `deadline` is set, kill any processes that remain at that time."""
+    """Stop the unit and its containers. If `deadline` is set, nothing may remain by then."""
 
     deadline: float | None = None
 
@@ -106,6 +112,7 @@ def reconcile(
     busy: Set[str],
     session: Session,
     now: float,
+    kept: Set[str] = frozenset(),
 ) -> Plan:
     """Plan the actions that bring the local units in line with the assignments.
 
@@ -116,26 +123,27 @@ def reconcile(
         busy: the units that have steps in progress.
         session: the state of the lease and the watch.
         now: the current time, on the same clock as `session.expires`.
+        kept: the units to leave alone, because the registry is not known to be right about them.
     """
     plan = Plan()
     cut_off_units: set[str] = set()
     if now >= session.expires - STOP_FRACTION * session.ttl:
         cut_off_units = {name for name, entry in local.items() if entry.cut_off is CutOff.STOP}
         for name in sorted(cut_off_units - busy):
-            plan.steps[name] = _teardown(local[name].state, session.expires)
+            plan.steps[name] = [Stop(session.expires), Unload()]
         cut_off_units |= {
             n for n, entry in assigned.items() if entry.unit.requirements.cut_off is CutOff.STOP
         }
     if not session.current or now >= session.expires:
         return plan
-    for name in sorted(local.keys() - assigned.keys() - busy - cut_off_units):
-        plan.steps[name] = _teardown(local[name].state)
-    for name in sorted(assigned.keys() - busy - cut_off_units):
+    for name in sorted(local.keys() - assigned.keys() - busy - cut_off_units - kept):
+        plan.steps[name] = [Stop(), Unload()]
+    for name in sorted(assigned.keys() - busy - cut_off_units - kept):
         entry, installed = assigned[name], local.get(name)
         if installed is None and entry.assignment.desired is JobState.INACTIVE:
             plan.releases[name] = entry.revision
             continue
-        if steps := _steps_for(entry, installed.state if installed else None):
+        if steps := _steps_for(entry, installed):
             plan.steps[name] = steps
     for name, known in local.items():
         state, last_reported = known.state, reported.get(name)
@@ -144,29 +152,34 @@ def reconcile(
         if (
             state is not last_reported
             and state != last_reported
-            and name in assigned
+            and (name in assigned or name in kept)
             and not starting
         ):
             plan.reports.append(state)
     return plan
 
 
-def _steps_for(assigned: AssignedUnit, state: UnitState | None) -> list[Step]:
+def agrees(assigned: AssignedUnit | None, state: UnitState) -> bool:
+    """Return whether a local unit can follow its assignment without being stopped."""
+    if assigned is None or assigned.assignment.hash != state.hash:
+        return False
+    desired = assigned.assignment.desired
+    return desired is JobState.LAUNCHED or (desired is JobState.LOADED and not state.since)
+
+
+def _steps_for(assigned: AssignedUnit, local: LocalUnit | None) -> list[Step]:
     unit, assignment = assigned.unit, assigned.assignment
-    if state is not None and assignment.desired is JobState.INACTIVE:
-        return _teardown(state)
+    if local is not None and assignment.desired is JobState.INACTIVE:
+        return [Stop(), Unload()]
     if unit.hash != assignment.hash:
         return []  # The contents have not been fetched yet.
     launched = assignment.desired is JobState.LAUNCHED
-    if state is not None and state.hash == assignment.hash:
+    if local is not None and local.state.hash == assignment.hash:
+        since = local.state.since
         if launched:
-            return [Start()] if not state.since or state.since < assignment.restarted else []
-        if not state.since:
+            return [Start()] if not since or since < assignment.restarted else []
+        if not since and local.stop_request >= assignment.restarted:
             return []  # If it is running, a timer, a socket or another unit started it.
-        # Loading it again clears its start time, so that a later launch starts it.
-    teardown = _teardown(state) if state is not None else []
-    return [*teardown, Load(unit), *([Start()] if launched else [])]
-
-
-def _teardown(state: UnitState, deadline: float | None = None) -> list[Step]:
-    return [Stop(deadline), Unload()] if state.active in RUNNING else [Unload()]
+    # Even a dead unit is stopped first, because it may have left containers behind.
+    stop = [Stop()] if local is not None else []
+    return [*stop, Load(unit, assignment.restarted), *([Start()] if launched else [])]

@@ -32,14 +32,14 @@ CASES = {
     "already running": (LAUNCHED, ACTIVE, []),
     "already loaded": (LAUNCHED, DEAD, [Start()]),
     "failed unit is left to systemd": (LAUNCHED, FAILED, []),
-    "changed contents": (LAUNCHED, OLD, [Stop(), Unload(), Load(UNIT), Start()]),
-    "stopped": (LOADED, ACTIVE, [Stop(), Unload(), Load(UNIT)]),
-    "stopped after it failed": (LOADED, FAILED, [Unload(), Load(UNIT)]),
+    "changed contents": (LAUNCHED, OLD, [Stop(), Load(UNIT), Start()]),
+    "stopped": (LOADED, ACTIVE, [Stop(), Load(UNIT)]),
+    "stopped after it failed": (LOADED, FAILED, [Stop(), Load(UNIT)]),
     "still stopped": (LOADED, DEAD, []),
     "loaded, and started by its timer": (LOADED, STARTED_EXTERNALLY, []),
     "agent killed during a cut-off stop": (LAUNCHED, STARTED_EXTERNALLY, [Start()]),
     "unassigned": (INACTIVE, ACTIVE, [Stop(), Unload()]),
-    "unassigned while dead": (INACTIVE, DEAD, [Unload()]),
+    "unassigned while dead": (INACTIVE, DEAD, [Stop(), Unload()]),
     "already unloaded": (INACTIVE, None, []),
     "no assignment": (None, ACTIVE, [Stop(), Unload()]),
 }
@@ -116,3 +116,10 @@ def test_cut_off_unit_does_not_start_near_lease_expiry():
     assert steps(assigned, None, late, 21.0) == []
     assert steps(assigned, ACTIVE, late, 21.0, cut_off=STOP) == [Stop(30.0), Unload()]
     assert steps(assigned, None, late, 1.0) == [Load(stops), Start()]
+
+
+def test_stop_request_stops_a_unit_that_something_else_started():
+    assigned = {"u": AssignedUnit(UNIT, Assignment(LOADED, UNIT.hash, restarted=7.0))}
+    assert steps(assigned, STARTED_EXTERNALLY) == [Stop(), Load(UNIT, 7.0)]
+    obeyed = {"u": LocalUnit(STARTED_EXTERNALLY, KEEP, 7.0)}
+    assert not reconcile(assigned, obeyed, {}, set(), Session(30.0, 30.0, True), 0.0).steps

@@ -28,7 +28,7 @@ class SettingsError(StrakeError):
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The settings of `fleetd`. Other fleet 1.0 settings are accepted and ignored.
+    """The settings of `fleetd`. Other settings cause a warning and have no effect.
 
     The field names are the keys in fleet.conf. The keys for the fields of `etcd` have the prefix
     `etcd_`.
@@ -50,6 +50,8 @@ class Settings:
     api_keyfile: str = ""
     api_cafile: str = ""
     """The CA for verifying client certificates."""
+    warnings: tuple[str, ...] = field(default=(), compare=False)
+    """Not a setting: a message for each line of fleet.conf that has no effect."""
 
     @property
     def api_tls(self) -> TlsConfig | None:
@@ -111,6 +113,7 @@ _PARSERS: Mapping[str, Callable[[str], object]] = {
     "metadata": _pairs,
     "agent_ttl": _ttl,
     "disable_engine": parse_bool,
+    "etcd_discover_members": parse_bool,
     "verbosity": int,
 }
 """The parser for each setting that is not a plain string."""
@@ -121,7 +124,7 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
     Raises SettingsError.
     """
-    found = {}
+    found, warnings = dict[str, tuple[str, str]](), list[str]()
     for line_number, line in enumerate(text.splitlines(), 1):
         name, equals, value = line.partition("=")
         name = name.strip()
@@ -134,24 +137,44 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
         found[name] = f"line {line_number}", value.strip()
     for variable, value in variables.items():
         if variable.startswith("FLEET_") and value:
-            found[variable.removeprefix("FLEET_").lower()] = variable, value
+            name = variable.removeprefix("FLEET_").lower()
+            if name in found and _unquoted(found[name][1]) != _unquoted(value):
+                warnings.append(
+                    f"{name}= in fleet.conf has no effect, because {variable} is set:"
+                    " see `systemctl cat fleet`"
+                )
+            found[name] = variable, value
     fields, etcd = dict[str, Any](), dict[str, Any]()
     for name, (where, value) in found.items():
         etcd_field = name.removeprefix("etcd_")
-        if name in Settings.__dataclass_fields__ and name != "etcd":
+        if name in Settings.__dataclass_fields__ and name not in ("etcd", "warnings"):
             target, key = fields, name
         elif name != etcd_field and etcd_field in EtcdConfig.__dataclass_fields__:
             target, key = etcd, etcd_field
         else:
+            warnings.append(f"{where}: {name} is not a setting of this fleetd, and has no effect")
             continue
         try:
             target[key] = _PARSERS.get(name, str)(_unquoted(value))
         except ValueError as error:
             raise SettingsError(f"{where}: {name}={value} is invalid", str(error)) from error
-    return _checked(Settings(etcd=EtcdConfig(**etcd), **fields))
+    return _checked(Settings(etcd=EtcdConfig(**etcd), warnings=tuple(warnings), **fields))
+
+
+def needing_restart(old: Settings, new: Settings) -> list[str]:
+    """Return the names of the changed settings that a reload does not apply."""
+    etcd = [
+        f"etcd_{name}"
+        for name in EtcdConfig.__dataclass_fields__
+        if getattr(old.etcd, name) != getattr(new.etcd, name)
+    ]
+    others = ("etcd_key_prefix", "take_over_from", "agent_ttl", "disable_engine")
+    return [*etcd, *(name for name in others if getattr(old, name) != getattr(new, name))]
 
 
 def _checked(settings: Settings) -> Settings:
+    if not settings.etcd.servers:
+        raise SettingsError("etcd_servers is empty", "list at least one URL, or remove the setting")
     pair = settings.api_certfile, settings.api_keyfile
     if any((*pair, settings.api_cafile)) and not all(pair):
         raise SettingsError(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from services.fleet.agent import settings
 from services.fleet.agent.settings import Settings, SettingsError, load, read
 from services.fleet.registry.gateway_client import EtcdConfig
 
@@ -67,3 +68,12 @@ def test_errors_name_the_invalid_setting(tmp_path, text, message):
 def test_client_certificate_is_required_without_an_access_file(more, required):
     tls = read(f"api_certfile=cert\napi_keyfile=key\n{more}", {}).api_tls
     assert tls.client_certificate_required is required
+
+
+def test_settings_without_effect_are_named():
+    found = settings.read("metadata=a=b\nagent_tll=9s\n", {"FLEET_METADATA": "c=d"})
+    overridden, unknown = found.warnings
+    assert "metadata= in fleet.conf has no effect, because FLEET_METADATA is set" in overridden
+    assert unknown.startswith("line 2: agent_tll is not a setting")
+    changed = settings.read("agent_ttl=9s\netcd_discover_members=false\nmetadata=x=y", {})
+    assert settings.needing_restart(found, changed) == ["etcd_discover_members", "agent_ttl"]

@@ -4,21 +4,28 @@
 
     /run/fleet/units/NAME    a unit file. It is symlinked into /run/systemd/system, under its own
                              name and as its `[Install]` section specifies
-    /run/fleet/started/NAME  the Unix time of the last start. It is 0 while a stop request is
-                             being sent to systemd, and is deleted afterwards
+    /run/fleet/started/NAME  the Unix time of the last start. It is 0 while the unit is being
+                             stopped, and is deleted afterwards
+    /run/fleet/runs/NAME     JSON: what became of the unit, and the last stop request it has obeyed
+    /run/fleet/registry      JSON: what `continuity` remembers about the registry
     /run/fleet/lease         the expiry time of the machine's lease, on the clock of `now`
+
+fleet's drop-ins for a unit are /run/systemd/system/NAME.d/zz-fleet*.conf.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import os
 import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from services.fleet import unit as units
+from services.fleet.unit.names import MAX_NAME_BYTES
 from services.lib import files
 
 STATE_DIR = Path("/run/fleet")
@@ -36,7 +43,8 @@ class UnitFiles:
     def __init__(self, state_dir: Path = STATE_DIR, links: Path = SYSTEMD_UNIT_DIR) -> None:
         self._state_dir, self._links = state_dir, links
         self._units, self._started = state_dir / "units", state_dir / "started"
-        for directory in (self._units, self._started):
+        self._runs = state_dir / "runs"
+        for directory in (self._units, self._started, self._runs):
             directory.mkdir(parents=True, exist_ok=True)
 
     def units(self) -> Iterator[tuple[str, str]]:
@@ -44,28 +52,58 @@ class UnitFiles:
         for path in sorted(self._units.iterdir()):
             yield path.name, path.read_text()
 
+    def path(self, name: str) -> Path:
+        """Return the path at which a unit's file is installed."""
+        return self._units / name
+
+    def has(self, name: str) -> bool:
+        """Return whether a unit is installed."""
+        return self.path(name).exists()
+
     def write(self, name: str, text: str) -> None:
-        """Install a unit file with its symlinks, and clear its start time."""
-        self.remove(name)
-        self._write(self._units / name, text)
-        link, *install_links = self._all_links(name)
-        link.parent.mkdir(parents=True, exist_ok=True)
-        link.symlink_to(self._units / name)
-        for link in install_links:
-            link.parent.mkdir(exist_ok=True)
+        """Install a unit file with its symlinks, and clear its start time.
+
+        The unit never disappears in between, because its timer or socket would then fail.
+        """
+        self.record_stop(name)
+        path, before = self.path(name), self._all_links(name)
+        self._write_if_changed(path, text)
+        links = self._all_links(name)
+        self._unlink(name, [link for link in before if link not in links])
+        for link in links:
+            link.parent.mkdir(parents=True, exist_ok=True)
             with suppress(FileExistsError):
-                link.symlink_to(self._units / name)
+                link.symlink_to(path)
+
+    def write_drop_in(self, name: str, text: str, suffix: str = "") -> None:
+        """Install one of fleet's drop-ins for a unit, or remove it if `text` is empty."""
+        path = self._links / f"{name}.d" / f"zz-fleet{suffix}.conf"
+        if len(path.parent.name) > MAX_NAME_BYTES:
+            return  # A unit with such a long name cannot have drop-ins.
+        if text:
+            path.parent.mkdir(exist_ok=True)
+            self._write_if_changed(path, text)
+        else:
+            path.unlink(missing_ok=True)
 
     def remove(self, name: str) -> None:
-        """Remove a unit file, its symlinks and its start time, if they exist."""
-        for link in self._all_links(name):
-            if link.is_symlink() and link.readlink() == self._units / name:
+        """Remove everything that was installed or recorded for a unit."""
+        self._unlink(name, self._all_links(name))
+        with suppress(OSError):
+            for path in (self._links / f"{name}.d").glob("zz-fleet*.conf"):
+                path.unlink()
+            (self._links / f"{name}.d").rmdir()  # Fails if the machine has its own drop-ins there.
+        self.record_stop(name)
+        (self._runs / name).unlink(missing_ok=True)
+        self.path(name).unlink(missing_ok=True)
+
+    def _unlink(self, name: str, links: list[Path]) -> None:
+        for link in links:
+            if link.is_symlink() and link.readlink() == self.path(name):
                 link.unlink()
             if link.parent != self._links:
                 with suppress(OSError):
                     link.parent.rmdir()  # Fails if the directory contains other links.
-        self.record_stop(name)
-        (self._units / name).unlink(missing_ok=True)
 
     def _all_links(self, name: str) -> list[Path]:
         """Return the paths of a unit's symlinks: the main link, then the `[Install]` links."""
@@ -84,16 +122,33 @@ class UnitFiles:
         return rounded
 
     def stopping(self, name: str) -> bool:
-        """Return whether a stop was recorded but may not have been sent to systemd."""
+        """Return whether a stop was recorded but has not been completed."""
         return (self._started / name).exists() and not self.started(name)
 
     def record_stopping(self, name: str) -> None:
-        """Record that a stop request is about to be sent to systemd."""
+        """Record that a unit is about to be stopped."""
         self._write(self._started / name, "0")
 
     def record_stop(self, name: str) -> None:
         """Clear a unit's start time, so that a later launch starts it again."""
         (self._started / name).unlink(missing_ok=True)
+
+    def run(self, name: str) -> dict[str, Any]:
+        """Return what was recorded about a unit's current run."""
+        return _read_json(self._runs / name)
+
+    def record_run(self, name: str, fields: dict[str, Any]) -> None:
+        """Record what the next agent needs to know about a unit's current run."""
+        self._write(self._runs / name, json.dumps(fields))
+
+    @property
+    def registry(self) -> dict[str, Any]:
+        """What the agent remembers about the registry."""
+        return _read_json(self._state_dir / "registry")
+
+    @registry.setter
+    def registry(self, fields: dict[str, Any]) -> None:
+        self._write(self._state_dir / "registry", json.dumps(fields))
 
     @property
     def lease(self) -> float:
@@ -103,6 +158,11 @@ class UnitFiles:
     @lease.setter
     def lease(self, end: float) -> None:
         self._write(self._state_dir / "lease", str(end))
+
+    def _write_if_changed(self, path: Path, text: str) -> None:
+        """Write a file, unless that would cause a needless daemon-reload."""
+        if not path.exists() or path.read_text() != text:
+            self._write(path, text)
 
     def _write(self, path: Path, text: str) -> None:
         """Write a file atomically. The temporary file stays out of the directory of units."""
@@ -115,3 +175,10 @@ def _read_float(path: Path) -> float:
         return float(path.read_text())
     except (FileNotFoundError, ValueError):
         return 0.0
+
+
+def _read_json(path: Path) -> dict[str, Any]:
+    try:
+        return dict(json.loads(path.read_text()))
+    except (FileNotFoundError, ValueError):
+        return {}

@@ -1,186 +1,272 @@
-"""Loading, starting, stopping and monitoring of the local units through systemd."""
+"""Loading, starting, stopping and unloading of the local units through systemd."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from functools import partial
 
 from services.fleet import unit as units
+from services.fleet.agent import containers as container_support
+from services.fleet.agent.containers import ContainerError, Containers
+from services.fleet.agent.outcomes import Run
+from services.fleet.agent.ownership import Ownership
 from services.fleet.agent.reconcile import RUNNING, LocalUnit
-from services.fleet.agent.unit_files import UnitFiles, now
-from services.fleet.agent.usage import UsageMeter
-from services.fleet.model import CutOff, Resources, Unit, UnitState
-from services.lib.systemd.manager import Systemd, SystemdError, UnitStatus
+from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
+from services.fleet.agent.unit_files import UnitFiles
+from services.fleet.agent.unit_states import Entry, UnitStates
+from services.fleet.model import CutOff, Option, Outcome, Unit, UnitState
+from services.fleet.unit import fleet_section, service
+from services.lib.systemd.manager import Systemd, SystemdError
 
 log = logging.getLogger("strake.fleet.agent")
 
 _BOOT_TARGET = "multi-user.target."
 """Links for this target need no daemon-reload, because it has already started its dependencies."""
-_STOP_POLL_S = 5.0
-"""The polling interval for a stopping unit, in case a D-Bus signal is missed."""
-_SAMPLE_S, _SAMPLE_PER_UNIT_S = 10.0, 0.5
-"""The usage sampling interval: a base, plus a delay per unit that keeps the CPU cost bounded."""
+_STRONG_DEPENDENCIES = ("Requires", "Requisite", "BindsTo", "PartOf")
+_KILL_MARGIN = 0.1
+"""The fraction of `agent_ttl` that is left of the lease when a `CutOff=stop` unit is killed."""
 
 
 class UnitManager:
     """The units that fleet has installed on this machine.
 
-    Their states stay current while `monitor` runs. Methods raise SystemdError and BusError.
+    Their states stay current while `monitor` runs. Methods raise SystemdError, ContainerError,
+    OSError and BusError.
     """
 
-    def __init__(self, machine_id: str, files: UnitFiles, systemd: Systemd) -> None:
-        self.local: dict[str, LocalUnit] = {}
+    def __init__(self, machine_id: str, files: UnitFiles, systemd: Systemd, ttl: float) -> None:
         self.changed: Callable[[], None] = lambda: None
         """A callback that is invoked whenever a unit state may have changed."""
-        self._machine_id, self._files, self._systemd = machine_id, files, systemd
-        self._since: dict[str, float] = {}
-        self._disk: dict[str, int] = {}
-        self._dirty: set[str] = set()
-        self._wakeup = asyncio.Event()
-        self._refreshed = asyncio.Event()
+        self._files, self._systemd = files, systemd
+        self._ownership, self._containers = Ownership(files, systemd), Containers()
+        self._stopper = Stopper(files, systemd, self._containers, _KILL_MARGIN * ttl)
+        self._states = UnitStates(machine_id, files, systemd, self._ownership)
+        self._states.changed = self._on_changed
+        self._entries = self._states.entries
+        self._to_revive: set[str] = set()
+        self._cleanups: dict[str, asyncio.Task[None]] = {}
+
+    @property
+    def local(self) -> Mapping[str, LocalUnit]:
+        """The loaded units, by name."""
+        return self._states.local
 
     @property
     def declared_disk(self) -> int:
         """The total bytes of disk that the local units request."""
-        return sum(self._disk.values())
+        return sum(entry.unit.requirements.resources.disk for entry in self._entries.values())
 
     async def open(self) -> None:
         """Adopt the units that a previous agent installed, and resume its interrupted stops."""
         for name, text in self._files.units():
             try:
-                found = units.unit(name, text)
+                options = units.parse(text)
+                found = Unit(name, text, requirements=units.stored_requirements(name, options))
             except units.UnitError as error:
                 log.warning("cannot read %s: %s", name, error)
-                found = Unit(name, text)
-            self._add(found)
-            if self._files.stopping(name):
+                found, options = Unit(name, text), ()
+            self._states.restore(_entry(found, options))
+            if self._files.stopping(name) and not await self._ownership.displaced(name):
                 with suppress(SystemdError):
-                    await self._request_stop(name)
-        await self._refresh(tuple(self.local))
+                    await self._stopper.request(name)
+        await self._states.refresh(tuple(self._entries))
 
     async def monitor(self) -> None:
         """Track state changes and resource usage until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._systemd.watch(self._on_unit_changed), name="fleet-systemd")
-            group.create_task(self._measure(), name="fleet-usage")
-            while True:
-                await self._wakeup.wait()
-                self._wakeup.clear()
-                names, self._dirty = self._dirty, set()
-                await self._refresh(names)
+        await self._states.monitor()
 
-    async def load(self, unit: Unit) -> None:
-        """Install a unit file and load it into systemd."""
-        self._files.write(unit.name, unit.contents)
-        self._add(unit)
-        # systemd may already have loaded the units that `[Install]` adds dependencies to.
-        adds_dependencies = any(
-            not link.startswith(_BOOT_TARGET) for link in units.links(unit.name, unit.contents)
-        )
-        if adds_dependencies or await self._systemd.needs_reload(unit.name):
-            await self._systemd.reload()
-        await self._refresh([unit.name])
+    async def load(self, unit: Unit, stop_request: float = 0.0) -> None:
+        """Install a unit file and load it into systemd, unless the name belongs to the machine."""
+        name, options = unit.name, units.parse(unit.contents)
+        entry = _entry(unit, options)
+        entry.stop_request, entry.saved = stop_request, self._files.run(name)
+        entry.refusal = await self._ownership.conflict(unit)
+        if not entry.refusal:
+            try:
+                await self._install(unit, options)
+            except OSError as error:
+                entry.refusal = f"its unit file cannot be written: {error.strerror}"
+        if entry.refusal:
+            log.warning("not loading %s: %s", name, entry.refusal)
+            await self._uninstall(name)
+        self._entries[name] = entry
+        await self._states.refresh([name])
+        for other in self._dependents(name):
+            if f"Unit {name} " in other.run.cause:  # systemd could not find or load this unit.
+                self._revive(other)
 
-    async def start(self, name: str, not_before: float = 0.0) -> None:
-        """Start or restart a unit, and record a start time of at least `not_before`."""
-        begin = self._systemd.restart if self._since[name] else self._systemd.start
-        try:
-            await begin(name)
-        except SystemdError as error:
-            log.warning("cannot start %s: %s", name, error.message)
-        # Record the start last, so that it is repeated if the agent is killed before this point.
-        self._since[name] = self._files.record_start(name, max(time.time(), not_before))
-        await self._refresh([name])
+    async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
+        """Start or restart a unit, and record a start time of at least `not_before`.
+
+        If the unit has already `finished`, on whichever machine, only record that.
+        """
+        await self._states.subscribed.wait()
+        entry = self._entries[name]
+        if entry.refusal:  # The conflict may have been resolved.
+            await self.load(entry.unit, entry.stop_request)
+            entry = self._entries[name]
+        if not (entry.refusal or finished):
+            await self._start(entry)
+        entry.since = max(time.time(), not_before)
+        if not entry.refusal:
+            # Record the start last, so that it is repeated if the agent is killed before this.
+            entry.since = self._files.record_start(name, entry.since)
+        await self._states.refresh([name])
 
     async def stop(self, name: str, deadline: float | None = None) -> None:
-        """Stop a unit and wait for it. Kill it at `deadline`, which is on the clock of `now`."""
-        await self._request_stop(name)
-        await self._refresh([name])
-        while self.local[name].state.active in RUNNING:
-            remaining = _STOP_POLL_S if deadline is None else deadline - now()
-            if remaining <= 0:
-                await self._systemd.kill(name)
-            refreshed = self._refreshed
-            with suppress(TimeoutError):
-                async with asyncio.timeout(
-                    min(remaining, _STOP_POLL_S) if remaining > 0 else _STOP_POLL_S
-                ):
-                    await refreshed.wait()
-                    continue
-            await self._refresh([name])
-
-    async def _request_stop(self, name: str) -> None:
-        # Record the intent first, so that the next agent resumes the stop if this one is killed.
-        self._files.record_stopping(name)
-        await self._systemd.stop(name)
+        """Stop a unit and its containers. Kill them before `deadline`, on the clock of `now`."""
+        entry = self._entries[name]
+        entry.since = 0.0
+        if not (entry.refusal or await self._ownership.displaced(name)):
+            entry.stopping = True
+            with suppress(OSError):  # Let the next agent resume the stop if this one is killed.
+                self._files.record_stopping(name)
+            try:
+                wait_for = partial(self._states.wait_for, entry)
+                await self._stopper.stop(entry.unit, wait_for, deadline)
+            except (SystemdError, ContainerError) as error:
+                entry.stop_error = f"it cannot be stopped: {error.message}"
+                self._states.refresh_soon([name])
+                raise
+            if entry.status.active == "failed":
+                await self._reset_failed(name)
         self._files.record_stop(name)
-        self._since[name] = 0.0
+        entry.stopping, entry.stop_error, entry.run = False, "", Run()
+        await self._states.refresh([name])
 
     async def unload(self, name: str) -> None:
         """Remove a unit file and unload it from systemd."""
-        if self.local[name].state.active == "failed":
-            with suppress(SystemdError):
-                await self._systemd.reset_failed(name)
-        self._files.remove(name)
-        if await self._systemd.needs_reload(name):
-            # systemd keeps a unit loaded while other units refer to it.
-            await self._systemd.reload()
-        del self.local[name], self._since[name], self._disk[name]
+        await self._uninstall(name)
+        self._states.forget(name)
 
     async def stop_cut_off_units(self) -> None:
         """Stop and unload the `CutOff=stop` units, because the lease will no longer be renewed."""
 
-        async def tear_down(name: str, active: str) -> None:
-            if active in RUNNING:
+        async def tear_down(name: str) -> None:
+            try:
                 await self.stop(name)
-            await self.unload(name)
+                await self.unload(name)
+            except (SystemdError, ContainerError) as error:
+                log.warning("%s: %s", name, error)
 
-        states = [entry.state for entry in self.local.values() if entry.cut_off is CutOff.STOP]
-        await asyncio.gather(*(tear_down(state.name, state.active) for state in states))
+        names = [name for name, local in self.local.items() if local.cut_off is CutOff.STOP]
+        await asyncio.gather(*map(tear_down, names))
 
-    async def _measure(self) -> None:
-        meter = UsageMeter()
-        while True:
-            await asyncio.sleep(_SAMPLE_S + _SAMPLE_PER_UNIT_S * len(self.local))
-            reported = {name: entry.state.used for name, entry in self.local.items()}
-            found = meter.sample(reported, now()) if reported else {}
-            for name, entry in self.local.items():
-                if (used := found.get(name, Resources())) != entry.state.used:
-                    self.local[name] = replace(entry, state=replace(entry.state, used=used))
-                    self.changed()
+    async def _install(self, unit: Unit, options: tuple[Option, ...]) -> None:
+        name, is_new = unit.name, not self._files.has(unit.name)
+        changed = is_new or self._entries[name].unit.contents != unit.contents
+        self._files.write(name, unit.contents)
+        self._files.write_drop_in(name, container_support.drop_in(unit, options))
+        # systemd may already have loaded the units that `[Install]` adds dependencies to.
+        links = units.links(name, unit.contents) if changed else ()
+        adds_dependencies = any(not link.startswith(_BOOT_TARGET) for link in links)
+        if adds_dependencies or await self._systemd.needs_reload(name):
+            await self._systemd.reload()
 
-    def _add(self, unit: Unit) -> None:
-        self._disk[unit.name] = unit.requirements.resources.disk
-        self._since[unit.name] = since = self._files.started(unit.name)
-        state = UnitState(unit.name, self._machine_id, unit.hash, since=since)
-        self.local[unit.name] = LocalUnit(state, unit.requirements.cut_off)
+    async def _uninstall(self, name: str) -> None:
+        if self._files.has(name):
+            self._files.remove(name)
+            # systemd keeps a unit loaded while other units refer to it.
+            if await self._systemd.needs_reload(name):
+                await self._systemd.reload()
 
-    def _on_unit_changed(self, name: str) -> None:
-        """Queue a refresh of a unit's state. An empty name refreshes all units."""
-        self._dirty.update({name} & self.local.keys() if name else self.local)
-        if self._dirty:
-            self._wakeup.set()
-
-    async def _refresh(self, names: Iterable[str]) -> None:
-        known = [name for name in names if name in self.local]
-        if not known:
+    async def _start(self, entry: Entry) -> None:
+        name = entry.unit.name
+        if cleanup := self._cleanups.get(name):
+            await cleanup
+        obstacle = await self._ownership.conflict(entry.unit)
+        if obstacle := obstacle or await self._ownership.overridden(name):
+            entry.run.rejected(obstacle)
+            log.warning("not starting %s: %s", name, obstacle)
             return
-        for name, status in (await self._systemd.status(known)).items():
-            if name in self.local:
-                self._update_state(name, status)
-        refreshed, self._refreshed = self._refreshed, asyncio.Event()
-        refreshed.set()
+        if entry.stopping or (entry.since and await self._has_containers(entry.unit)):
+            await self.stop(name)  # systemd's restart would leave the old containers running.
+        if entry.since:
+            await self._reset_failed(name)  # This also resets systemd's start rate limit.
+        try:
+            try:
+                await self._queue(entry)
+            except SystemdError as error:
+                if not (error.name == REFUSED_BY_UNIT and entry.status.active in RUNNING):
+                    raise
+                if await self._systemd.get(name, "RefuseManualStart"):
+                    raise
+                await self.stop(name)
+                await self._queue(entry)
+        except SystemdError as error:
+            log.warning("cannot start %s: %s", name, error.reason)
+            entry.run.rejected(f"systemd refused to start it: {error.reason.rstrip('.')}")
+
+    async def _queue(self, entry: Entry) -> None:
+        begin = self._systemd.restart if entry.since else self._systemd.start
+        entry.run = Run.starting(entry.status.active)
+        entry.run.queued(await begin(entry.unit.name))
+
+    async def _reset_failed(self, name: str) -> None:
+        with suppress(SystemdError):
+            await self._systemd.reset_failed(name)
+
+    async def _has_containers(self, unit: Unit) -> bool:
+        try:
+            return bool(await self._containers.of(unit))
+        except ContainerError:
+            return True
+
+    # Reactions to state changes
+
+    def _on_changed(self, entry: Entry, before: UnitState | None) -> None:
+        name = entry.unit.name
+        state = self.local[name].state
+        if state.outcome is Outcome.STOPPED and before and before.outcome is not Outcome.STOPPED:
+            self._cleanups[name] = asyncio.create_task(self._clean_up(entry.unit))
+        if name in self._to_revive and state.active != "deactivating":
+            self._to_revive.discard(name)
+            self._revive(entry)
+        if _is_up(state) and before and not _is_up(before):
+            for other in self._dependents(name):
+                if other.status.active == "deactivating":
+                    self._to_revive.add(other.unit.name)
+                else:
+                    self._revive(other)
         self.changed()
 
-    def _update_state(self, name: str, status: UnitStatus) -> None:
-        before, since = self.local[name], self._since[name]
-        active, sub = status.active, status.sub
-        if since and status.load != "loaded" and active not in RUNNING:
-            active = sub = "failed"  # The unit was launched, but systemd cannot load it.
-        state = replace(before.state, load=status.load, active=active, sub=sub, since=since)
-        if state != before.state:
-            self.local[name] = replace(before, state=state)
+    def _dependents(self, name: str) -> list[Entry]:
+        return [entry for entry in self._entries.values() if name in entry.required]
+
+    def _revive(self, entry: Entry) -> None:
+        """Have the reconciler start a launched unit again if a dependency took it down."""
+        down = entry.run.outcome in (Outcome.STOPPED, Outcome.NOT_STARTED)
+        if entry.since and down and entry.status.active not in RUNNING:
+            log.info(
+                "starting %s again, because a unit that it depends on is back", entry.unit.name
+            )
+            entry.since = 0.0
+            self._files.record_stop(entry.unit.name)
+            self._states.refresh_soon([entry.unit.name])
+
+    async def _clean_up(self, unit: Unit) -> None:
+        """Stop the containers of a unit that something other than fleet has stopped."""
+        try:
+            await self._containers.stop(unit)
+        except ContainerError as error:
+            log.warning("%s: %s", unit.name, error)
+        finally:
+            self._cleanups.pop(unit.name, None)
+
+
+def _entry(unit: Unit, options: tuple[Option, ...]) -> Entry:
+    name = units.check_name(unit.name)
+    required = frozenset(
+        other
+        for key in _STRONG_DEPENDENCIES
+        for other in fleet_section.dependencies(name, options, key)
+    )
+    return Entry(unit, unit.requirements.run_once or service.is_oneshot(options), required)
+
+
+def _is_up(state: UnitState) -> bool:
+    return state.active in ("active", "reloading") or state.outcome is Outcome.FINISHED

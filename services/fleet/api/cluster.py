@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
+from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
 
 
@@ -108,6 +109,12 @@ class Cluster(Protocol):
     async def restart(self, name: str) -> None:
         """Restart a unit on every machine that runs it."""
 
+    async def revive(self, name: str) -> None:
+        """Start a launched unit again on the machines where it has failed or ended."""
+
+    async def stop(self, name: str) -> None:
+        """Make a unit loaded, and stop it even if a timer or another unit has started it."""
+
     async def destroy(self, name: str) -> None:
         """Stop a unit and remove it from the cluster."""
 
@@ -117,8 +124,23 @@ class Cluster(Protocol):
     async def cordon(self, machine: str, cordoned: bool) -> None:
         """Mark a machine as unschedulable, or as schedulable again."""
 
-    async def drain(self, machine: str) -> None:
-        """Cordon a machine and reschedule its non-global units."""
+    async def drain(
+        self, machine: str, *, force: bool = False, keep_single_writers: bool = False
+    ) -> Mapping[str, str]:
+        """Cordon a machine and reschedule its non-global units.
+
+        Return the units that stay, each with the reason. Unless `force` is set, a unit stays if no
+        other machine fits it.
+        """
+
+    async def recover(self, names: Collection[str], discard: bool) -> None:
+        """Write units that machines keep back into the registry, or else `discard` them."""
+
+    async def etcd_health(self) -> Sequence[MemberHealth]:
+        """Check the members of the etcd cluster. This never raises Unavailable."""
+
+    async def global_targets(self, name: str) -> Sequence[str]:
+        """Return the IDs of the machines that have a global unit, or are about to get it."""
 
     async def rebalance(self) -> Sequence[Removal]:
         """Move units from heavily to lightly loaded machines, and return the evictions."""

@@ -9,14 +9,14 @@ from services.fleet.model import Assignment, JobState, Unit, UnitState
 from services.fleet.registry import Item, Registry, changes
 from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
 
-_RUNNING = ("active", "activating", "reloading")
+_RUNNING = ("active", "activating", "reloading", "refreshing")
 _UNIT_KEY_KINDS = ("units", "holder", "placed", "states")
 """The top-level directories whose keys end with a unit name."""
 
 
 def current(assignment: Assignment | None, state: UnitState | None) -> JobState:
     """Derive a unit's current state from its holder's assignment and reported state."""
-    if assignment is None or state is None:
+    if assignment is None or state is None or not state.load:
         return JobState.INACTIVE
     # A unit that the agent did not start, such as a timer's service, counts as loaded.
     not_stopped_yet = state.active == "deactivating" or (state.since and state.active in _RUNNING)
@@ -75,7 +75,8 @@ class EventTranslator:
             if kind == "states":
                 machine, _, name = rest.partition("/")
                 state = changes.decode_state(machine, name, item.value) if item.value else None
-                states.append(Event("state", name, state, machine))
+                if state is None or state.load:  # An older fleetd also writes incomplete states.
+                    states.append(Event("state", name, state, machine))
         await self._fetch_missing(
             key for name in names for key in (f"units/{name}", f"holder/{name}")
         )

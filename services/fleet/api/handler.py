@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 from urllib.parse import parse_qs
 
-from services.fleet.api import schema, web_page
+from services.fleet.api import causes, schema, web_page
 from services.fleet.api.access import Access, Role
 from services.fleet.api.cluster import (
     Cluster,
@@ -29,7 +29,7 @@ from services.fleet.api.discovery import document
 from services.fleet.api.pagination import paginate
 from services.fleet.api.schema import BodyError, Json
 from services.fleet.metrics import Metrics
-from services.fleet.model import VERSION, JobState, Machine, Unit
+from services.fleet.model import VERSION, JobState, Machine, Outcome, Unit
 from services.fleet.unit import UnitError, check_name, dump, parse, unit, wants
 from services.lib.transport.errors import HttpError
 from services.lib.transport.http import HttpRequest, HttpResponse
@@ -209,9 +209,31 @@ class Api:
         await self._cluster.restart(name)
         return _reply({"restarted": (await self._require_unit(name)).unit.restarted})
 
+    async def _revive_unit(self, request: Request, name: str) -> HttpResponse:
+        _require_json(request)
+        if (await self._require_unit(name)).unit.desired is not JobState.LAUNCHED:
+            raise RequestError(409, "unit is not started")
+        await self._cluster.revive(name)
+        return HttpResponse(204)
+
+    async def _stop_unit(self, request: Request, name: str) -> HttpResponse:
+        _require_json(request)
+        if (await self._require_unit(name)).unit.desired is JobState.INACTIVE:
+            raise RequestError(409, "unit is not loaded")
+        await self._cluster.stop(name)
+        return HttpResponse(204)
+
     async def _explain_unit(self, request: Request, name: str) -> HttpResponse:
-        await self._require_unit(name)
-        return _reply({"reasons": list(await self._cluster.explain(name))})
+        cluster, scheduled = self._cluster, await self._cluster.unit(name)
+        reported = list(causes.reasons(name, await cluster.states(name), await cluster.machines()))
+        if scheduled is None:
+            if not reported:
+                raise RequestError(404, "unit does not exist")
+            return _reply({"reasons": [f"{name} is not in the registry", *reported]})
+        found: Json = {"reasons": [*await cluster.explain(name), *reported]}
+        if scheduled.unit.requirements.is_global:
+            found["machineIDs"] = sorted(await cluster.global_targets(name))
+        return _reply(found)
 
     async def _show_journal(self, request: Request, name: str) -> HttpResponse:
         lines, output, after = (
@@ -230,7 +252,12 @@ class Api:
     async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
         name, machine = query.unit, request.query.get("machineID", [""])[0]
         scheduled = await self._require_unit(name)
-        machine_ids = [state.machine for state in await self._cluster.states(name)]
+        states = await self._cluster.states(name)
+        machine_ids = [state.machine for state in states]
+        for state in states:
+            is_foreign = state.outcome is Outcome.REFUSED and state.load == "error"
+            if is_foreign and state.machine == (machine or scheduled.machine):
+                raise RequestError(409, state.cause)  # The output would be another unit's.
         if (machine or scheduled.machine) not in machine_ids:
             hint = (
                 f"set machineID to one of {', '.join(sorted(machine_ids))}"
@@ -300,8 +327,26 @@ class Api:
 
     async def _drain(self, request: Request, name: str) -> HttpResponse:
         _require_json(request)
-        await self._cluster.drain((await self._require_machine(name)).id)
+        staying = await self._cluster.drain(
+            (await self._require_machine(name)).id,
+            force=schema.read_switch(request.body, "force"),
+            keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
+        )
+        rows = [{"name": unit_name, "reason": reason} for unit_name, reason in staying.items()]
+        return _reply({"staying": rows}) if rows else HttpResponse(204)
+
+    async def _recover(self, request: Request, name: str) -> HttpResponse:
+        _require_json(request)
+        await self._cluster.recover(*schema.read_recovery(request.body))
         return HttpResponse(204)
+
+    async def _show_etcd(self, request: Request, name: str) -> HttpResponse:
+        rows = [
+            {"name": member.name, "url": member.url, "healthy": not member.error}
+            | ({"error": member.error} if member.error else {})
+            for member in await self._cluster.etcd_health()
+        ]
+        return _reply({"members": rows})
 
     async def _rebalance(self, request: Request, name: str) -> HttpResponse:
         _require_json(request)
@@ -352,6 +397,10 @@ ROUTES = (
     Route("GET", "units/*/journal", Role.VIEWER, Api._show_journal),
     Route("GET", "units/*/status", Role.VIEWER, Api._show_status),
     Route("POST", "units/*/restart", Role.OPERATOR, Api._restart_unit),
+    Route("POST", "units/*/start", Role.OPERATOR, Api._revive_unit),
+    Route("POST", "units/*/stop", Role.OPERATOR, Api._stop_unit),
+    Route("GET", "etcd", Role.VIEWER, Api._show_etcd),
+    Route("POST", "recover", Role.ADMIN, Api._recover),
     Route("GET", "machines", Role.VIEWER, Api._list_machines),
     Route("PATCH", "machines", Role.ADMIN, Api._patch_machines),
     Route("POST", "machines/*/cordon", Role.ADMIN, Api._cordon),

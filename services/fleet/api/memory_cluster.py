@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from services.fleet.api.cluster import Event, MetadataChange, QueryResult, ScheduledUnit, UnitQuery
-from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
+from services.fleet.model import CutOff, JobState, Machine, Removal, Unit, UnitState
+from services.fleet.registry.members import MemberHealth
 
 _MAX_BACKLOG = 10_000
 """A subscriber with this many unread events is disconnected."""
@@ -69,6 +70,16 @@ class MemoryCluster:
             unit = replace(scheduled.unit, restarted=time.time())
             self._reconcile(replace(scheduled, unit=unit), restart=True)
 
+    async def revive(self, name: str) -> None:
+        for state in await self.states(name):
+            if state.active in ("failed", "inactive"):
+                del self._states[name, state.machine]
+        if scheduled := self._units.get(name):
+            self._reconcile(scheduled)
+
+    async def stop(self, name: str) -> None:
+        await self.set_desired(name, JobState.LOADED)
+
     async def destroy(self, name: str) -> None:
         if self._units.pop(name, None):
             self._set_states(name, {})
@@ -91,11 +102,32 @@ class MemoryCluster:
             self._set_machine(replace(member, cordoned=cordoned))
             self._reconcile_pending()
 
-    async def drain(self, machine: str) -> None:
+    async def drain(
+        self, machine: str, *, force: bool = False, keep_single_writers: bool = False
+    ) -> Mapping[str, str]:
         await self.cordon(machine, True)
-        for scheduled in list(self._units.values()):
-            if scheduled.machine == machine:
+        staying = {}
+        for name, scheduled in list(self._units.items()):
+            if scheduled.machine != machine:
+                continue
+            if keep_single_writers and scheduled.unit.requirements.cut_off is CutOff.STAY:
+                staying[name] = f"{name} stays with its data"
+            elif force or self._choose(scheduled.unit):
                 self._reconcile(replace(scheduled, machine=""))
+            else:
+                staying[name] = f"no other machine fits {name}"
+        return staying
+
+    async def recover(self, names: Collection[str], discard: bool) -> None:
+        for machine in list(self._machines.values()):
+            kept = tuple(name for name in machine.kept if name not in names)
+            self._set_machine(replace(machine, kept=kept))
+
+    async def etcd_health(self) -> Sequence[MemberHealth]:
+        return ()  # This backend has no etcd.
+
+    async def global_targets(self, name: str) -> Sequence[str]:
+        return [state.machine for state in await self.states(name)]
 
     async def rebalance(self) -> Sequence[Removal]:
         moves: list[Removal] = []

@@ -9,10 +9,18 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import contextmanager
 
-from services.fleet.api import journal_relay
+from services.fleet.api import journal_relay, moves
 from services.fleet.api.cluster import (
     Event,
     MachineTimeout,
@@ -25,13 +33,19 @@ from services.fleet.api.cluster import (
 from services.fleet.api.events import EventTranslator, as_scheduled, holder_keys
 from services.fleet.engine import Cluster as View
 from services.fleet.engine import Ready, explain, step
+from services.fleet.engine.explain import global_targets
 from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
-from services.fleet.registry import Registry, StoreError, changes
+from services.fleet.registry import Change, Guard, Registry, StoreError, changes
 from services.fleet.registry.feed import decode_unit, decode_units
+from services.fleet.registry.members import MemberHealth
 
 _EPSILON_S = 0.001
+_DISCARD_TTL_S = 30
+_DEAD = ("failed", "inactive")
 _SNAPSHOT_TTL_S = 0.2
 """`explain` reuses a snapshot for this long, because clients ask about many units in a row."""
+
+HealthCheck = Callable[[], Awaitable[Sequence[MemberHealth]]]
 
 
 @contextmanager
@@ -45,8 +59,8 @@ def _translate_errors() -> Iterator[None]:
 class RegistryCluster:
     """A `Cluster` backed by the registry. Store errors are re-raised as Unavailable."""
 
-    def __init__(self, registry: Registry) -> None:
-        self._registry = registry
+    def __init__(self, registry: Registry, health: HealthCheck | None = None) -> None:
+        self._registry, self._health = registry, health
         self._view: View | None = None
 
     # --- queries
@@ -94,9 +108,37 @@ class RegistryCluster:
         The request is stamped just after the latest reported start time, so clock skew does not
         matter.
         """
-        starts = [state.since for state in await self.states(name)]
         with _translate_errors():
-            await self._registry.restart(name, max(starts, default=0.0) + _EPSILON_S)
+            await self._registry.restart(name, await self._next_request(name))
+
+    async def revive(self, name: str) -> None:
+        with _translate_errors():
+            unit = await self._registry.unit(name)
+            states = await self._registry.states(name)
+            dead = [state for state in states if state.since and state.active in _DEAD]
+            if unit is None or not dead:
+                return
+            if not unit.requirements.is_global:
+                await self.restart(name)
+                return
+            # A restart of the unit would also hit the machines on which it is running well.
+            for state in dead:
+                key = f"placed/{state.machine}/{name}"
+                item = (await self._registry.get(key)).get(key)
+                if item and item.value:
+                    fields = changes.load(item.value) | {"restarted": state.since + _EPSILON_S}
+                    guard = Guard(key, revision=item.revision)
+                    change = Change((guard,), ((key, changes.dump(fields)),))
+                    await self._registry.store.commit([change])
+
+    async def stop(self, name: str) -> None:
+        with _translate_errors():
+            await self._registry.stop(name, await self._next_request(name))
+
+    async def _next_request(self, name: str) -> float:
+        """Return a time stamp that is later than a unit's starts and its earlier requests."""
+        unit, states = await self._registry.unit(name), await self._registry.states(name)
+        return max([unit.restarted if unit else 0.0, *(s.since for s in states)]) + _EPSILON_S
 
     async def destroy(self, name: str) -> None:
         with _translate_errors():
@@ -105,16 +147,25 @@ class RegistryCluster:
     async def explain(self, name: str) -> Sequence[str]:
         known = await self.unit(name)
         with _translate_errors():
-            if known and known.machine:
-                key = f"placed/{known.machine}/{name}"
-                assignment = (await self._registry.get(key)).get(key)
-                fields = changes.load(assignment.value or b"") if assignment else {}
-                if fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE:
-                    return (f"{name} is on {known.machine[:8]}: {fields['reason']}",)
-            if self._view is None or name not in self._view.jobs:
-                self._view = await self._read_snapshot()
-                asyncio.get_running_loop().call_later(_SNAPSHOT_TTL_S, self._drop_snapshot)
-            return explain(self._view, name)
+            machine = known.machine if known else ""
+            key, alive = f"placed/{machine}/{name}", f"machines/{machine}"
+            found = await self._registry.get(key, alive, "engine")
+            leaderless = () if "engine" in found else ("no machine is running the scheduler",)
+            fields = changes.load(found[key].value or b"") if key in found else {}
+            if alive in found and fields.get("desired", JobState.INACTIVE) != JobState.INACTIVE:
+                return (f"{name} is on {machine[:8]}: {fields['reason']}", *leaderless)
+            return (*explain(await self._recent_snapshot(name), name), *leaderless)
+
+    async def global_targets(self, name: str) -> Sequence[str]:
+        with _translate_errors():
+            view = await self._recent_snapshot(name)
+        return global_targets(view, name) if name in view.jobs else ()
+
+    async def _recent_snapshot(self, name: str) -> View:
+        if self._view is None or name not in self._view.jobs:
+            self._view = await self._read_snapshot()
+            asyncio.get_running_loop().call_later(_SNAPSHOT_TTL_S, self._drop_snapshot)
+        return self._view
 
     def _drop_snapshot(self) -> None:
         self._view = None
@@ -152,41 +203,54 @@ class RegistryCluster:
         with _translate_errors():
             await self._registry.change_machine(machine, cordoned=cordoned)
 
-    async def drain(self, machine: str) -> None:
+    async def drain(
+        self, machine: str, *, force: bool = False, keep_single_writers: bool = False
+    ) -> Mapping[str, str]:
         await self.cordon(machine, True)
         names = [known.unit.name for known in await self.units() if known.machine == machine]
-        await self._evict(
-            [Removal(name, machine, "its machine is being drained") for name in names]
-        )
+        with _translate_errors():
+            view = await self._read_snapshot()
+            staying = {} if force else moves.staying(view, machine, keep_single_writers)
+            reason = "its machine is being drained"
+            await self._registry.write(
+                [Removal(name, machine, reason) for name in names if name not in staying]
+            )
+        return staying
 
     async def rebalance(self) -> Sequence[Removal]:
-        """Evict units from each machine that has more than the average count, rounded up."""
-        units_by_machine: dict[str, list[str]] = {
-            machine.id: [] for machine in await self.machines() if not machine.cordoned
-        }
-        for known in await self.units():
-            pinned = known.unit.requirements.machine or known.unit.requirements.machine_of
-            if known.machine in units_by_machine:
-                # Pinned units count towards the load, but are never evicted.
-                units_by_machine[known.machine].append("" if pinned else known.unit.name)
-        target = (
-            -(-sum(map(len, units_by_machine.values())) // len(units_by_machine))
-            if units_by_machine
-            else 0
-        )
-        moves = [
-            Removal(
-                name, machine, f"the machine has {len(names)} units, and the target is {target}"
-            )
-            for machine, names in sorted(units_by_machine.items())
-            for name in sorted(filter(None, names))[: max(0, len(names) - target)]
-        ]
-        await self._evict(moves)
-        return moves
-
-    async def _evict(self, moves: Sequence[Removal]) -> None:
         with _translate_errors():
-            await self._registry.write(moves)
+            evictions = moves.rebalance(await self._read_snapshot())
+            await self._registry.write(evictions)
+        return evictions
+
+    # --- the registry itself
+
+    async def recover(self, names: Collection[str], discard: bool) -> None:
+        store = self._registry.store
+        with _translate_errors():
+            for item in (await store.read("kept/"))[0]:
+                _, name, machine = item.key.split("/")
+                if name not in names or not item.value:
+                    continue
+                if discard:
+                    value = changes.dump(changes.load(item.value) | {"discard": True})
+                    # The lease removes the request if its machine is lost before it has obeyed.
+                    lease, guard = await store.grant(_DISCARD_TTL_S), Guard(item.key, exists=True)
+                    await store.commit([Change((guard,), ((item.key, value),), (), lease)])
+                else:
+                    await self._adopt(decode_unit(name, item.value), machine)
+
+    async def _adopt(self, unit: Unit, machine: str) -> None:
+        """Submit a kept unit. The engine places it on the machine that keeps it."""
+        known = await self.unit(unit.name)
+        await self._registry.put(unit)
+        if known and known.machine not in ("", machine):
+            alive = await self._registry.get(f"machines/{known.machine}")
+            reason = f"it runs on {machine[:8]}"
+            await self._registry.write([Removal(unit.name, known.machine, reason, not alive, True)])
+
+    async def etcd_health(self) -> Sequence[MemberHealth]:
+        return await self._health() if self._health else ()
 
     # --- events
 

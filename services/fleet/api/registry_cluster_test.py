@@ -296,11 +296,11 @@ def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
         check_transcript(
             """
             $ fleetctl start --replace hello.service
-            ! Unit hello.service failed: rolled back to the previous version of hello.service
+            ! Unit hello.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of hello.service
             ! hint: fleetctl journal hello.service
             [1]
             $ fleetctl start --replace all.service
-            ! Unit all.service failed: rolled back to the previous version of all.service
+            ! Unit all.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of all.service
             ! hint: fleetctl journal all.service
             [1]
             $ fleetctl rolling-restart hello.service all.service
@@ -310,12 +310,13 @@ def test_fleetctl_replaces(tmp_path, monkeypatch, capfd):
             all.service	active	113f16a7.../172.17.8.103
             all.service	active	d16f9669.../10.0.33.214
             hello.service	active	d16f9669.../10.0.33.214
-            """,
+            """,  # noqa: E501
             capfd.readouterr,
         )
 
 
 def test_fleetctl(tmp_path, monkeypatch, capfd):
+    monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0.0)
     (tmp_path / "hello.service").write_text(HELLO)
     monkeypatch.chdir(tmp_path)
     with suppress(asyncio.CancelledError), serving(ClusterApi(ONE, TWO)) as url:

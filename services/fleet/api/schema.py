@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
+from services.fleet.api import causes
 from services.fleet.api.cluster import Event, ScheduledUnit
 from services.fleet.model import JobState, Machine, Option, Resources, UnitState
 from services.fleet.unit import parse
@@ -32,7 +33,7 @@ def _options(text: str) -> Sequence[Json]:
 
 
 def unit_json(scheduled: ScheduledUnit) -> Json:
-    """Encode a unit. `restarted` is an extension to fleet 1.0."""
+    """Encode a unit. `restarted` and `finished` are extensions to fleet 1.0."""
     unit = scheduled.unit
     return _without_empty(
         name=unit.name,
@@ -41,17 +42,21 @@ def unit_json(scheduled: ScheduledUnit) -> Json:
         currentState=scheduled.current,
         machineID=scheduled.machine,
         restarted=unit.restarted,
+        finished=unit.finished,
     )
 
 
 def machine_json(machine: Machine) -> Json:
-    """Encode a machine. "cordoned" and "room" (the capacity) are extensions to fleet 1.0."""
+    """Encode a machine. fleet 1.0 has only the first three fields. "room" is the capacity."""
     return _without_empty(
         id=machine.id,
         primaryIP=machine.address,
         metadata=dict(machine.metadata),
         cordoned=machine.cordoned,
         room=resources_json(machine.capacity),
+        hostname=machine.hostname,
+        diskFull=machine.disk_full,
+        kept=machine.kept,
     )
 
 
@@ -68,7 +73,7 @@ def resources_json(resources: Resources) -> Json:
 def state_json(state: UnitState) -> Json:
     """Encode a unit state.
 
-    `used` and `since` are extensions; `since` is present even if it is 0.
+    `since` and the fields from `used` on are extensions. `since` is present even if it is 0.
     """
     return {"since": state.since} | _without_empty(
         name=state.name,
@@ -78,6 +83,9 @@ def state_json(state: UnitState) -> Json:
         systemdActiveState=state.active,
         systemdSubState=state.sub,
         used=resources_json(state.used),
+        outcome=state.outcome,
+        cause=causes.cause(state),
+        restarts=state.restarts,
     )
 
 
@@ -102,6 +110,25 @@ def read_json(body: bytes) -> object:
         return json.loads(body)
     except (ValueError, RecursionError) as error:
         raise BodyError(f"unable to decode body: {error}") from error
+
+
+def read_switch(body: bytes, name: str) -> bool:
+    """Decode an optional boolean field of a request body, which may be empty. Raises BodyError."""
+    value = _object(read_json(body or b"{}") or {}, "the body").get(name.lower(), False)
+    if not isinstance(value, bool):
+        raise BodyError(f"unable to decode body: {name} is not true or false")
+    return value
+
+
+def read_recovery(body: bytes) -> tuple[list[str], bool]:
+    """Decode the unit names of a recovery, and whether to discard them. Raises BodyError."""
+    found = _object(read_json(body), "the body")
+    names, action = found.get("units"), _text(found, "action")
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise BodyError("unable to decode body: units is not a list of names")
+    if action not in ("keep", "discard"):
+        raise BodyError(f'invalid value "{action}" for action: expected keep or discard')
+    return names, action == "discard"
 
 
 def read_unit(body: bytes) -> tuple[str, tuple[Option, ...], JobState | None]:

@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import replace
 
 from services.fleet.api import journal_relay
 from services.fleet.api.access import Access
@@ -14,12 +15,15 @@ from services.fleet.api.handler import Api
 from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.engine.leader import Engine
-from services.fleet.model import JobState, Machine, UnitState
+from services.fleet.model import JobState, Machine, Outcome, UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
+from services.fleet.registry.members import MemberHealth
 from services.lib.transport.http import HttpRequest, HttpResponse
 
 FAILURE_MARKER = "fails-here"
 """The fake agents report a unit as failed if its unit file contains this string."""
+CRASH_MARKER = "crashes-here"
+"""Likewise for a crash loop."""
 
 
 @asynccontextmanager
@@ -41,7 +45,7 @@ async def running(
     while len(await registry.machines()) < len(machines):
         await asyncio.sleep(0.01)
     try:
-        yield RegistryCluster(registry)
+        yield RegistryCluster(registry, _fake_etcd_health)
     finally:
         for task in tasks:
             task.cancel()
@@ -62,6 +66,10 @@ class ClusterApi(Api):
             self._started = running(*self._members, journal=self.journal)
             self._cluster = await self._started.__aenter__()
         return await super().__call__(request)
+
+
+async def _fake_etcd_health() -> Sequence[MemberHealth]:
+    return MemberHealth("one", "http://one:2379"), MemberHealth("two", "http://two:2379", "NOSPACE")
 
 
 async def _serve_fake_journal(store: Store, machine: Machine, journal: Sequence[str]) -> None:
@@ -101,4 +109,6 @@ async def _acknowledge(registry: Registry, machine_id: str, lease: int, item: It
         active = sub = "failed"
     since = time.time() if launched else 0.0
     state = UnitState(name, machine_id, assignment.hash, "loaded", active, sub, since)
+    if launched and any(CRASH_MARKER.encode() in (entry.value or b"") for entry in stored.values()):
+        state = replace(state, outcome=Outcome.CRASH_LOOP, cause="it crashes", restarts=5)
     await registry.store.commit([changes.report(state, lease)])

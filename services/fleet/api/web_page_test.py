@@ -9,12 +9,15 @@ import pytest
 
 from services.fleet.api import access
 from services.fleet.api.inprocess import serving
-from services.fleet.api.testkit import FAILURE_MARKER, ClusterApi
+from services.fleet.api.testkit import CRASH_MARKER, FAILURE_MARKER, ClusterApi
 from services.fleet.ctl.__main__ import main as fleetctl
-from services.fleet.model import Machine
+from services.fleet.model import Machine, Resources
 from tools.testing.browser import Browser, chromium
 
-MACHINES = (Machine("a" * 32, "192.0.2.1", {"disk": "ssd"}), Machine("b" * 32, "192.0.2.2"))
+MACHINES = (
+    Machine("a" * 32, "192.0.2.1", {"disk": "ssd"}, Resources(4, 8 << 30), hostname="one"),
+    Machine("b" * 32, "192.0.2.2", disk_full=True),
+)
 MARKUP = "<img src=x onerror=alert(1)>"
 ANY_PORT = "http://127.0.0.1:0"
 
@@ -46,15 +49,31 @@ def start(url: str, tmp_path: Path) -> Start:
 
 def test_page_updates_live(browser: Browser, url: str, start: Start) -> None:
     browser.open(url)
-    browser.wait_for_text("#machines", "aaaaaaaa\t192.0.2.1\tdisk=ssd")
+    browser.wait_for_text("#machines", "aaaaaaaa\tone\t192.0.2.1\tdisk=ssd")
     start("web.service", "[X-Fleet]\nMachineMetadata=disk=ssd")
     start("broken.service", f"User={FAILURE_MARKER}")
-    browser.wait_for_text("#units", "web.service\tlaunched\tactive\taaaaaaaa 192.0.2.1")
+    browser.wait_for_text("#units", "web.service\tlaunched\tactive\trunning\t")
+    browser.wait_for_text("#units", " s\taaaaaaaa one")
     browser.wait_for_text("#summary", "2 machines, 2 units, 1 failed, 0 pending")
     browser.type("#filter", "WEB")
     browser.wait_for("document.querySelectorAll('#units tr').length === 1")
     assert fleetctl([f"--endpoint={url}", "destroy", "web", "broken"]) == 0
     browser.wait_for_text("#summary", "0 units, 0 failed")
+    assert browser.errors == []
+
+
+def test_page_shows_what_needs_attention(browser: Browser, url: str, start: Start) -> None:
+    start("loop.service", f"User={CRASH_MARKER}")
+    start("none.service", "[X-Fleet]\nGlobal=true\nMachineMetadata=disk=tape")
+    assert fleetctl([f"--endpoint={url}", "cordon", "aaaa"]) == 0
+    browser.open(url)
+    browser.wait_for_text("#summary", "1 failed, 1 pending")
+    for text in ("crash loop", "it crashes", "it is on 0 of 2 machines", "without disk=tape"):
+        browser.wait_for_text("#units", text)
+    for text in ("0 of 8G", "cordoned: gets no new units", "disk full"):
+        browser.wait_for_text("#machines", text)
+    browser.wait_for_text("#etcd", "1 of 2 healthy")
+    browser.wait_for_text("#members", "unhealthy: NOSPACE")
     assert browser.errors == []
 
 

@@ -3,7 +3,8 @@
 - `command_table` declares the commands, and `flags` parses the command line.
 - `lifecycle`, `lists`, `inspection`, `maintenance`, `containers`, `remote` and `help` implement the
   commands.
-- `unit_sources` and `submission` find and submit unit files, and `waiting` waits for the result.
+- `unit_sources` and `submission` find and submit unit files, and `waiting` waits for the result,
+  which `verdicts` judges.
 - `endpoint` connects to the API. `client` calls it, using `connection`, `cache` and `event_stream`.
 - `units`, `columns`, `ssh` and `errors` are shared helpers.
 

@@ -67,6 +67,16 @@ class Client:
         """Write units, concurrently unless `in_order` is set. Yield an error or None for each."""
         return self._send_all("PUT", [(name, {"name": name, **f}) for name, f in changes], in_order)
 
+    def act(self, name: str, action: str) -> bool:
+        """Request an action such as `stop` for a unit. Return False if the server lacks it."""
+        try:
+            self.call("POST", f"units/{quote(name)}/{action}", {})
+        except ApiError as error:
+            if error.code not in (404, 405):
+                raise
+            return False
+        return True
+
     def destroy(self, names: Sequence[str]) -> Iterator[ApiError | None]:
         """Destroy units concurrently. Yield an error or None for each."""
         return self._send_all("DELETE", [(name, None) for name in names])

@@ -13,6 +13,7 @@ NO_BLOCK = Flag("no-block", False, "Do not wait for the operation to finish")
 ATTEMPTS = Flag("block-attempts", 0, "Give up after N attempts of 2 seconds each; 0 waits forever")
 REPLACE = Flag("replace", False, "Replace a submitted unit if the local unit file differs")
 SSH_PORT = Flag("ssh-port", 22, "SSH port of the machines")
+MACHINE_COLUMNS = "machine,ip,metadata"
 SIGN = Flag("sign", False)
 """Accepted and ignored, for compatibility with old scripts."""
 
@@ -49,13 +50,19 @@ COMMANDS = (
         "MACHINE...",
         "Cordon machines and move their units to other machines",
         "maintenance:drain",
-        (ATTEMPTS, NO_BLOCK),
+        (
+            Flag("force", False, "Also stop the units that no other machine can take"),
+            Flag("keep-single-writers", False, "Leave units with CutOff=stay beside their data"),
+            ATTEMPTS,
+            NO_BLOCK,
+        ),
     ),
     Command(
         "explain",
         "UNIT...",
-        "Explain why a unit was placed on its machine, or why it is pending",
+        "Explain why a unit was placed on its machine, or why it is not running",
         "inspection:explain",
+        (JSON,),
     ),
     Command(
         "fd-forward",
@@ -76,6 +83,7 @@ COMMANDS = (
             Flag("lines", 10, "Number of recent lines to print"),
             Flag("follow", False, "Keep printing new entries as they are logged", "f"),
             Flag("output", "short", "Output format, as in journalctl --output"),
+            Flag("machine", "", "For a global unit, print only this machine's journal"),
             Flag("sudo", False, "Run journalctl with sudo"),
             SSH_PORT,
         ),
@@ -85,7 +93,7 @@ COMMANDS = (
         "",
         "List the machines in the cluster",
         "lists:list_machines",
-        (FULL, NO_LEGEND, JSON, _fields("machine,ip,metadata")),
+        (FULL, NO_LEGEND, JSON, _fields(MACHINE_COLUMNS)),
     ),
     Command(
         "list-unit-files",
@@ -110,6 +118,18 @@ COMMANDS = (
     ),
     Command(
         "rebalance", "", "Move units to even out their number per machine", "maintenance:rebalance"
+    ),
+    Command(
+        "recover",
+        "[UNIT...]",
+        "List the units that machines keep after a loss of the registry, or decide about them",
+        "maintenance:recover",
+        (
+            Flag("keep", False, "Write the units into the registry, as and where they run"),
+            Flag("discard", False, "Stop or change the units, as the registry says"),
+            ATTEMPTS,
+            JSON,
+        ),
     ),
     Command(
         "restart",

@@ -106,6 +106,7 @@ def test_unit_lifecycle(transcript):
         [1]
         $ fleetctl restart hello
         ! Unable to restart unit hello.service in state inactive
+        [1]
         $ fleetctl destr hello
         Destroyed hello.service
         $ fleetctl destroy hello
@@ -149,11 +150,11 @@ def test_invalid_input(transcript):
         [2]
         $ fleetctl list-units --fields=unit,colour
         ! Invalid key in output format: "colour"
-        ! hint: valid fields are unit,machine,active,sub,load,hash
+        ! hint: valid fields are unit,machine,active,sub,load,hash,cause
         [1]
         $ fleetctl list-machines --fields=
         ! Must define output format
-        ! hint: valid fields are machine,ip,metadata
+        ! hint: valid fields are machine,ip,metadata,hostname,status
         [1]
         $ fleetctl start --block-attempts=few hello
         ! Error: argument -block-attempts/--block-attempts: invalid int value: 'few'
@@ -271,24 +272,40 @@ def test_failed_replacement_is_rolled_back(transcript, cluster, tmp_path):
     (tmp_path / "hello.service").write_text("[Service]\nExecStart=/bin/new\n")
     transcript("""
         $ fleetctl start --replace hello.service
-        ! Unit hello.service failed: rolled back to the previous version of hello.service
+        ! Unit hello.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of hello.service
         ! hint: fleetctl journal hello.service
         [1]
         $ fleetctl list-units --fields=unit,hash,active --no-legend
         hello.service	e55c0ae	active
-    """)
+    """)  # noqa: E501
 
 
-@pytest.mark.parametrize("crashed", [("failed", "failed"), ("activating", "auto-restart")])
-def test_replacement_that_crashes_after_starting_is_rolled_back(
-    transcript, cluster, tmp_path, monkeypatch, crashed
+CRASHES = {
+    "failed": ("failed", "failed", "failed on {}"),
+    "restarts": (
+        "activating",
+        "auto-restart",
+        "is in a restart loop on {}: its program ended, and systemd will restart it",
+    ),
+    "exits with 0": ("inactive", "dead", "did not stay up on {}"),
+}
+
+
+@pytest.mark.parametrize(("active", "sub", "message"), CRASHES.values(), ids=CRASHES)
+def test_replacement_that_ends_after_starting_is_rolled_back(
+    transcript, cluster, tmp_path, monkeypatch, active, sub, message
 ):
-    def crash_then_watch(client, name, watch=waiting.for_healthy):
-        cluster.outcome = (
-            lambda unit: crashed if "/bin/new" in unit.contents else ("active", "running")
-        )
-        client.call("POST", f"units/{name}/restart", {})
-        watch(client, name)
+    def outcome(unit):
+        if "new" in unit.contents:
+            return active, sub
+        monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0.0)
+        return "active", "running"
+
+    def end_while_watched(deadline, overtime=False, pause=waiting.Deadline.pause):
+        cluster.outcome = outcome
+        main(["restart", "--no-block", "hello"])
+        monkeypatch.setattr(waiting.Deadline, "pause", pause)
+        return True
 
     transcript("""
         $ fleetctl start hello.service
@@ -296,14 +313,146 @@ def test_replacement_that_crashes_after_starting_is_rolled_back(
         Unit hello.service launched on 113f16a7.../172.17.8.103
     """)
     monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 60.0)
-    monkeypatch.setattr(waiting, "for_healthy", crash_then_watch)
+    monkeypatch.setattr(waiting.Deadline, "pause", end_while_watched)
     (tmp_path / "hello.service").write_text("[Service]\nExecStart=/bin/new\n")
-    transcript("""
+    failure = message.format("113f16a7.../172.17.8.103")
+    transcript(f"""
         $ fleetctl start --replace hello.service
-        ! Unit hello.service failed: rolled back to the previous version of hello.service
+        ! Unit hello.service {failure}: rolled back to the previous version of hello.service
         ! hint: fleetctl journal hello.service
+        Triggered unit hello.service restart
         [1]
     """)
+
+
+def test_replacing_instances_also_replaces_their_template(transcript, tmp_path):
+    transcript("""
+        $ fleetctl submit web@.service
+        Unit web@.service inactive
+        $ fleetctl start web@1
+        Unit web@1.service inactive
+        Unit web@1.service launched on 113f16a7.../172.17.8.103
+    """)
+    (tmp_path / "web@.service").write_text("[Service]\nExecStart=/bin/new %i\n")
+    transcript("""
+        $ fleetctl start --replace 'web@*'
+        Unit web@1.service launched on 113f16a7.../172.17.8.103
+        Unit web@.service inactive
+        $ fleetctl cat web@.service
+        [Service]
+        ExecStart=/bin/new %i
+        $ fleetctl stop 'web@*'
+        ! Successfully stopped units [web@1.service].
+        Unit web@1.service loaded on 113f16a7.../172.17.8.103
+    """)
+
+
+def test_a_glob_matches_units_of_every_type(transcript, tmp_path):
+    (tmp_path / "hello.timer").write_text("[Timer]\nOnCalendar=daily\n")
+    transcript("""
+        $ fleetctl submit hello.service hello.timer web@.service
+        Unit hello.service inactive
+        Unit hello.timer inactive
+        Unit web@.service inactive
+        $ fleetctl destroy '*'
+        Destroyed hello.service
+        Destroyed hello.timer
+        Destroyed web@.service
+    """)
+
+
+def test_start_of_a_global_unit_is_checked(transcript, cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr(waiting, "ATTEMPT_S", 0.05)
+    (tmp_path / "none.service").write_text(UNITS["far.service"] + "Global=true\n")
+    cluster.outcome = lambda unit: ("failed", "failed")
+    transcript("""
+        $ fleetctl start all
+        ! Unit all.service failed on 113f16a7.../172.17.8.103
+        ! hint: fleetctl journal all.service
+        Unit all.service inactive
+        Triggered global unit all.service start
+        [1]
+        $ fleetctl start none
+        ! Unit none.service fits no machine
+        ! hint: fleetctl explain none.service
+        Unit none.service inactive
+        Triggered global unit none.service start
+        [1]
+    """)
+
+
+def test_drain_names_what_stays_and_what_leaves_its_data(transcript, tmp_path):
+    unit = "[Service]\nExecStart=/bin/x\n[X-Fleet]\n"
+    (tmp_path / "db.service").write_text(f"{unit}SingleWriter=true\n")
+    (tmp_path / "ssd.service").write_text(f"{unit}MachineMetadata=disk=ssd\n")
+    transcript("""
+        $ fleetctl start --no-block db ssd
+        Unit db.service inactive
+        Unit ssd.service inactive
+        Triggered unit db.service start
+        Triggered unit ssd.service start
+        $ fleetctl drain 113f
+        ! Unit ssd.service stays on 113f16a7.../172.17.8.103: no other machine fits ssd.service
+        ! WARNING: db.service is a single writer, and its data stays on 113f16a7.../172.17.8.103
+        ! Machine 113f16a7.../172.17.8.103 is cordoned, but not drained
+        ! hint: make room on other machines, or pass --force to stop the remaining units
+        Unit db.service moved to d16f9669.../10.0.33.214
+        [1]
+        $ fleetctl list-machines
+        MACHINE		IP		METADATA		STATUS
+        113f16a7...	172.17.8.103	disk=ssd,region=eu	cordoned
+        d16f9669...	10.0.33.214	-			-
+    """)
+
+
+def test_kept_units_are_named(transcript, cluster):
+    cluster._machines[TWO] = replace(MACHINES[1], kept=("db.service",), disk_full=True)
+    transcript("""
+        $ fleetctl stop db
+        ! Unit db.service is kept by machine d16f9669, because the registry is new or was restored
+        ! hint: fleetctl recover
+        [1]
+        $ fleetctl top
+        MACHINE				UNITS	FAILED	CPU	MEMORY	DISK	SCHEDULABLE
+        113f16a7.../172.17.8.103	0	0	0/4	0/8G	0	yes
+        d16f9669.../10.0.33.214		0	0	0	0	full	last resort
+        $ fleetctl recover --keep db
+        Unit db.service on d16f9669.../10.0.33.214 is in the registry again
+        $ fleetctl recover
+        No machine keeps any units against the registry
+    """)
+
+
+def test_output_of_a_machine_without_a_known_address(transcript, cluster):
+    cluster._machines[ONE] = replace(MACHINES[0], address="")
+    cluster._machines[TWO] = replace(MACHINES[1], address="")
+    transcript("""
+        $ fleetctl start --no-block hello all
+        Unit hello.service inactive
+        Unit all.service inactive
+        Triggered global unit all.service start
+        Triggered unit hello.service start
+        $ fleetctl journal all
+        -- 113f16a7... --
+        all.service is simulated and has no journal.
+        -- d16f9669... --
+        all.service is simulated and has no journal.
+    """)
+    del cluster._machines[ONE]
+    transcript(f"""
+        $ fleetctl status hello
+        ! Error getting machine IP: {ONE} is not in the cluster
+        [1]
+    """)
+
+
+def test_etcd_is_not_blamed_if_the_server_is_not_reached(transcript):
+    transcript("""
+        $ fleetctl --endpoint unix:///absent list-machines
+        ! Error retrieving list of active machines from fleet API (cannot connect to /absent: No such file or directory)
+        ! hint: check `systemctl status fleet`, or pass --endpoint or --tunnel
+        [1]
+    """)  # noqa: E501
 
 
 def test_instances_are_replaced_one_at_a_time(transcript, cluster, tmp_path):
@@ -327,10 +476,10 @@ def test_instances_are_replaced_one_at_a_time(transcript, cluster, tmp_path):
     transcript("""
         $ fleetctl start --replace 'web@*'
         ! 0 units were changed, 1 were skipped
-        ! Unit web@1.service failed: rolled back to the previous version of web@1.service
+        ! Unit web@1.service failed on 113f16a7.../172.17.8.103: rolled back to the previous version of web@1.service
         ! hint: fleetctl journal web@1.service
         [1]
-    """)
+    """)  # noqa: E501
 
 
 def test_units_start_in_dependency_order(transcript, tmp_path):
@@ -352,7 +501,8 @@ OUTCOMES = {
     "failed": (
         "failed",
         "failed",
-        "! Unit hello.service failed\n! hint: fleetctl journal hello.service\n",
+        "! Unit hello.service failed on 113f16a7.../172.17.8.103\n"
+        "! hint: fleetctl journal hello.service\n",
     ),
     "is slow": (
         "activating",
@@ -382,7 +532,7 @@ def test_a_failed_unit_is_started_again(transcript, cluster):
     cluster.outcome = lambda unit: ("failed", "failed")
     transcript("""
         $ fleetctl restart hello
-        ! Unit hello.service failed
+        ! Unit hello.service failed on 113f16a7.../172.17.8.103
         ! hint: fleetctl journal hello.service
         [1]
     """)
@@ -393,7 +543,7 @@ def test_a_failed_unit_is_started_again(transcript, cluster):
 def test_unschedulable_unit_is_explained(transcript):
     transcript("""
         $ fleetctl start --block-attempts=1 far.service
-        ! far.service is pending: 2 machines: region is not mars
+        ! far.service: 2 machines: region is not mars
         ! Error waiting for units: timed out waiting for unit far.service to report state launched
         Unit far.service inactive
         [1]

@@ -39,7 +39,7 @@ def run(client: Client, flags: Namespace) -> int:
     if flags.no_block:
         print(f"Triggered unit {name} start")
     else:
-        await_started(client, flags, [name], {})
+        await_started(client, flags, name, getattr(flags, "global"))
     return 0
 
 

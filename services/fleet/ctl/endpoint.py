@@ -102,6 +102,10 @@ def _dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
             reason = getattr(error, "strerror", None) or error
             where = url.path if url.scheme in ("unix", "file") else url.netloc
             hint = "check `systemctl status fleet`, or pass --endpoint or --tunnel"
+            if isinstance(error, PermissionError):
+                hint = "run fleetctl with sudo, or as a member of the group fleet"
+            elif hasattr(error, "verify_message"):
+                hint = "pass the certificate of the server's authority with --ca-file"
             raise ApiError(f"cannot connect to {where}: {reason}", hint=hint) from error
 
     return dial

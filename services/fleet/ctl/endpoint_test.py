@@ -82,10 +82,10 @@ def test_reconnects_after_a_closed_connection(tmp_path, capsys):
         server.listen()
 
         def serve():
-            for _ in range(2):
+            for _ in range(3):  # Two units and the list of machines.
                 with server.accept()[0] as peer:
-                    peer.recv(1 << 16)
-                    peer.sendall(b"HTTP/1.1 404 Not Found\r\nContent-Length: 2\r\n\r\n{}")
+                    status = b"200 OK" if b"/machines" in peer.recv(1 << 16) else b"404 Not Found"
+                    peer.sendall(b"HTTP/1.1 %b\r\nContent-Length: 2\r\n\r\n{}" % status)
 
         thread = threading.Thread(target=serve)
         thread.start()

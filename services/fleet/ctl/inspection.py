@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import sys
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable
+from urllib.parse import quote
 
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.columns import aligned, machine_label
-from services.fleet.ctl.errors import CommandError
-from services.fleet.ctl.units import requirements_of, unit_contents
+from services.fleet.ctl.errors import ApiError, CommandError
+from services.fleet.ctl.units import find, is_pattern, requirements_of, unit_contents
+from services.fleet.ctl.waiting import with_name
 from services.fleet.model import Resources
 from services.fleet.unit import from_argument
 
@@ -31,15 +34,23 @@ def cat(client: Client, flags: Namespace) -> int:
 
 
 def explain(client: Client, flags: Namespace) -> int:
-    """Print the scheduler's reasons for the placement of units."""
+    """Print why units are on their machines, and why they are not running."""
     if not flags.args:
         raise CommandError("No units given")
+    rows = []
     for argument in flags.args:
-        name = from_argument(argument)
-        if client.unit(name) is None:
-            raise CommandError(f"Unit {name} not found")
-        for reason in client.call("GET", f"units/{name}/reasons").get("reasons", ()):
-            print(f"{name}: {reason}")
+        matched = find(client, [argument]) if is_pattern(argument) else []
+        for name in [unit["name"] for unit in matched] or [from_argument(argument)]:
+            try:
+                rows.append({"name": name, **client.call("GET", f"units/{quote(name)}/reasons")})
+            except ApiError as error:
+                if error.code != 404:
+                    raise
+                raise CommandError(f"Unit {name} not found") from error
+            for reason in () if flags.json else rows[-1].get("reasons", ()):
+                print(with_name(name, reason))
+    if flags.json:
+        print(json.dumps(rows, indent=2))
     return 0
 
 
@@ -72,7 +83,11 @@ def _table(
             requests.get(state["name"], Resources()).max_with(_used(state)) for state in running
         ]
         capacity = machine.get("room") or {}  # The API calls the capacity "room".
-        failed = sum(state.get("systemdActiveState") == "failed" for state in running)
+        failed = sum(
+            state.get("systemdActiveState") == "failed" or state.get("outcome") == "crash-loop"
+            for state in running
+        )
+        full = machine.get("diskFull")
         table.append(
             [
                 machine_label(machine["id"], machine.get("primaryIP", "")),
@@ -86,10 +101,12 @@ def _table(
                     capacity.get("memory"),
                     _format_size,
                 ),
-                _format_usage(
+                "full"
+                if full
+                else _format_usage(
                     sum(resources.disk for resources in usage), capacity.get("disk"), _format_size
                 ),
-                "no" if machine.get("cordoned") else "yes",
+                "no" if machine.get("cordoned") else "last resort" if full else "yes",
             ]
         )
     return table

@@ -7,11 +7,21 @@ from argparse import Namespace
 from collections.abc import Sequence
 from itertools import groupby
 
-from services.fleet.ctl import waiting
+from services.fleet.ctl import verdicts, waiting
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.submission import STATES, Outcome, create
-from services.fleet.ctl.units import depends_on_order, find, in_order, is_global
+from services.fleet.ctl.units import (
+    depends_on_order,
+    find,
+    in_order,
+    is_global,
+    is_meant_to_end,
+    is_pattern,
+    matches,
+)
+from services.fleet.ctl.verdicts import Goal
+from services.fleet.unit import from_argument
 
 
 def submit(client: Client, flags: Namespace) -> int:
@@ -37,14 +47,26 @@ def stop(client: Client, flags: Namespace) -> int:
     units = _find_or_warn(client, flags.args)
     if units is None:
         return 0
-    states = [unit.get("desiredState", "inactive") for unit in units]
+    named = set(map(from_argument, flags.args))
+    units = [unit for unit in units if _desired(unit) != "inactive" or unit["name"] in named]
+    states = list(map(_desired, units))
     first_inactive = states.index("inactive") if "inactive" in states else len(units)
-    launched = [unit for unit in units[:first_inactive] if unit["desiredState"] == "launched"]
+    launched = [unit for unit in units[:first_inactive] if _desired(unit) == "launched"]
+    loaded = [unit for unit in units[:first_inactive] if _desired(unit) == "loaded"]
+    # A timer, a socket or another unit may have started a unit that is only loaded.
+    reported = client.cache.states([unit["name"] for unit in loaded])
+    running = [unit for unit in loaded if any(map(verdicts.is_running, reported[unit["name"]]))]
     _set_desired(client, launched, "loaded")
+    for unit in loaded:
+        if not client.act(unit["name"], "stop") and unit in running:
+            raise CommandError(
+                f"Unable to stop unit {unit['name']}, which fleet did not start",
+                "this server is too old for that: unload the unit instead",
+            )
     if first_inactive < len(units):
         raise CommandError(f"Unable to stop unit {units[first_inactive]['name']} in state inactive")
     stopping = [unit for unit in launched if unit.get("machineID") or is_global(unit)]
-    _finish(client, flags, stopping, "stop", "loaded", "stopped")
+    _finish(client, flags, [*stopping, *running], "stop", "loaded", "stopped")
     return 0
 
 
@@ -61,7 +83,7 @@ def unload(client: Client, flags: Namespace) -> int:
 
 def destroy(client: Client, flags: Namespace) -> int:
     """Stop units and remove them from the cluster."""
-    units = _find_or_warn(client, flags.args)
+    units = _find_or_warn(client, flags.args, templates=True)
     if units is None:
         return 0
     status = 0
@@ -73,11 +95,10 @@ def destroy(client: Client, flags: Namespace) -> int:
         elif error.code != 404:  # 404 means that the unit was already destroyed.
             print(f"Error destroying units: {error.message}", file=sys.stderr)
             status = 1
-    remaining = {} if flags.no_block else client.cache.units(destroyed)
+    if destroyed and not flags.no_block:
+        client.cache.subscribe()
+        waiting.for_stopped(client, flags, destroyed, gone=True)
     for name in destroyed:
-        deadline = waiting.Deadline(client, flags)
-        while remaining.get(name) and deadline.pause():
-            remaining = client.cache.units(destroyed)
         print(f"Destroyed {name}", flush=True)
     return status
 
@@ -86,31 +107,50 @@ def restart(client: Client, flags: Namespace) -> int:
     """Restart units on their current machines."""
     if _warn_if_empty(flags.args):
         return 0
-    units = find(client, flags.args)
     create(client, flags, "submit")
+    named, status = set(map(from_argument, flags.args)), 0
+    units = [u for u in find(client, flags.args) if _desired(u) != "inactive" or u["name"] in named]
+    if not units:
+        raise CommandError("Units not found in registry")
     for unit in units:
-        name = unit["name"]
-        if is_global(unit) and unit.get("desiredState") == "launched":
-            client.call("POST", f"units/{name}/restart", {})
-            print(f"Triggered global unit {name} restart")
-        elif is_global(unit) or unit.get("currentState", "inactive") == "inactive":
-            state = unit.get("desiredState", "inactive") if is_global(unit) else "inactive"
-            print(f"Unable to restart unit {name} in state {state}", file=sys.stderr)
-        elif unit.get("desiredState") == "launched":
-            restart_one(client, flags, name)
+        if _desired(unit) == "inactive" or unit.get("currentState", "inactive") == "inactive":
+            print(f"Unable to restart unit {unit['name']} in state inactive", file=sys.stderr)
+            if _desired(unit) != "inactive":
+                waiting.explain(client, unit["name"])
+            status = 1
         else:
-            before = waiting.start_times(client, [name])
-            client.set_unit(name, desiredState="launched")
-            await_started(client, flags, [name], before)
-    return 0
+            restart_one(client, flags, unit)
+    return status
 
 
-def restart_one(client: Client, flags: Namespace, name: str) -> None:
-    """Restart a launched unit and wait until it is active. Raises CommandError."""
-    before = waiting.start_times(client, [name])
-    client.call("POST", f"units/{name}/restart", {})
-    waiting.for_active(client, flags, [name], before, restarted=True)
-    waiting.for_current(client, flags, [name], "launched")
+def restart_one(client: Client, flags: Namespace, unit: Json, rolling: bool = False) -> None:
+    """Restart a loaded or launched unit, and wait until it is up. Raises CommandError."""
+    name = unit["name"]
+    before = client.cache.states([name])[name]
+    if _desired(unit) == "loaded":
+        if any(map(verdicts.is_running, before)) and client.act(name, "stop"):
+            waiting.for_stopped(client, flags, [name], gone=False)
+        client.set_unit(name, desiredState="launched")
+    elif not client.act(name, "restart"):
+        raise CommandError(f"Unable to restart unit {name}", "stop it, then start it again")
+    local = [name] if rolling else _report_globals([unit], "restart")
+    if getattr(flags, "no_block", False):
+        _print_triggered(local, "restart")
+        return
+    client.cache.subscribe()
+    goal = Goal(
+        is_global=is_global(unit),
+        before=waiting.start_times(before),
+        restarted=True,
+        strict=rolling,
+        must_stay_up=any(map(verdicts.is_up, before)) and not is_meant_to_end(unit),
+    )
+    waiting.for_goals(client, flags, {name: goal})
+    waiting.for_current(client, flags, local, "launched")
+
+
+def _desired(unit: Json) -> str:
+    return str(unit.get("desiredState", "inactive"))
 
 
 def _warn_if_empty(args: Sequence[str]) -> bool:
@@ -119,13 +159,21 @@ def _warn_if_empty(args: Sequence[str]) -> bool:
     return not args
 
 
-def _find_or_warn(client: Client, args: Sequence[str]) -> list[Json] | None:
+def _find_or_warn(
+    client: Client, args: Sequence[str], templates: bool = False
+) -> list[Json] | None:
     if _warn_if_empty(args):
         return None
-    units = find(client, args)
+    units, machines = find(client, args, templates), client.machines_by_id.values()
+    kept = [name for machine in machines for name in machine.get("kept", ())]
+    waiting.check_not_kept(machines, [n for n in kept if any(_names(a, n) for a in args)])
     if not units:
         print("Units not found in registry", file=sys.stderr)
     return units or None
+
+
+def _names(argument: str, name: str) -> bool:
+    return matches(name, argument) if is_pattern(argument) else from_argument(argument) == name
 
 
 def _finish(
@@ -134,13 +182,17 @@ def _finish(
     names = _report_globals(units, verb)
     if flags.no_block:
         _print_triggered(names, verb)
-    else:
-        waiting.for_current_streaming(client, flags, names, state)
+    elif units:
+        client.cache.subscribe()
+        everything = [unit["name"] for unit in units]
+        waiting.for_stopped(client, flags, everything, gone=state == "inactive")
+        waiting.for_current(client, flags, names, state)
+        names = everything
     print(f"Successfully {done} units [{' '.join(names)}].", file=sys.stderr)
 
 
 def _report_globals(units: Sequence[Json], verb: str) -> list[str]:
-    """Print `Triggered` for global units, which are not waited for. Return the other names."""
+    """Print `Triggered` for global units, as fleet 1.0 does. Return the other names."""
     names: list[str] = []
     for unit in units:
         if is_global(unit):
@@ -173,57 +225,46 @@ def _activate(client: Client, flags: Namespace, command: str) -> int:
     outcomes = create(client, flags, command)
     state = STATES[command]
     units = in_order(find(client, flags.args))
-    if not units:
+    if not units and not outcomes:
         raise CommandError("Units not found in registry")
-    # Units that were just submitted have no earlier start.
-    old = (
-        [unit["name"] for unit in units if unit["name"] not in outcomes]
-        if command == "start"
-        else []
-    )
-    start_times, failed = waiting.start_times(client, old), _failed(client, old)
-    already_set = {name for name, outcome in outcomes.items() if outcome is Outcome.ACTIVATED}
-    triggered = [
-        unit
-        for unit in units
-        if outcomes.get(unit["name"]) is not Outcome.REPLACED
-        if unit.get("desiredState") != state
-        or unit["name"] in failed
-        or unit["name"] in already_set
-    ]
-    remaining = [unit for unit in triggered if unit["name"] not in already_set]
-    for needs_restart, group in groupby(remaining, lambda unit: unit.get("desiredState") == state):
-        changing = list(group)
-        if not needs_restart:
-            _set_desired(client, changing, state)
+    units = [unit for unit in units if outcomes.get(unit["name"]) is not Outcome.REPLACED]
+    # Units that were just submitted have no earlier state.
+    before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
+    goals, triggered, changing, dead = dict[str, Goal](), list[Json](), list[Json](), list[str]()
+    for unit in units:
+        name, states = unit["name"], before.get(unit["name"], ())
+        if outcomes.get(name) is Outcome.ACTIVATED:
+            triggered.append(unit)
+        elif _desired(unit) != state:
+            triggered.append(unit)
+            changing.append(unit)
+        elif state == "launched" and any(map(verdicts.is_dead, states)):
+            triggered.append(unit)
+            dead.append(name)
+            states = list(filter(verdicts.is_dead, states))
+        elif not states and not is_global(unit):
+            triggered.append(unit)  # It is still waiting for a machine.
+        elif states and all(map(verdicts.is_up, states)):
             continue
-        for unit in changing:
-            client.call("POST", f"units/{unit['name']}/restart", {})
-    waited = _report_globals(triggered, command)
+        else:
+            states = ()  # It is on its way, or in trouble: watch the current run.
+        goals[name] = Goal(state == "launched", is_global(unit), waiting.start_times(states))
+    _set_desired(client, changing, state)
+    for name in dead:
+        if not (client.act(name, "start") or client.act(name, "restart")):
+            raise CommandError(f"Unable to start unit {name} again", "stop it first")
+    placed = _report_globals(triggered, command)
     if flags.no_block:
-        _print_triggered(waited, command)
-    elif state == "launched":
-        await_started(client, flags, waited, start_times)
-    else:
-        waiting.for_current_streaming(client, flags, waited, state)
+        _print_triggered(placed, command)
+        return 0
+    if stopping := [unit["name"] for unit in changing if _desired(unit) == "launched"]:
+        waiting.for_stopped(client, flags, stopping, gone=False)  # `load` stops a launched unit.
+    waiting.for_current_streaming(client, flags, placed, state)
+    waiting.for_goals(client, flags, goals)
     return 0
 
 
-def _failed(client: Client, names: Sequence[str]) -> set[str]:
-    states = client.cache.states(names)
-    return {name for name in names if any(map(_has_failed, states[name]))}
-
-
-def _has_failed(state: Json) -> bool:
-    return state.get("systemdActiveState") == "failed"
-
-
-def await_started(
-    client: Client, flags: Namespace, names: Sequence[str], before: waiting.StartTimes
-) -> None:
-    """Wait until units are launched and active. `before` has their earlier start times.
-
-    Raises CommandError.
-    """
-    waiting.for_current_streaming(client, flags, names, "launched")
-    waiting.for_active(client, flags, names, before)
+def await_started(client: Client, flags: Namespace, name: str, is_global: bool) -> None:
+    """Wait until a new unit is launched and up. Raises CommandError."""
+    waiting.for_current_streaming(client, flags, [name], "launched")
+    waiting.for_goals(client, flags, {name: Goal(is_global=is_global)})

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.columns import aligned, hash_label, machine_label
+from services.fleet.ctl.command_table import MACHINE_COLUMNS
 from services.fleet.ctl.errors import ApiError, CommandError
 
 Field = Callable[[Client, Json, bool], str]
@@ -21,19 +22,25 @@ def list_machines(client: Client, flags: Namespace) -> int:
     try:
         machines = client.machines()
     except ApiError as error:
-        raise CommandError(
-            f"Error retrieving list of active machines from fleet API ({error.message})\n"
-            "Possible issues:\n"
-            "  etcd is unhealthy and/or lost quorum\n"
-            "  connection cannot be established to any etcd servers"
-        ) from error
+        message = f"Error retrieving list of active machines from fleet API ({error.message})"
+        if error.code >= 500:  # The server was reached, so the problem is behind it.
+            message += (
+                "\nPossible issues:\n"
+                "  etcd is unhealthy and/or lost quorum\n"
+                "  connection cannot be established to any etcd servers"
+            )
+        raise CommandError(message, error.hint) from error
+    if flags.fields == MACHINE_COLUMNS and any(_status(client, row, False) for row in machines):
+        fields["status"] = _status
     return _print_table(client, flags, machines, fields)
 
 
 def list_units(client: Client, flags: Namespace) -> int:
     """List the scheduled units and their systemd states."""
     fields = _fields(flags, STATE_FIELDS)
-    return _print_table(client, flags, _fetch(client.states), fields)
+    states = _fetch(client.states)
+    _warn_about_kept_units(client)
+    return _print_table(client, flags, states, fields)
 
 
 def list_unit_files(client: Client, flags: Namespace) -> int:
@@ -41,7 +48,18 @@ def list_unit_files(client: Client, flags: Namespace) -> int:
     fields = _fields(flags, UNIT_FIELDS)
     if "tmachine" in fields:
         print('WARNING: The "tmachine" field is deprecated. Use "target" instead', file=sys.stderr)
-    return _print_table(client, flags, _fetch(client.units), fields)
+    units = _fetch(client.units)
+    _warn_about_kept_units(client)
+    return _print_table(client, flags, units, fields)
+
+
+def _warn_about_kept_units(client: Client) -> None:
+    if count := sum(len(machine.get("kept", ())) for machine in client.machines_by_id.values()):
+        print(
+            f"WARNING: The registry is new or was restored, and machines keep {count} units that it"
+            " would stop. See `fleetctl recover`.",
+            file=sys.stderr,
+        )
 
 
 def _fetch(call: Callable[[], Sequence[Json]]) -> Sequence[Json]:
@@ -81,6 +99,11 @@ def _text(name: str) -> Field:
 
 def _metadata(client: Client, row: Json, full: bool) -> str:
     return ",".join(f"{key}={value}" for key, value in sorted((row.get("metadata") or {}).items()))
+
+
+def _status(client: Client, row: Json, full: bool) -> str:
+    words = {"cordoned": "cordoned", "diskFull": "disk-full", "kept": "keeps-units"}
+    return ",".join(word for key, word in words.items() if row.get(key))
 
 
 def _machine(client: Client, row: Json, full: bool) -> str:
@@ -126,6 +149,8 @@ MACHINE_FIELDS: Mapping[str, Field] = {
     "machine": lambda client, row, full: machine_label(row["id"], full=full),
     "ip": _text("primaryIP"),
     "metadata": _metadata,
+    "hostname": _text("hostname"),
+    "status": _status,
 }
 STATE_FIELDS: Mapping[str, Field] = {
     "unit": _text("name"),
@@ -134,6 +159,7 @@ STATE_FIELDS: Mapping[str, Field] = {
     "sub": _text("systemdSubState"),
     "load": _text("systemdLoadState"),
     "hash": lambda client, row, full: hash_label(row.get("hash") or "", full),
+    "cause": _text("cause"),
 }
 UNIT_FIELDS: Mapping[str, Field] = {
     "unit": _text("name"),

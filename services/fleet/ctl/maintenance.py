@@ -1,18 +1,25 @@
-"""The maintenance commands: cordon, uncordon, drain, rebalance and rolling-restart."""
+"""The maintenance commands: cordon, uncordon, drain, rebalance, rolling-restart and recover."""
 
 from __future__ import annotations
 
+import json
 import sys
 from argparse import Namespace
+from collections.abc import Mapping, Sequence
 
 from services.fleet.ctl import waiting
 from services.fleet.ctl.client import Client
-from services.fleet.ctl.columns import machine_label
-from services.fleet.ctl.errors import CommandError
+from services.fleet.ctl.columns import aligned, machine_label
+from services.fleet.ctl.errors import CommandError, UsageError
 from services.fleet.ctl.lifecycle import restart_one
 from services.fleet.ctl.remote import find_machine
-from services.fleet.ctl.units import find, machine_label_for
+from services.fleet.ctl.units import find, machine_label_for, matches, requirements_of
+from services.fleet.ctl.verdicts import Goal, is_up
+from services.fleet.model import CutOff
 from services.fleet.unit import from_argument
+
+_RECOVER_ATTEMPTS = 15
+"""The default for `--block-attempts` in `recover`."""
 
 
 def cordon(client: Client, flags: Namespace) -> int:
@@ -42,25 +49,60 @@ def _machines(client: Client, flags: Namespace) -> list[tuple[str, str]]:
 
 def drain(client: Client, flags: Namespace) -> int:
     """Cordon machines, and wait until their units have been scheduled elsewhere."""
-    for machine_id, label in _machines(client, flags):
-        moving = [u["name"] for u in client.units() if u.get("machineID") == machine_id]
-        client.call("POST", f"machines/{machine_id}/drain", {})
+    if flags.force and flags.keep_single_writers:
+        raise UsageError("--force cannot be used with --keep-single-writers")
+    machines, status = _machines(client, flags), 0
+    for machine_id, _ in machines[1:]:  # Do not move units to a machine that is drained next.
+        client.call("POST", f"machines/{machine_id}/cordon", {})
+    for machine_id, label in machines:
+        units = [unit for unit in client.units() if unit.get("machineID") == machine_id]
+        before = client.cache.states([unit["name"] for unit in units])
+        request = {"force": flags.force, "keepSingleWriters": flags.keep_single_writers}
+        reply = client.call("POST", f"machines/{machine_id}/drain", request)
+        staying = {row["name"]: row["reason"] for row in reply.get("staying", ())}
+        for name, reason in staying.items():
+            print(f"Unit {name} stays on {label}: {reason}", file=sys.stderr)
+        moving = [unit for unit in units if unit["name"] not in staying]
+        for unit in moving:
+            if requirements_of(unit).cut_off is not CutOff.KEEP:
+                warning = f"{unit['name']} is a single writer, and its data stays on {label}"
+                print(f"WARNING: {warning}", file=sys.stderr)
         if flags.no_block:
             print(f"Triggered drain of machine {label}")
-            continue
-        _await_moved(client, flags, machine_id, moving)
-        print(f"Machine {label} drained and cordoned; only global units remain")
-    return 0
+        else:
+            were_up = {unit["name"]: any(map(is_up, before[unit["name"]])) for unit in moving}
+            _await_moved(client, flags, machine_id, were_up)
+        if any(not reason.endswith("stays with its data") for reason in staying.values()):
+            hint = "make room on other machines, or pass --force to stop the remaining units"
+            print(f"Machine {label} is cordoned, but not drained\nhint: {hint}", file=sys.stderr)
+            status = 1
+        elif not flags.no_block:
+            left = "global units and single writers" if staying else "global units"
+            print(f"Machine {label} drained and cordoned; only {left} remain")
+    return status
 
 
-def _await_moved(client: Client, flags: Namespace, machine_id: str, names: list[str]) -> None:
-    deadline, explained = waiting.Deadline(client, flags), False
+def _await_moved(
+    client: Client, flags: Namespace, machine_id: str, were_up: Mapping[str, bool]
+) -> None:
+    """Wait until units have left a machine, and those that were up there are up again."""
+    names = list(were_up)
+    deadline, explained, goals = waiting.Deadline(client, flags), False, {}
     while names:
         for name, unit in client.cache.units(names).items():
             where = unit.get("machineID", "") if unit else ""
+            states = client.cache.states([name])[name]
+            if any(state.get("machineID") == machine_id for state in states):
+                continue
             if unit and where not in ("", machine_id):
                 print(f"Unit {name} moved to {machine_label_for(client, where)}", flush=True)
-            if not unit or where not in ("", machine_id):
+                names.remove(name)
+                if unit.get("desiredState") == "launched" and were_up[name]:
+                    goals[name] = Goal()
+            elif not unit or unit.get("desiredState") == "inactive":
+                names.remove(name)
+            elif flags.force and not where and deadline.attempts >= 1:
+                print(f"Unit {name} is stopped, and waits for a machine", flush=True)
                 names.remove(name)
         if names and deadline.attempts >= 1 and not explained:
             explained = True
@@ -68,6 +110,7 @@ def _await_moved(client: Client, flags: Namespace, machine_id: str, names: list[
                 waiting.explain(client, name)
         if names and not deadline.pause():
             raise CommandError(f"timed out with {len(names)} units left, such as {names[0]}")
+    waiting.for_goals(client, flags, goals)
 
 
 def rebalance(client: Client, flags: Namespace) -> int:
@@ -90,12 +133,62 @@ def rolling_restart(client: Client, flags: Namespace) -> int:
     if not units:
         raise CommandError("None of these units is launched", command="fleetctl list-units")
     for done, unit in enumerate(units):
-        name = unit["name"]
         try:
-            restart_one(client, flags, name)
-            waiting.for_healthy(client, name)
+            restart_one(client, flags, unit, rolling=True)
         except CommandError:
             left = len(units) - done - 1
             print(f"{done} units were restarted, {left} were skipped", file=sys.stderr)
             raise
     return 0
+
+
+def recover(client: Client, flags: Namespace) -> int:
+    """List the units that machines keep after a loss of the registry, or decide their fate."""
+    if flags.keep and flags.discard:
+        raise UsageError("--keep cannot be used with --discard")
+    kept = _kept(client, flags.args)
+    if flags.json and not (flags.keep or flags.discard):
+        print(json.dumps([{"name": name, "machineID": where} for name, where in kept], indent=2))
+    elif not kept:
+        if flags.args:
+            raise CommandError("No machine keeps these units", command="fleetctl recover")
+        print("No machine keeps any units against the registry")
+    elif flags.keep or flags.discard:
+        _decide(client, flags, kept)
+    else:
+        rows = [[name, machine_label_for(client, machine_id)] for name, machine_id in kept]
+        sys.stdout.write(aligned([["UNIT", "MACHINE"], *rows]))
+        print(
+            "The registry is new or was restored, and it would stop these units. Either restore a\n"
+            "current backup of etcd, or pass --keep to write them into the registry as they are,\n"
+            "or pass --discard to obey the registry.",
+            file=sys.stderr,
+        )
+    return 0
+
+
+def _decide(client: Client, flags: Namespace, kept: Sequence[tuple[str, str]]) -> None:
+    names, action = sorted({name for name, _ in kept}), "keep" if flags.keep else "discard"
+    limit = Namespace(block_attempts=flags.block_attempts or _RECOVER_ATTEMPTS)
+    deadline = waiting.Deadline(client, limit)
+    client.call("POST", "recover", {"units": names, "action": action})
+    while left := _kept(client, names):
+        if deadline.new_attempt():  # The engine may have overtaken the request.
+            client.call("POST", "recover", {"units": names, "action": action})
+        if not deadline.pause():
+            name, machine_id = left[0]
+            message = f"Unit {name} is still kept by {machine_label_for(client, machine_id)}"
+            raise CommandError(message, command=f"fleetctl explain {name}")
+    for name, machine_id in kept:
+        result = "is in the registry again" if flags.keep else "follows the registry again"
+        print(f"Unit {name} on {machine_label_for(client, machine_id)} {result}")
+
+
+def _kept(client: Client, arguments: Sequence[str]) -> list[tuple[str, str]]:
+    """Return the kept units that the arguments select, or all, each with its machine ID."""
+    return sorted(
+        (name, machine["id"])
+        for machine in client.machines()
+        for name in machine.get("kept", ())
+        if not arguments or any(name == arg or matches(name, arg) for arg in arguments)
+    )

@@ -14,7 +14,8 @@ from services.fleet.ctl import ssh
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.endpoint import forward
 from services.fleet.ctl.errors import ApiError, CommandError
-from services.fleet.ctl.units import is_global
+from services.fleet.ctl.units import is_global, machine_label_for
+from services.fleet.model import NEVER_RAN, Outcome
 from services.fleet.unit import from_argument
 
 MACHINE_ID = Path("/etc/machine-id")
@@ -34,6 +35,7 @@ def status(client: Client, flags: Namespace) -> int:
         for machine_id in machines:
             if count or machine_id != machines[0]:
                 print()
+            _print_cause(client, unit["name"], machine_id)
             argv = ["systemctl", "status", "-l", unit["name"]]
             via_api = partial(_status_via_api, client, unit["name"], machine_id)
             if exit_status := _on_machine(client, flags, machine_id, argv, via_api):
@@ -47,18 +49,43 @@ def journal(client: Client, flags: Namespace) -> int:
         raise CommandError("One unit file must be provided.")
     unit = _require_unit(client, flags.args[0])
     name = unit["name"]
-    if is_global(unit):
-        raise CommandError(
-            f"Unable to retrieve journal of global unit {name}.",
-            command=f"fleetctl ssh MACHINE journalctl --unit {name}",
-        )
-    if not unit.get("machineID") or unit.get("currentState", "inactive") == "inactive":
+    machines = _machines(client, unit)
+    if flags.machine:
+        machines = [
+            found for found in machines if found == find_machine(client, flags.machine)["id"]
+        ]
+    if not machines or unit.get("currentState", "inactive") == "inactive":
         raise CommandError(f"Unit {name} does not appear to be running.")
+    if flags.follow and len(machines) > 1:
+        raise CommandError(
+            f"Unit {name} is on {len(machines)} machines, and only one can be followed.",
+            command=f"fleetctl journal --follow --machine {machines[0][:8]} {name}",
+        )
     argv = ["sudo"] if flags.sudo else []
     argv += ["journalctl", "--unit", name, "--no-pager", "-n", str(flags.lines)]
     argv += ["--output", flags.output, *(["-f"] if flags.follow else [])]
-    via_api = partial(_journal_via_api, client, flags, name, unit["machineID"])
-    return _on_machine(client, flags, unit["machineID"], argv, via_api)
+    worst = 0
+    for machine_id in machines:
+        if len(machines) > 1:
+            print(f"-- {machine_label_for(client, machine_id)} --")
+        _print_cause(client, name, machine_id)
+        via_api = partial(_journal_via_api, client, flags, name, machine_id)
+        worst = max(worst, _on_machine(client, flags, machine_id, argv, via_api))
+    return worst
+
+
+def _print_cause(client: Client, name: str, machine_id: str) -> None:
+    """Print why a unit never ran, which systemd does not show.
+
+    Raises:
+        CommandError: the machine's unit of this name is not fleet's.
+    """
+    for state in client.cache.states([name])[name]:
+        if state.get("machineID") == machine_id and state.get("outcome") in NEVER_RAN:
+            message = f"Unit {name} on {machine_label_for(client, machine_id)}: {state['cause']}"
+            if state["outcome"] == Outcome.REFUSED and state["systemdLoadState"] == "error":
+                raise CommandError(message)
+            print(message, file=sys.stderr)
 
 
 def shell(client: Client, flags: Namespace) -> int:
@@ -105,10 +132,11 @@ def _on_machine(
     """
     if MACHINE_ID.exists() and MACHINE_ID.read_text().strip() == machine_id:
         return ssh.run(argv)
-    host = client.machines_by_id.get(machine_id, {}).get("primaryIP")
+    if machine_id not in client.machines_by_id:
+        raise CommandError(f"Error getting machine IP: {machine_id} is not in the cluster")
+    host = client.machines_by_id[machine_id].get("primaryIP")
     if not host:
-        print(f"Error getting machine IP: {machine_id} is not in the cluster", file=sys.stderr)
-        return 0
+        return via_api()
     # Pass -n, because a calling script may be looping over its stdin.
     target, command = (*ssh.address(host, flags.ssh_port), ("-n",)), shlex.join(argv)
     exit_status = ssh.run([*ssh.command(flags, *target, silent=True), command])

@@ -34,6 +34,7 @@ def cluster(tmp_path, monkeypatch):
     """Serve a counting API, with time-based cache invalidation disabled."""
     monkeypatch.setattr(cache, "_MAX_AGE_S", float("inf"))
     monkeypatch.setattr(waiting, "ATTEMPT_S", 1e9)
+    monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0.0)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "web@.service").write_text("[Service]\nExecStart=/bin/web\n")
     api = CountingApi()
@@ -54,10 +55,10 @@ def test_requests(cluster, capfd, count):
     single = count == 1  # A single unit is created and launched in one request.
     commands = {
         "start": expected_requests(3 if single else 4, count, each=1 if single else 2, states=1),
-        "stop": expected_requests(2, count),
-        "load": expected_requests(1, 0, events=0, machines=0),
-        "unload": expected_requests(2, count, machines=0),
-        "destroy": expected_requests(2, count, "DELETE", machines=0, events=0),
+        "stop": expected_requests(2, count, states=1),
+        "load": expected_requests(1, 0, states=1, events=0, machines=0),
+        "unload": expected_requests(2, count, states=1),
+        "destroy": expected_requests(1, count, "DELETE", states=1),
     }
     names = [f"web@{index}.service" for index in range(count)]
     for command, expected in commands.items():

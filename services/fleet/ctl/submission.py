@@ -9,14 +9,25 @@ from enum import Enum, auto
 from itertools import groupby
 from pathlib import Path
 
-from services.fleet.ctl import unit_sources, waiting
-from services.fleet.ctl.client import Client
+from services.fleet.ctl import unit_sources, verdicts, waiting
+from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import CommandError
-from services.fleet.ctl.units import find, is_pattern, options, options_json
+from services.fleet.ctl.units import (
+    find,
+    is_global,
+    is_meant_to_end,
+    is_pattern,
+    is_template,
+    options,
+    options_json,
+    unit_contents,
+)
 from services.fleet.unit import parse
 
 STATES = {"load": "loaded", "start": "launched", "submit": "inactive"}
 """The desired state that each command sets."""
+_ROLLBACK_ATTEMPTS = 60
+"""How long to wait for the previous version after a rollback, unless the user has set a limit."""
 
 
 class Outcome(Enum):
@@ -32,8 +43,10 @@ class Outcome(Enum):
 def create(client: Client, flags: Namespace, command: str) -> dict[str, Outcome]:
     """Submit the new and changed units among the arguments, and return the outcome for each."""
     replacing = getattr(flags, "replace", False)
-    arguments = [path for argument in flags.args for path in _files(client, argument, replacing)]
+    arguments, templates = _expand(client, flags.args, replacing)
     submissions = unit_sources.plan_submissions(client, arguments, command, replacing)
+    # A template comes last, so that it keeps its text if an instance has to be rolled back.
+    submissions += unit_sources.plan_submissions(client, templates, "submit", replacing)
     if (
         len(arguments) == 1
         and submissions
@@ -91,34 +104,72 @@ def _send(client: Client, units: Sequence[unit_sources.Submission], state: str) 
             raise CommandError(message, error.hint) from error
 
 
-def _files(client: Client, argument: str, replacing: bool) -> list[str]:
-    """Expand an argument to file paths. A glob matches submitted units, and needs `--replace`."""
-    if not is_pattern(argument):
-        return [argument]
-    return (
-        [str(Path(argument).with_name(unit["name"])) for unit in find(client, [argument])]
-        if replacing
-        else []
-    )
+def _expand(
+    client: Client, arguments: Sequence[str], replacing: bool
+) -> tuple[list[str], list[str]]:
+    """Expand arguments to the paths of units, and to the paths of the templates that globs match.
+
+    A glob matches submitted units, and needs `--replace`.
+    """
+    paths, templates = list[str](), list[str]()
+    for argument in arguments:
+        if not is_pattern(argument):
+            paths.append(argument)
+        elif replacing:
+            for unit in find(client, [argument], templates=True):
+                path = Path(argument).with_name(unit["name"])
+                if not is_template(unit):
+                    paths.append(str(path))
+                elif path.exists():
+                    templates.append(str(path))
+    return paths, templates
 
 
 def _replace(client: Client, flags: Namespace, unit: unit_sources.Submission, state: str) -> None:
     """Replace a scheduled unit, and roll back to the previous version if the new one fails."""
-    start_times = waiting.start_times(client, [unit.name])
+    name, old = unit.name, unit.existing or {}
+    new = {"name": name, "options": options_json(parse(unit.contents))}
+    before = client.cache.states([name])[name]
+    was_up = any(map(verdicts.is_up, before)) and old.get("desiredState") == "launched"
     _send(client, [unit], state)
     if flags.no_block:
         return
+    client.cache.subscribe()
+    goal = verdicts.Goal(
+        launched=state == "launched",
+        is_global=is_global(new),
+        before=waiting.start_times([s for s in before if s.get("hash") != _digest(new)]),
+        digest=_digest(new),
+        strict=True,
+        must_stay_up=was_up and not is_meant_to_end(new),
+    )
     try:
-        if state == "launched":
-            from hashlib import sha1  # Imported late because it is slow to load.
-
-            digest = sha1(unit.contents.encode(), usedforsecurity=False).hexdigest()
-            waiting.for_active(client, flags, [unit.name], start_times, digest=digest)
-            waiting.for_healthy(client, unit.name)
-        waiting.for_current(client, flags, [unit.name], state)
+        waiting.for_goals(client, flags, {name: goal})
+        waiting.for_current(client, flags, [name], state)
     except CommandError as error:
-        existing = unit.existing or {}
-        old = existing.get("desiredState", "inactive")
-        client.set_unit(unit.name, options=options_json(options(existing)), desiredState=old)
-        message = f"{error.message}: rolled back to the previous version of {unit.name}"
+        message = f"{error.message}: {_roll_back(client, flags, old, was_up)}"
         raise CommandError(message, error.advice, command=error.command) from error
+
+
+def _roll_back(client: Client, flags: Namespace, old: Json, was_up: bool) -> str:
+    """Restore the previous version of a unit, and describe the result."""
+    name = old["name"]
+    if client.unit(name) is None:
+        return "nothing was rolled back"
+    # Launching the previous version of a finished job would run it again.
+    desired = "loaded" if old.get("finished") else old.get("desiredState", "inactive")
+    client.set_unit(name, options=options_json(options(old)), desiredState=desired)
+    if was_up:
+        goal = verdicts.Goal(is_global=is_global(old), digest=_digest(old))
+        limit = Namespace(block_attempts=max(flags.block_attempts, 0) or _ROLLBACK_ATTEMPTS)
+        try:
+            waiting.for_goals(client, limit, {name: goal})
+        except CommandError as error:
+            return f"restored the previous version of {name}, but it is not up: {error.message}"
+    return f"rolled back to the previous version of {name}"
+
+
+def _digest(unit: Json) -> str:
+    from hashlib import sha1  # Imported late because it is slow to load.
+
+    return sha1(unit_contents(unit).encode(), usedforsecurity=False).hexdigest()

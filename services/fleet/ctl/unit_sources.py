@@ -74,7 +74,8 @@ def _plan_submission(
     parts = _checked(name)
     if parts.is_template and command != "submit":
         message = f'cannot activate template "{name}"'
-        raise CommandError(message, command=f"fleetctl {command} {parts.prefix}@1.{parts.type}")
+        example = f"--replace '{parts.prefix}@*'" if replace else f"{parts.prefix}@1.{parts.type}"
+        raise CommandError(message, command=f"fleetctl {command} {example}")
     existing = known[name]
     local = next(_local_files(Path(argument).parent / name, parts), None)
     if existing is None:
@@ -144,7 +145,7 @@ def _read(path: Path, name: str) -> str:
     except OSError as error:
         raise CommandError(f"{path}: cannot be read: {error.strerror}") from error
     try:
-        found = units.unit(name, textfile.decode(data, str(path), CommandError))
+        found = units.unit(name, textfile.decode(data, str(path), CommandError), source=True)
     except units.UnitError as error:
         where = f"{path}:{error.line}" if error.line else str(path)
         raise CommandError(f"{where}: {error.message}", error.hint) from error

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.columns import machine_label
 from services.fleet.model import Option, Requirements
-from services.fleet.unit import check_name, dump, from_argument
+from services.fleet.unit import check_name, dump, from_argument, service
 from services.fleet.unit.errors import UnitError
 from services.fleet.unit.fleet_section import requirements
 
@@ -52,6 +52,11 @@ def depends_on_order(unit: Json) -> bool:
     return bool(found.conflicts or found.replaces or found.machine_of or found.after)
 
 
+def is_meant_to_end(unit: Json) -> bool:
+    """Return whether a unit has done its work when its program exits."""
+    return requirements_of(unit).run_once or service.is_oneshot(options(unit))
+
+
 def machine_label_for(client: Client, machine_id: str) -> str:
     """Return the abbreviated `ID/IP` label of a machine."""
     return machine_label(machine_id, client.machines_by_id.get(machine_id, {}).get("primaryIP", ""))
@@ -78,18 +83,29 @@ def in_order(units: Sequence[Json]) -> list[Json]:
     return found
 
 
-def find(client: Client, arguments: Sequence[str]) -> list[Json]:
+def is_template(unit: Json) -> bool:
+    """Return whether a unit is a template."""
+    return str(unit["name"]).rpartition(".")[0].endswith("@")
+
+
+def matches(name: str, argument: str) -> bool:
+    """Return whether a glob argument matches a unit name, with or without the name's type."""
+    pattern = argument.rstrip("/").rpartition("/")[2]
+    return fnmatchcase(name, pattern) or fnmatchcase(name.rpartition(".")[0], pattern)
+
+
+def find(client: Client, arguments: Sequence[str], templates: bool = False) -> list[Json]:
     """Return the submitted units that the arguments name, in order. Unknown names are skipped.
 
-    A glob selects all submitted units that it matches.
+    A glob selects all submitted units that it matches, but templates only if `templates` is set.
     """
-    names = dict.fromkeys(map(from_argument, arguments))
-    all_units = client.units() if any(map(is_pattern, names)) else []
-    known = client.cache.units([name for name in names if not is_pattern(name)])
+    globs = [argument for argument in arguments if is_pattern(argument)]
+    candidates = [u for u in client.units() if templates or not is_template(u)] if globs else []
+    known = client.cache.units(dict.fromkeys(from_argument(a) for a in arguments if a not in globs))
     found: dict[str, Json] = {}
-    for name in names:
-        if is_pattern(name):
-            found.update({u["name"]: u for u in all_units if fnmatchcase(u["name"], name)})
-        elif unit := known[name]:
-            found[name] = unit
+    for argument in arguments:
+        if argument in globs:
+            found.update({u["name"]: u for u in candidates if matches(u["name"], argument)})
+        elif unit := known[from_argument(argument)]:
+            found[unit["name"]] = unit
     return list(found.values())

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from services.fleet.engine.events import HealthTimerFired
 from services.fleet.engine.machine_index import Key, MachineIndex
 from services.fleet.engine.patterns import Patterns, is_glob
@@ -33,6 +35,9 @@ class Cluster:
         """Timer events that the caller of `step` must remove and deliver after `MIN_HEALTHY_S`."""
         self.pending: dict[object, dict[str, None]] = {}
         """The units that could not be placed, in queues keyed by the condition that blocks them."""
+        self.keepers: dict[str, Host] = {}
+        """Maps a unit name to the host that keeps the unit although the registry disagrees."""
+        self._full_disks: set[str] = set()
         self._index = MachineIndex()
         self._patterns = Patterns()
         self._exact: dict[str, set[str]] = {}
@@ -187,6 +192,11 @@ class Cluster:
         counted = [(self.jobs[name], host.jobs[name]) for name in host.jobs]
         for job, _ in counted:
             self._count_spread(host, job, -1)
+        for name in host.machine.kept:
+            if self.keepers.get(name) is host:
+                del self.keepers[name]
+        self.keepers.update(dict.fromkeys(machine.kept, host))
+        (self._full_disks.add if machine.disk_full else self._full_disks.discard)(machine.id)
         host.machine, host.alive = machine, True
         for job, _ in counted:
             self._count_spread(host, job, 1)
@@ -259,15 +269,23 @@ class Cluster:
     # Host selection and pending queues
 
     def best_host(self, job: Job, exclude: Host | None = None) -> tuple[Host, int] | None:
-        """Return the best host for `job` and the number of candidates, or None if no host fits."""
+        """Return the best host for `job` and the number of candidates, or None if no host fits.
+
+        A host with a full disk is chosen only if no other host fits.
+        """
         requirements = job.unit.requirements
         excluded, ports = self.excluded_hosts(job)
         if exclude is not None:
             excluded |= {exclude.index}
-        key: Key = (self.scheduling_class(job), ports, requirements.spread)
-        return self._index.best_host(
-            key, template(job.unit.name) if requirements.spread else "", excluded
-        )
+        group = template(job.unit.name) if requirements.spread else ""
+        usual = self.scheduling_class(job)
+        if self._full_disks:
+            if usual not in self._classes:
+                self._classes[usual] = replace(usual, avoids_full_disks=True)
+            key: Key = (self._classes[usual], ports, requirements.spread)
+            if best := self._index.best_host(key, group, excluded):
+                return best
+        return self._index.best_host((usual, ports, requirements.spread), group, excluded)
 
     def excluded_hosts(self, job: Job) -> tuple[frozenset[int], frozenset[int]]:
         """Return the indexes of the hosts excluded for this job, and the job's common ports.

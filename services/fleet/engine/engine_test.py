@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from services.fleet.engine import (
@@ -18,7 +20,15 @@ from services.fleet.engine import (
     step,
 )
 from services.fleet.engine.testkit import Harness, machine, moves, unit
-from services.fleet.model import Affinity, Assignment, CutOff, JobState, Resources, UnitState
+from services.fleet.model import (
+    Affinity,
+    Assignment,
+    CutOff,
+    JobState,
+    Outcome,
+    Resources,
+    UnitState,
+)
 
 GB = 1 << 30
 
@@ -409,3 +419,39 @@ def test_reasons(machines, subject, expected):
     harness = Harness(*machines)
     harness.submit(subject)
     assert list(explain(harness.cluster, subject.name)) == expected
+
+
+def test_full_disk_is_the_last_resort():
+    harness = Harness(replace(machine("a"), disk_full=True), machine("b"))
+    assert harness.submit(unit("x"), unit("y", pack=True)) == "x:b y:b"
+    assert harness.submit(unit("z", conflicts=("x.service",))) == "z:a"
+    harness.send(MachineSet(machine("a")))
+    assert harness.submit(unit("w")) == "w:a"
+
+
+def test_kept_unit_is_placed_where_it_runs():
+    harness = Harness(machine("a"), replace(machine("b", cordoned=True), kept=("db.service",)))
+    assert harness.submit(unit("db")) == "db:b"
+
+
+def test_global_unit_arrives_when_a_conflict_has_left():
+    harness = Harness(machine("a"))
+    harness.submit(unit("x"), unit("all", is_global=True, conflicts=("x.service",)))
+    assert moves(harness.send(UnitGone("x.service"))) == ["x<a", "all>a"]
+
+
+def test_global_unit_that_becomes_ordinary_gets_its_first_holder():
+    harness = Harness(machine("a"))
+    harness.submit(unit("x", is_global=True))
+    (placement,) = harness.send(UnitSet(unit("x", contents="new")))
+    assert (placement.machine, placement.previous) == ("a", "")
+
+
+def test_old_version_stays_if_the_new_one_exits():
+    harness, old, new = Harness(machine("a"), machine("b")), unit("x"), unit("x", contents="new")
+    harness.submit(old)
+    harness.report_state(old)
+    assert harness.submit(new) == "x:b"
+    state = UnitState(new.name, "b", new.hash, "loaded", "inactive", since=1.0)
+    assert harness.send(StateSet(replace(state, outcome=Outcome.EXITED))) == []
+    assert moves(harness.send(StateSet(replace(state, outcome=Outcome.FINISHED)))) == ["x<a"]

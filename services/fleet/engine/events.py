@@ -73,6 +73,8 @@ class HealthTimerFired:
     machine: str
     since: float
     """The start time of the unit when the timer was set."""
+    restarts: int = 0
+    """The number of its automatic restarts at that time."""
 
 
 @dataclass(frozen=True, slots=True)

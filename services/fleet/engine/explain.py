@@ -16,7 +16,9 @@ def explain(cluster: Cluster, name: str) -> tuple[str, ...]:
     if job.unit.desired is JobState.INACTIVE:
         return (f"{name} has the desired state inactive",)
     if job.unit.requirements.is_global:
-        locations = f"{name} is on {len(job.assignments)} of {len(cluster.hosts)} machines"
+        live = [machine_id for machine_id, host in cluster.hosts.items() if host.alive]
+        count = sum(machine_id in job.assignments for machine_id in live)
+        locations = f"{name} is on {count} of {len(live)} machines"
         return (locations, *_infeasible_reasons(cluster, name))
     if job.holder is not None:
         machine_id = job.holder.machine.id[:SHORT_ID_LENGTH]
@@ -32,6 +34,18 @@ def explain(cluster: Cluster, name: str) -> tuple[str, ...]:
         *_unmet_dependencies(cluster, name),
         *_infeasible_reasons(cluster, name),
     )
+
+
+def global_targets(cluster: Cluster, name: str) -> list[str]:
+    """Return the IDs of the live machines that have a global unit, or are about to get it."""
+    job = cluster.jobs[name]
+    wanted = cluster.scheduling_class(job).matches_metadata
+    return [
+        machine_id
+        for machine_id, host in cluster.hosts.items()
+        if host.alive and wanted(host.machine.metadata)
+        if machine_id in job.assignments or not cluster.infeasible_reason(host, job)
+    ]
 
 
 def _unmet_dependencies(cluster: Cluster, name: str) -> list[str]:

@@ -113,10 +113,17 @@ class Engine:
                     conflicts = await self._registry.write(decisions, leader_guard)
                     self._record_metrics(decisions, {decision.unit for decision in conflicts})
                     if conflicts:
+                        await self._check_leadership(leader_guard)
                         feed.enqueue_later(conflicts, CONFLICT_DELAY_S)
                     if cluster.timers:
                         feed.enqueue_later(tuple(cluster.timers), MIN_HEALTHY_S)
                         cluster.timers.clear()
+
+    async def _check_leadership(self, leader_guard: Guard) -> None:
+        """Raise StoreError if the leader key is gone. Its lease outlives a deletion of the key."""
+        item = (await self._registry.get(leader_guard.key)).get(leader_guard.key)
+        if item is None or item.value != leader_guard.value:
+            raise StoreError("this engine is no longer the leader")
 
     def _record_metrics(self, decisions: Sequence[Decision], conflicts: Set[str]) -> None:
         self._metrics.add("fleet_engine_reconcile_count_total")

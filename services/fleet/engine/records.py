@@ -13,6 +13,7 @@ from services.fleet.model import (
     CutOff,
     JobState,
     Machine,
+    Outcome,
     Resources,
     Unit,
     UnitState,
@@ -42,6 +43,7 @@ class SchedulingClass:
     """The globs that match this unit. It cannot share a machine with a unit that lists one."""
     affinities: tuple[Affinity, ...] = ()
     pack: bool = False
+    avoids_full_disks: bool = False
 
     def matches_metadata(self, metadata: Mapping[str, str]) -> bool:
         """Return whether a machine's metadata satisfies `MachineMetadata=`."""
@@ -114,6 +116,8 @@ class Host:
             return "down"
         if machine.cordoned:
             return "cordoned"
+        if machine.disk_full and scheduling_class.avoids_full_disks:
+            return "with a full disk"
         for key, values in scheduling_class.metadata:
             if machine.metadata.get(key) not in values:
                 return f"without {key}={' or '.join(sorted(values))}"
@@ -186,6 +190,15 @@ class Job:
         if self.unit.desired is not JobState.LAUNCHED:
             return state.load == "loaded"
         return state.active in UP or (state.active == "inactive" and state.since > 0)
+
+    def is_working(self, machine_id: str) -> bool:
+        """Return whether the current version on a machine can take over from an older version."""
+        if not self.is_converged(machine_id):
+            return False
+        outcome = self.states[machine_id].outcome
+        if outcome is Outcome.SKIPPED:
+            return self.unit.requirements.is_global
+        return outcome not in (Outcome.EXITED, Outcome.STOPPED)
 
     @property
     def starting(self) -> bool:

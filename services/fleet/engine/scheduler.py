@@ -12,6 +12,7 @@ The rules, in order of priority:
    new one is healthy. Exclusive and pinned units are updated in place.
 6. A unit with `After=` is only loaded until its dependencies have started or failed. Once it has
    been launched, its dependencies no longer affect it.
+7. A unit that a machine has kept through a loss of the registry is placed on that machine.
 """
 
 from __future__ import annotations
@@ -118,6 +119,7 @@ class _Step:
 
     def on_machine_up(self, host: Host) -> None:
         self.enqueue(host.jobs)
+        self.enqueue(name for name in host.machine.kept if name in self.cluster.jobs)
         self.queue.extend(self.cluster.global_jobs.values())
         self.mark_freed(host)
 
@@ -138,6 +140,10 @@ class _Step:
         cluster = self.cluster
         if not host.alive or host.machine.cordoned:
             return
+        for job in cluster.global_jobs.values():
+            absent = job.should_be_scheduled and host.machine.id not in job.assignments
+            if absent and not cluster.infeasible_reason(host, job):
+                self.assign(job, host, "it is global")
         for key, names in list(cluster.pending.items()):
             if isinstance(key, str) and key != host.machine.id[:SHORT_ID_LENGTH]:
                 continue
@@ -194,8 +200,8 @@ class _Step:
         if (
             job is None
             or state is None
-            or state.since != event.since
-            or not job.is_converged(event.machine)
+            or (state.since, state.restarts) != (event.since, event.restarts)
+            or not job.is_working(event.machine)
         ):
             return
         job.healthy_since[event.machine] = event.since
@@ -209,11 +215,12 @@ class _Step:
 
         If it has only just come up, set a timer.
         """
-        if not job.is_converged(machine_id):
+        if not job.is_working(machine_id):
             return False
-        since = job.states[machine_id].since
-        if job.healthy_since.get(machine_id) != since:
-            self.cluster.timers[HealthTimerFired(job.unit.name, machine_id, since)] = None
+        state = job.states[machine_id]
+        if job.healthy_since.get(machine_id) != state.since:
+            timer = HealthTimerFired(job.unit.name, machine_id, state.since, state.restarts)
+            self.cluster.timers[timer] = None
             return False
         return True
 
@@ -252,7 +259,7 @@ class _Step:
             self.unassign(job, host, reason)
             return
         if assignment != self.assignment_for(job, machine_id)[0]:
-            self.assign(job, host, job.reason or "it is already running there")
+            self.assign(job, host, job.reason or "it is already running there", host)
         others = [other_id for other_id in job.assignments if other_id != machine_id]
         launched = job.unit.desired is JobState.LAUNCHED
         if others and (self.check_healthy(job, machine_id) or not launched):
@@ -271,6 +278,7 @@ class _Step:
         if (
             job.exclusive
             or assignment.exclusive
+            or name in self.cluster.keepers
             or not target.desired is assignment.desired is JobState.LAUNCHED
         ):
             return False
@@ -372,6 +380,11 @@ class _Step:
                     self.place(job, host, "it kept running there")
                     return
                 self.unassign(job, host, reason)
+        keeper = cluster.keepers.get(job.unit.name)
+        if keeper is not None and keeper.alive and not self.eviction_reason(job, keeper):
+            if keeper.machine.id not in job.assignments:  # Otherwise wait for its release.
+                self.place(job, keeper, "it kept running there")
+            return
         if mutual_replacement := cluster.mutual_replacement(job):
             cluster.set_pending(job, mutual_replacement)
             return
@@ -415,9 +428,8 @@ class _Step:
         self.enqueue_dependents(job)
 
     def assign(self, job: Job, host: Host, reason: str, previous: Host | None = None) -> None:
+        """Write an assignment. `previous` is the unit's holder so far, which may be `host`."""
         machine_id, is_global = host.machine.id, job.unit.requirements.is_global
-        if previous is None and machine_id in job.assignments and not is_global:
-            previous = host
         assignment, awaited = self.assignment_for(job, machine_id)
         job.reason = reason
         self.cluster.add_assignment(host, job, assignment)

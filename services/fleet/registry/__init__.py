@@ -3,8 +3,8 @@
 - `changes` defines the key layout and builds the transaction for each state change.
 - `registry` offers the high-level operations, and `feed` turns watches into engine events.
 - `store` defines the key-value interface. `fleetd` uses the `gateway` implementation, which talks
-  to etcd's JSON gateway through `gateway_client`. `etcd` (gRPC) and `memory` serve tests,
-  benchmarks and the simulator.
+  to etcd's JSON gateway through `gateway_client`, and `members` discovers the servers to fail over
+  to. `etcd` (gRPC) and `memory` serve tests and the simulator.
 - `batches` and `coalescer` combine many operations into few etcd requests.
 - `migration` imports the units of a fleet 1.0 cluster.
 """

@@ -1,20 +1,25 @@
 """The registry's key layout, its JSON encoding, and one transaction for each state change.
 
     version               the version of this layout
-    units/NAME            {text, desired, restarted}: a submitted unit
+    units/NAME            {text, desired, restarted, finished}: a submitted unit
     placed/MACHINE/NAME   {reason, desired, hash, restarted, alone}: an assignment. Each machine
                           watches its own prefix. `inactive` tells it to release the unit
     holder/NAME           the ID of the single machine that holds (owns) the unit
-    machines/MACHINE      {address, metadata, room}: a live machine, attached to its lease
+    machines/MACHINE      {address, metadata, room, ...}: a live machine, attached to its lease
     changed/MACHINE       {metadata, cordoned}: overrides set through the API; no lease
     states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
+    seen/MACHINE          a marker by which the machine recognizes a new or restored registry
+    kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
+                          registry disagrees; on the machine's lease
     engine                the leader's machine ID and lease ID, attached to that lease
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
     answered/ID           the response to that request
 
 Different versions of fleetd share these keys, so they must not change. The JSON keys "text",
-"alone" and "room" store the fields `contents`, `exclusive` and `capacity`.
+"alone" and "room" store the fields `contents`, `exclusive` and `capacity`. Decoders ignore
+unknown JSON keys. Version 1 of fleetd rejects them at the top level of a unit state, so newer
+fields of a state are stored in `used.details`.
 
 A unit's holder changes in only four ways:
 
@@ -36,6 +41,7 @@ from services.fleet.model import (
     Assignment,
     JobState,
     Machine,
+    Outcome,
     Placement,
     Removal,
     Resources,
@@ -46,6 +52,7 @@ from services.fleet.registry.store import Change, Guard
 
 LAYOUT_VERSION = 1
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
+_OUTCOMES = {outcome.value: outcome for outcome in Outcome}
 
 
 def dump(value: Any) -> bytes:
@@ -119,8 +126,13 @@ def release(name: str, machine: str, revision: int) -> tuple[Change, Change]:
     )
 
 
-def report(state: UnitState, lease: int) -> Change:
-    """Build the transaction that stores a unit state, provided that the assignment exists."""
+def kept_key(name: str, machine: str) -> str:
+    """Return the key with which a machine announces that it keeps a unit."""
+    return f"kept/{name}/{machine}"
+
+
+def report(state: UnitState, lease: int, kept: bool = False) -> Change:
+    """Build the transaction that stores a unit state, provided that it is assigned or `kept`."""
     fields: dict[str, Any] = {
         "hash": state.hash,
         "load": state.load,
@@ -129,10 +141,18 @@ def report(state: UnitState, lease: int) -> Change:
     }
     if state.since:
         fields["since"] = state.since
-    if state.used != Resources():
-        fields["used"] = encode_resources(state.used)
-    assigned = Guard(f"placed/{state.machine}/{state.name}", exists=True)
-    return Change((assigned,), ((f"states/{state.machine}/{state.name}", dump(fields)),), (), lease)
+    used = encode_resources(state.used)
+    if details := _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts):
+        used["details"] = details
+    if used:
+        fields["used"] = used
+    key = kept_key(state.name, state.machine) if kept else f"placed/{state.machine}/{state.name}"
+    return Change(
+        (Guard(key, exists=True),),
+        ((f"states/{state.machine}/{state.name}", dump(fields)),),
+        (),
+        lease,
+    )
 
 
 def join(machine: Machine, lease: int) -> Change:
@@ -141,6 +161,7 @@ def join(machine: Machine, lease: int) -> Change:
         "address": machine.address,
         "metadata": dict(machine.metadata),
         "room": encode_resources(machine.capacity),
+        **_present(hostname=machine.hostname, disk_full=machine.disk_full, kept=machine.kept),
     }
     return Change((), ((f"machines/{machine.id}", dump(fields)),), (), lease)
 
@@ -152,9 +173,14 @@ def put_unit(unit: Unit, revision: int | None = None) -> Change:
     unconditionally.
     """
     key = f"units/{unit.name}"
-    fields = {"text": unit.contents, "desired": unit.desired, "restarted": unit.restarted}
     guards = () if revision is None else (Guard(key, revision=revision),)
-    return Change(guards, ((key, dump(fields)),))
+    return Change(guards, ((key, encode_unit(unit)),))
+
+
+def encode_unit(unit: Unit) -> bytes:
+    """Encode a unit without its name."""
+    fields = {"text": unit.contents, "desired": unit.desired, "restarted": unit.restarted}
+    return dump(fields | _present(finished=unit.finished))
 
 
 @lru_cache(1024)
@@ -179,12 +205,15 @@ def decode_assignment(value: bytes) -> Assignment:
 
 def encode_resources(resources: Resources) -> dict[str, Any]:
     """Convert resources to JSON fields, omitting zero amounts."""
-    fields = {
-        "cpu": resources.cpu,
-        "memory": resources.memory,
-        "disk": resources.disk,
-        "ports": sorted(resources.ports),
-    }
+    return _present(
+        cpu=resources.cpu,
+        memory=resources.memory,
+        disk=resources.disk,
+        ports=sorted(resources.ports),
+    )
+
+
+def _present(**fields: object) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if value}
 
 
@@ -203,10 +232,26 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Mach
         {key: value for key, value in metadata.items() if value},
         decode_resources(fields.get("room", {})),
         overrides.get("cordoned", False),
+        fields.get("hostname", ""),
+        fields.get("disk_full", False),
+        tuple(fields.get("kept", ())),
     )
 
 
 def decode_state(machine: str, name: str, value: bytes) -> UnitState:
     fields = load(value)
-    used = decode_resources(fields.pop("used", {}))
-    return UnitState(name, machine, **fields, used=used)
+    used = fields.get("used", {})
+    details = used.get("details", {})
+    return UnitState(
+        name,
+        machine,
+        fields["hash"],
+        fields.get("load", ""),
+        fields.get("active", ""),
+        fields.get("sub", ""),
+        fields.get("since", 0.0),
+        decode_resources(used),
+        _OUTCOMES.get(details.get("outcome"), Outcome.NONE),
+        details.get("cause", ""),
+        details.get("restarts", 0),
+    )

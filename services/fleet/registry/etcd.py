@@ -1,4 +1,4 @@
-"""A `Store` that uses etcd's gRPC API through `services.etcd.client`, for tests and benchmarks."""
+"""A `Store` that uses etcd's gRPC API through `services.etcd.client`, for tests."""
 
 from __future__ import annotations
 

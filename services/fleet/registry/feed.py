@@ -102,11 +102,12 @@ def decode_unit(name: str, value: bytes) -> Unit:
     per_instance = "%" in text.partition("[X-Fleet]")[2] or _AFTER_INSTANCE.search(text) is not None
     requirements = _requirements(name, text) if per_instance else _shared_requirements(text)
     units.check_name(name)
-    return Unit(name, text, JobState(fields["desired"]), requirements, fields.get("restarted", 0.0))
+    desired, restarted = JobState(fields["desired"]), fields.get("restarted", 0.0)
+    return Unit(name, text, desired, requirements, restarted, fields.get("finished", False))
 
 
 def _requirements(name: str, text: str) -> Requirements:
-    return units.requirements(name, units.parse(text))
+    return units.stored_requirements(name, units.parse(text))
 
 
 @lru_cache(maxsize=4096)

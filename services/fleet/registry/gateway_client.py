@@ -1,7 +1,8 @@
 """A minimal client for etcd's v3 JSON gateway, without third-party dependencies.
 
-The client uses one member until a request fails, then fails over to the next. A mutating request is
-not retried if it may already have been applied.
+The client uses one member until it fails: it cannot be reached, has no leader, or cannot write. The
+client then switches to the first member that reports good health. A mutating request is not retried
+if it may already have been applied.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import json
 import socket
 import ssl
 from base64 import b64encode
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterable
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
@@ -27,10 +28,16 @@ _MAX_IDLE = 4
 """The maximum number of idle connections in the pool."""
 _KEEPALIVE = ((socket.TCP_KEEPIDLE, 10), (socket.TCP_KEEPINTVL, 3), (socket.TCP_KEEPCNT, 3))
 """TCP keepalive settings: probe after 10 idle seconds, then up to 3 times, 3 seconds apart."""
-_UNAVAILABLE, _UNAUTHENTICATED, _NOT_FOUND = 503, 401, 404
+_UNAUTHENTICATED, _NOT_FOUND, _NO_SPACE, _SERVER_ERROR, _UNAVAILABLE = 401, 404, 429, 500, 503
+_STATUS_BY_GRPC_CODE = {3: 400, 5: _NOT_FOUND, 7: 403, 16: _UNAUTHENTICATED}
+"""The HTTP statuses of the gRPC errors that are caused by the request and not by the member."""
+_NO_LEADER = "no leader"
+"""The error message with which a member rejects a request before it proposes anything."""
 _STALE_TOKEN = "revision of auth store is old"
 """etcd's error message for a JWT that was issued before users or roles changed."""
 _PORT = 2379
+_MAX_ATTEMPTS = 2
+_PROBE_DELAY_S = 0.3
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +56,8 @@ class EtcdConfig:
     keyfile: str = ""
     username: str = ""
     password: str = ""
+    discover_members: bool = True
+    """Whether to fail over to members that `servers` does not list; see `members`."""
 
 
 class ResponseError(StoreError):
@@ -57,6 +66,11 @@ class ResponseError(StoreError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(f"etcd: {message}")
         self.status = status
+
+    @property
+    def is_member_failure(self) -> bool:
+        """Whether another member may be able to serve the request."""
+        return self.status == _NO_SPACE or self.status >= _SERVER_ERROR
 
 
 _FAILURES = (OSError, ValueError)
@@ -68,14 +82,38 @@ class GatewayClient:
 
     def __init__(self, config: EtcdConfig) -> None:
         self._config = config
-        self._current = 0
+        self._servers = config.servers
+        self._url = config.servers[0]
+        self._failed = False
+        """Whether the member at `_url` has failed, so that the next request must choose another."""
+        self._choosing = asyncio.Lock()
         self._idle: list[AsyncConnection] = []
+        self._streams: set[asyncio.WriteTransport] = set()
         self._token = ""
 
     def close(self) -> None:
         """Close all idle connections."""
         while self._idle:
             self._idle.pop().close()
+
+    @property
+    def servers(self) -> tuple[str, ...]:
+        """The URLs of the configured members, followed by those of the discovered members."""
+        return self._servers
+
+    def set_discovered(self, urls: Iterable[str]) -> None:
+        """Replace the members that the client may use in addition to the configured ones."""
+        self._servers = tuple(dict.fromkeys((*self._config.servers, *urls)))
+
+    async def health(self, url: str) -> str:
+        """Return why the member at `url` is unhealthy, or an empty string if it is healthy."""
+        try:
+            _, response = await self._get(url, "/health", {})
+        except _FAILURES as error:
+            return _reason(error)
+        return (
+            "" if response.get("health") == "true" else str(response.get("reason") or "unhealthy")
+        )
 
     async def call(self, path: str, request: Json, *, mutating: bool = False) -> Json:
         """POST `request` to `/v3/PATH` and return the response. An expired token is renewed once.
@@ -92,9 +130,9 @@ class GatewayClient:
         return await self._call_with_failover(path, request, mutating)
 
     async def _call_with_failover(self, path: str, request: Json, mutating: bool) -> Json:
-        errors = []
-        for _ in self._config.servers:
-            sent, url = False, self._url
+        errors: dict[str, None] = {}
+        for _ in range(min(len(self._servers), _MAX_ATTEMPTS)):
+            sent, url = False, await self._member()
             try:
                 async with asyncio.timeout(self._config.request_timeout):
                     await self._authenticate()
@@ -102,75 +140,114 @@ class GatewayClient:
                     sent = True
                     return await self._round_trip(connection, path, request)
             except ResponseError as error:
-                if error.status != _UNAVAILABLE:
+                if not error.is_member_failure:
                     raise
-                errors.append(error.message)
+                sent = sent and _NO_LEADER not in error.message
+                errors[error.message] = None
             except _FAILURES as error:
-                errors.append(f"{url}: {_reason(error)}")
-            self._fail_over(url)
+                errors[f"{url}: {_reason(error)}"] = None
+            self._fail(url)
             if sent and mutating:
                 break
-        raise StoreError(errors[-1], "; ".join(errors[:-1]))
+        first, *others = errors
+        raise StoreError(first, "; ".join(others))
 
     async def stream(self, path: str, request: Json) -> AsyncGenerator[Json, None]:
-        """Yield the messages of a streaming call, such as a watch."""
-        url = self._url
+        """Yield the messages of a streaming call, such as a watch. It ends if its member fails."""
+        url, rest, transport = await self._member(), b"", None
         try:
             async with asyncio.timeout(self._config.request_timeout):
                 await self._authenticate()
-                connection = await self._connect()
+                reader, writer = await self._connect(url)
+                connection, transport = AsyncConnection(reader, writer), writer.transport
+                self._streams.add(transport)
                 response = await connection.send(self._encode(path, request), max_body_bytes=None)
-        except _FAILURES as error:
-            self._fail_over(url)
-            raise StoreError(f"{url}: {_reason(error)}") from error
-        rest = b""
-        try:
             async for data in connection.body():
                 *lines, rest = (rest + data).split(b"\n")
                 for line in filter(None, lines):
                     message = json.loads(line)
                     if "result" not in message:
-                        raise ResponseError(response.status, _message(message))
+                        raise _response_error(response.status, message)
                     yield message["result"]
             raise StoreError(f"{url} closed the connection")
+        except ResponseError as error:
+            if error.is_member_failure:
+                self._fail(url)
+            raise
         except _FAILURES as error:
+            if transport is None or transport in self._streams:
+                self._fail(url)
             raise StoreError(f"{url}: {_reason(error)}") from error
         finally:
-            connection.close()
+            if transport is not None:
+                self._streams.discard(transport)
+                transport.abort()
 
     async def read_v2(self, key: str) -> Json:
         """Read a key recursively through the v2 API.
 
         Return `{}` if the key or the API is absent.
         """
-        url = self._url
-        target, headers = f"/v2/keys{quote(key)}?recursive=true", {"Host": urlsplit(url).netloc}
+        url, headers = await self._member(), {}
         if self._config.username:
             credentials = f"{self._config.username}:{self._config.password}"
             headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
         try:
-            async with asyncio.timeout(self._config.request_timeout):
-                with closing(await self._connect()) as connection:
-                    status = (await connection.send(encode_request("GET", target, headers))).status
-                    if status == _NOT_FOUND:
-                        return {}
-                    response = json.loads(await connection.read_body())
+            status, response = await self._get(url, f"/v2/keys{quote(key)}?recursive=true", headers)
         except _FAILURES as error:
-            self._fail_over(url)
+            self._fail(url)
             raise StoreError(f"{url}: {_reason(error)}") from error
-        if "node" not in response:
+        if status != _NOT_FOUND and "node" not in response:
             raise StoreError(f"{url}: {response.get('message', status)}")
-        return dict(response["node"])
+        return dict(response.get("node", {}))
 
-    @property
-    def _url(self) -> str:
-        return self._config.servers[self._current]
+    async def _get(self, url: str, target: str, headers: dict[str, str]) -> tuple[int, Json]:
+        request = encode_request("GET", target, {"Host": urlsplit(url).netloc, **headers})
+        async with asyncio.timeout(self._config.request_timeout):
+            with closing(AsyncConnection(*await self._connect(url))) as connection:
+                status = (await connection.send(request)).status
+                body = b"" if status == _NOT_FOUND else await connection.read_body()
+        found = json.loads(body or b"{}")
+        return status, found if isinstance(found, dict) else {}
 
-    def _fail_over(self, failed: str) -> None:
-        """Switch to the next member, unless a concurrent request has already done so."""
-        if failed == self._url:
-            self.close()
-            self._current = (self._current + 1) % len(self._config.servers)
+    def _fail(self, url: str) -> None:
+        """Give up a member, unless a concurrent request has already done so."""
+        if url == self._url and len(self._servers) > 1:
+            self._failed = True
+
+    async def _member(self) -> str:
+        """Return the URL of the member to use. After a failure, choose one first."""
+        async with self._choosing:
+            if self._failed:
+                chosen, self._failed = await self._choose(), False
+                if chosen != self._url:
+                    self._url = chosen
+                    self.close()
+                    while self._streams:  # A member that hangs would leave its watches silent.
+                        self._streams.pop().abort()
+        return self._url
+
+    async def _choose(self) -> str:
+        """Return the first member that reports good health, or else the next one in the list.
+
+        The member that has just failed is asked last, because it may still look healthy.
+        """
+
+        async def probe(url: str) -> str:
+            await asyncio.sleep(_PROBE_DELAY_S if url == self._url else 0)
+            return "" if await self.health(url) else url
+
+        servers = self._servers
+        probes = [asyncio.create_task(probe(url)) for url in servers]
+        try:
+            for result in asyncio.as_completed(probes):
+                if url := await result:
+                    return url
+        finally:
+            for task in probes:
+                task.cancel()
+        position = servers.index(self._url) if self._url in servers else -1
+        return servers[(position + 1) % len(servers)]
 
     async def _authenticate(self) -> None:
         if self._config.username and not self._token:
@@ -181,18 +258,18 @@ class GatewayClient:
             self._token = response["token"]
 
     async def _round_trip(self, connection: AsyncConnection, path: str, request: Json) -> Json:
-        complete = False
+        complete, url = False, self._url
         try:
             status = (await connection.send(self._encode(path, request))).status
             response = json.loads(await connection.read_body())
             complete = True
         finally:
-            if complete and len(self._idle) < _MAX_IDLE:
+            if complete and url == self._url and len(self._idle) < _MAX_IDLE:
                 self._idle.append(connection)
             else:
                 connection.close()
         if status != 200 or "error" in response:  # Streaming calls report errors with status 200.
-            raise ResponseError(status, _message(response))
+            raise _response_error(status, response)
         return dict(response)
 
     async def _connection(self) -> AsyncConnection:
@@ -201,10 +278,10 @@ class GatewayClient:
             if connection.usable:
                 return connection
             connection.close()
-        return await self._connect()
+        return AsyncConnection(*await self._connect(self._url))
 
-    async def _connect(self) -> AsyncConnection:
-        url = urlsplit(self._url)
+    async def _connect(self, server: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        url = urlsplit(server)
         context = self._context() if url.scheme == "https" else None
         reader, writer = await asyncio.open_connection(
             url.hostname, url.port or _PORT, ssl=context, limit=1 << 20
@@ -213,7 +290,7 @@ class GatewayClient:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in _KEEPALIVE:
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
-        return AsyncConnection(reader, writer)
+        return reader, writer
 
     def _context(self) -> ssl.SSLContext:
         config = self._config
@@ -234,10 +311,13 @@ class GatewayClient:
         return encode_request("POST", f"/v3/{path}", headers, body)
 
 
-def _message(response: Json) -> str:
+def _response_error(status: int, response: Json) -> ResponseError:
     error = response.get("error", response)
     found = error.get("message") if isinstance(error, dict) else response.get("message") or error
-    return str(found or "no reason given")
+    if status == 200:
+        code = error.get("grpc_code", error.get("code")) if isinstance(error, dict) else None
+        status = _STATUS_BY_GRPC_CODE.get(code or 0, _UNAVAILABLE)
+    return ResponseError(status, str(found or "no reason given"))
 
 
 def _reason(error: BaseException) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from services.fleet.engine.events import AssignmentsObserved, MachineSet
@@ -66,6 +66,11 @@ class Registry:
         items, _ = await self.store.read("units/")
         return tuple(unit for unit, _ in decode_units(items))
 
+    async def unit(self, name: str) -> Unit | None:
+        """Return a unit, or None if it does not exist."""
+        stored = await self._unit(name)
+        return stored[0] if stored else None
+
     async def put(self, unit: Unit) -> None:
         """Create or overwrite a unit."""
         await self._commit(changes.put_unit(unit))
@@ -75,27 +80,57 @@ class Registry:
 
         Pass a recently read value as `known` to save a read.
         """
-        return await self._change(name, known, desired=desired)
+
+        def change(unit: Unit) -> Unit:
+            same = unit.desired is desired
+            return unit if same else replace(unit, desired=desired, finished=False)
+
+        return await self._change(name, known, change)
 
     async def restart(self, name: str, before: float) -> bool:
         """Request a restart of each copy that was started before the Unix time `before`.
 
         Return False if the unit does not exist.
         """
-        return await self._change(name, None, restarted=before)
+        return await self._change(
+            name, None, lambda unit: replace(unit, restarted=before, finished=False)
+        )
+
+    async def stop(self, name: str, request: float) -> bool:
+        """Request that a unit is only loaded, and is stopped even if fleet did not start it.
+
+        `request` must be later than the unit's `restarted`. Return False if it does not exist.
+        """
+        return await self._change(
+            name,
+            None,
+            lambda unit: replace(unit, desired=JobState.LOADED, restarted=request, finished=False),
+        )
+
+    async def finish(self, state: UnitState) -> None:
+        """Record that a `RunOnce=` unit has ended, unless it has been changed or restarted."""
+
+        def change(unit: Unit) -> Unit:
+            launched = unit.desired is JobState.LAUNCHED
+            same_run = launched and unit.hash == state.hash and unit.restarted <= state.since
+            return replace(unit, finished=True) if same_run else unit
+
+        await self._change(state.name, None, change)
 
     async def destroy(self, name: str) -> bool:
         """Delete a unit, which makes the engine stop it. Return False if it does not exist."""
         key = f"units/{name}"
         return await self._commit(Change((Guard(key, exists=True),), (), (key,)))
 
-    async def _change(self, name: str, known: Stored | None, **fields: object) -> bool:
+    async def _change(
+        self, name: str, known: Stored | None, change: Callable[[Unit], Unit]
+    ) -> bool:
         for _ in range(MAX_ATTEMPTS):
             known = known or await self._unit(name)
             if known is None:
                 return False
             unit, revision = known
-            changed = replace(unit, **fields)  # type: ignore[arg-type]
+            changed = change(unit)
             if changed == unit or await self._commit(changes.put_unit(changed, revision)):
                 return True
             known = None
@@ -164,7 +199,8 @@ class Registry:
         for item in items:
             _, machine, name = item.key.split("/", 2)
             found.append(changes.decode_state(machine, name, item.value or b""))
-        return tuple(found)
+        # Version 1 of fleetd publishes a state before it has read systemd's fields.
+        return tuple(state for state in found if state.load)
 
     # Decisions
 

@@ -44,6 +44,7 @@ class Machine:
         self._boot_count = 0
         self._local: dict[str, UnitState] = {}
         self._files: dict[str, Unit] = {}
+        self._stop_requests: dict[str, float] = {}
         self._expires = 0.0
         self.agent: _Agent | None = None
         world.watchers.append(self._on_changes)
@@ -113,7 +114,9 @@ class Machine:
     def local(self) -> dict[str, LocalUnit]:
         """The units loaded in the fake systemd."""
         return {
-            name: LocalUnit(state, self._files[name].requirements.cut_off)
+            name: LocalUnit(
+                state, self._files[name].requirements.cut_off, self._stop_requests[name]
+            )
             for name, state in self._local.items()
         }
 
@@ -126,10 +129,11 @@ class Machine:
         """Record a later expiry time for the lease."""
         self._expires = max(self._expires, expires)
 
-    def load(self, unit: Unit) -> None:
+    def load(self, unit: Unit, stop_request: float) -> None:
         """Load a unit without starting it."""
         state = UnitState(unit.name, self.id, unit.hash, "loaded", "inactive", "dead")
         self._local[unit.name], self._files[unit.name] = state, unit
+        self._stop_requests[unit.name] = stop_request
 
     def start(self, name: str, done: Callable[[], None]) -> None:
         """Start or restart a unit, and call `done` when the job finishes."""
@@ -288,8 +292,8 @@ class _Agent:
             self._run_steps(name, rest)
 
         match step:
-            case Load(unit):
-                self._machine.load(unit)
+            case Load(unit, stop_request):
+                self._machine.load(unit, stop_request)
                 next_step()
             case Start():
                 self._machine.start(name, next_step)

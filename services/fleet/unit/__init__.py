@@ -5,20 +5,19 @@
     unit("web@1.service", text)  # a validated Unit, ready for the registry
 
 `text` has the parser and serializer, and `names` validates unit names. `fleet_section` interprets
-`[X-Fleet]`, using the value parsers in `quantities`.
+`[X-Fleet]`, using the value parsers in `quantities`. `service` interprets systemd's settings.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
 
-from services.fleet.model import JobState, Option, Requirements, Unit
-from services.fleet.unit import fleet_section
+from services.fleet.model import CutOff, JobState, Option, Requirements, Unit
+from services.fleet.unit import fleet_section, service
 from services.fleet.unit.errors import UnitError as UnitError
 from services.fleet.unit.fleet_section import OptionError
-from services.fleet.unit.fleet_section import lint as lint
 from services.fleet.unit.names import Name as Name
 from services.fleet.unit.names import check_name as check_name
 from services.fleet.unit.names import from_argument as from_argument
@@ -34,6 +33,26 @@ _MAX_CACHED_CHARS = 1 << 14
 def requirements(name: str, options: Sequence[Option]) -> Requirements:
     """Return the scheduling requirements in `options`. Raises UnitError."""
     return fleet_section.requirements(check_name(name), options)
+
+
+def stored_requirements(name: str, options: Sequence[Option]) -> Requirements:
+    """Return the requirements of a unit that an older version may have accepted."""
+    try:
+        return requirements(name, options)
+    except OptionError:
+        return requirements(name, fleet_section.without_run_once(options))
+
+
+def lint(options: Sequence[Option]) -> Iterator[str]:
+    """Yield a warning for each setting that has no effect, or that defeats another."""
+    yield from fleet_section.lint(options)
+    with suppress(UnitError):
+        exclusive = requirements("any@.service", options).cut_off is not CutOff.KEEP
+        if exclusive and service.sets_restart_policy(options):
+            yield (
+                "with --restart, Docker Engine starts the container after a reboot even if the unit"
+                " runs elsewhere: use Restart= instead"
+            )
 
 
 def wants(unit: Unit) -> tuple[str, ...]:
@@ -54,12 +73,18 @@ def links(name: str, text: str) -> tuple[str, ...]:
     return tuple(paths)
 
 
-def unit(name: str, text: str, desired: JobState = JobState.INACTIVE) -> Unit:
-    """Parse and validate a unit file. Raises UnitError if the name or the contents are invalid."""
+def unit(
+    name: str, text: str, desired: JobState = JobState.INACTIVE, *, source: bool = False
+) -> Unit:
+    """Parse and validate a unit file. Raises UnitError if the name or the contents are invalid.
+
+    Set `source` for a user's file, whose comments and long lines are read as systemd reads them.
+    """
     parts = check_name(name)
-    lines, normalized = (
-        _parse_cached(text) if len(text) <= _MAX_CACHED_CHARS else _parse_cached.__wrapped__(text)
-    )
+    if len(text) <= _MAX_CACHED_CHARS:
+        lines, normalized = _parse_cached(text, source)
+    else:
+        lines, normalized = _parse_cached.__wrapped__(text, source)
     options = tuple(option for _, option in lines)
     if not options:
         raise UnitError("the unit has no options", "add a section with NAME=VALUE lines")
@@ -77,10 +102,10 @@ def unit(name: str, text: str, desired: JobState = JobState.INACTIVE) -> Unit:
 
 
 @lru_cache(1024)
-def _parse_cached(text: str) -> tuple[tuple[tuple[int, Option], ...], str]:
+def _parse_cached(text: str, source: bool) -> tuple[tuple[tuple[int, Option], ...], str]:
     """Return the options with their line numbers, and the normalized unit file.
 
     The result is cached because thousands of instances can share one unit file.
     """
-    lines = tuple(scan(text))
+    lines = tuple(scan(text, source))
     return lines, dump(option for _, option in lines)

@@ -14,9 +14,10 @@ from fnmatch import fnmatchcase
 from typing import TypeVar
 
 from services.fleet.model import Affinity, CutOff, Option, Requirements, Resources
-from services.fleet.unit import quantities
+from services.fleet.unit import quantities, service
 from services.fleet.unit.errors import UnitError
 from services.fleet.unit.names import Name
+from services.fleet.unit.text import joined
 
 SECTION = "X-Fleet"
 
@@ -35,7 +36,7 @@ If a unit uses several, their values are read in this order.
 KEYS = (
     "MachineID", "MachineOf", "MachineMetadata", "Conflicts", "Global", "Replaces",
     "CPU", "Memory", "Disk", "Ports", "Spread", "Pack", "Prefer", "Avoid",
-    "CutOff", "SingleWriter",
+    "CutOff", "SingleWriter", "RunOnce",
 )  # fmt: skip
 _KNOWN = {
     spelling.lower(): (key, rank)
@@ -45,7 +46,7 @@ _KNOWN = {
 """Maps each lowercase spelling to its canonical key and its position in `_SPELLINGS`."""
 _INCOMPATIBLE = (
     ("MachineID", ("MachineOf", "Conflicts", "Global", "Replaces")),
-    ("Global", ("MachineOf", "Replaces")),
+    ("Global", ("MachineOf", "Replaces", "RunOnce")),
     ("Conflicts", ("Replaces",)),
     ("Spread", ("Pack", "Global")),
 )
@@ -81,7 +82,7 @@ class _Section:
             key, rank = _KNOWN.get(option.name.lower(), ("", 0))
             if not key:
                 continue
-            values = [(rank, option, name.expand(value)) for value in _values(option.value)]
+            values = [(rank, option, name.expand(value)) for value in _values(joined(option.value))]
             self._by_key.setdefault(key, []).extend(values)
         for key in _SPELLINGS.keys() & self._by_key.keys():
             self._by_key[key].sort(key=lambda row: row[0])
@@ -124,7 +125,7 @@ def dependencies(
     found: dict[str, None] = {}
     for option in options:
         if option.name == key and option.section == section and not name.is_template:
-            words = name.expand(option.value).replace("\\\n", " ").split()
+            words = name.expand(joined(option.value)).split()
             found = {**found, **dict.fromkeys(words)} if words else {}
     return tuple(found)
 
@@ -136,8 +137,9 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         UnitError: a value is invalid, or two options contradict each other.
     """
     section, after = _Section(name, options), dependencies(name, options, "After")
+    is_job = service.is_job(options)
     if not section.used:
-        return Requirements(after=after) if after else _NO_REQUIREMENTS
+        return Requirements(after=after, run_once=is_job) if after or is_job else _NO_REQUIREMENTS
     _check_compatible(section)
     metadata: dict[str, set[str]] = {}
     for value in section.all("MachineMetadata"):
@@ -161,7 +163,13 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         pack=section.last("Pack", quantities.boolean, False),
         cut_off=_cut_off(section),
         after=after,
+        run_once=not _is_global(section) and section.last("RunOnce", quantities.boolean, is_job),
     )
+
+
+def without_run_once(options: Iterable[Option]) -> list[Option]:
+    """Return the options without `RunOnce=`, which version 1 of fleetd stored unchecked."""
+    return [o for o in options if not (_is_fleet_option(o) and o.name.lower() == "runonce")]
 
 
 def lint(options: Iterable[Option]) -> Iterator[str]:

@@ -3,6 +3,10 @@
 A unit's hash is the SHA-1 of its normalized form. That form has no comments, merges repeated
 sections, and has blank lines only between sections. Values keep their line continuations, but lose
 leading and trailing whitespace.
+
+systemd reads comments differently from fleet 1.0, and it allows longer lines. A user's file is
+therefore read with `source=True`, which follows systemd and yields options that every version of
+fleet parses alike.
 """
 
 from __future__ import annotations
@@ -25,6 +29,8 @@ _WHITESPACE = (
 )
 """Unicode whitespace. A plain `str.strip()` would also remove some control characters."""
 _SECTION = re.compile(r"\[([^\]]*)\](.*)", re.DOTALL)
+_FOLDABLE = re.compile(r"(?<=[^\s\\]) (?=[^\s#;])")
+_FOLD_AFTER = 100
 
 
 def parse(text: str) -> tuple[Option, ...]:
@@ -41,14 +47,21 @@ def dump(options: Iterable[Option]) -> str:
     return "\n".join("".join(lines) for lines in sections.values())
 
 
-def scan(text: str) -> Iterator[tuple[int, Option]]:
+def joined(value: str) -> str:
+    """Return a value as systemd sees it: on one line, and without comment lines."""
+    first, *others = value.split("\n")
+    lines = (first, *(line for line in others if not _is_comment(line)))
+    return " ".join(line.removesuffix("\\") for line in lines).strip() if others else value
+
+
+def scan(text: str, source: bool = False) -> Iterator[tuple[int, Option]]:
     """Yield each option with the number of its first line. Raises UnitError."""
     if len(text.encode("utf-8", "surrogatepass")) > MAX_FILE_BYTES:
         raise UnitError(
             f"the unit file is larger than {MAX_FILE_BYTES >> 20} MiB",
             "move data to separate files",
         )
-    lines = _Lines(textfile.normalize(text))
+    lines = _Lines(textfile.normalize(text), source)
     section = None
     while (line := lines.next()) is not None:
         line = line.lstrip(_WHITESPACE)
@@ -91,6 +104,26 @@ def _section(line: str, number: int) -> str:
     return match[1]
 
 
+def _is_comment(line: str) -> bool:
+    return line.lstrip(_WHITESPACE).startswith(("#", ";"))
+
+
+def _fits(line: str) -> bool:
+    return (
+        len(line) <= MAX_LINE_BYTES // 4 or len(line.encode("utf-8", "replace")) <= MAX_LINE_BYTES
+    )
+
+
+def _fold(line: str) -> Iterator[str]:
+    """Split a long line at spaces. systemd turns each added line continuation back into a space."""
+    start = 0
+    for space in () if _fits(line) else _FOLDABLE.finditer(line, line.find("=") + 2):
+        if space.start() - start > _FOLD_AFTER:
+            yield f"{line[start : space.start()]}\\"
+            start = space.end()
+    yield line[start:]
+
+
 def _excerpt(text: str) -> str:
     text = text.strip(_WHITESPACE)
     return repr(text if len(text) <= 40 else f"{text[:40]}…")
@@ -99,8 +132,9 @@ def _excerpt(text: str) -> str:
 class _Lines:
     """A line reader that handles backslash continuations. `number` is the current line number."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, source: bool) -> None:
         self._lines = text.removesuffix("\n").split("\n")
+        self._source = source
         self.number = 0
 
     def next(self) -> str | None:
@@ -109,20 +143,20 @@ class _Lines:
             return None
         line = self._lines[self.number]
         self.number += 1
-        if (
-            len(line) > MAX_LINE_BYTES // 4
-            and len(line.encode("utf-8", "replace")) > MAX_LINE_BYTES
-        ):
+        if self._source and _is_comment(line):
+            return line if _fits(line) else "#"
+        parts = list(_fold(line)) if self._source else [line]
+        if not all(map(_fits, parts)):
             raise UnitError(
                 f"line too long (max {MAX_LINE_BYTES + 1} bytes)",
-                "split the line with a trailing \\",
+                "split the line with a trailing \\, or move the long word to a file",
                 self.number,
             )
-        return line
+        return "\n".join(parts)
 
     def skip_comment(self, line: str | None) -> None:
-        """Skip the continuation lines of the comment that starts with `line`."""
-        while line is not None and line.removesuffix(" ").endswith("\\"):
+        """Skip the continuation lines of a comment. For systemd, a comment has none."""
+        while not self._source and line is not None and line.removesuffix(" ").endswith("\\"):
             line = self.next()
 
     def value(self, line: str | None) -> str:
@@ -134,5 +168,8 @@ class _Lines:
                 return value.strip(_WHITESPACE)
             value += "\n"
             line = self.next()
+            # A comment that ends in a backslash stays, because it is part of fleet 1.0's hash.
+            while self._source and line and _is_comment(line) and not line.endswith("\\"):
+                line = self.next()
         ended = "\n" if value.endswith("\n") else ""
         return value.strip(_WHITESPACE) + ended

@@ -4,7 +4,8 @@ from hashlib import sha1
 
 import pytest
 
-from services.fleet.unit import UnitError, dump, parse
+from services.fleet.unit import UnitError, dump, parse, unit
+from services.fleet.unit.text import joined
 
 HELLO = """\
 [Unit]
@@ -74,3 +75,24 @@ def test_invalid_unit_files_are_rejected(text, line, message):
     assert caught.value.line == line
     assert message in caught.value.message and caught.value.hint
     assert caught.value.render().startswith(f"line {line}: " if line else "the unit file")
+
+
+SOURCES = {
+    "a comment does not continue": ("#a=1 \\\nb=2\n", "b=2\n"),
+    "comment in a command": ("a=1 \\\n  # c\n; d\n  2\nb=3\n", "a=1 \\\n  2\nb=3\n"),
+    "commented argument keeps its hash": ("a=1 \\\n# c \\\n  2\n", "a=1 \\\n# c \\\n  2\n"),
+    "comment before a blank line": ("a=1 \\\n# c\n\nb=2\n", "a=1 \\\n\nb=2\n"),
+    "long comment": (f"#{'x' * 3000}\na=1\n", "a=1\n"),
+}
+
+
+@pytest.mark.parametrize(("text", "stored"), SOURCES.values(), ids=SOURCES)
+def test_a_users_file_is_read_as_systemd_reads_it(text, stored):
+    contents = unit("a.service", f"[A]\n{text}", source=True).contents
+    assert contents == dump(parse(contents)) == f"[A]\n{stored}"
+
+
+def test_long_line_is_folded_without_changing_its_meaning():
+    command = "/bin/echo" + " word  'two words' #x a\\ b" * 200
+    (option,) = parse(unit("a.service", f"[A]\na={command}\n", source=True).contents)
+    assert joined(option.value) == command

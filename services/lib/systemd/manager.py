@@ -32,6 +32,7 @@ _CHANGES = (
     f"type='signal',interface='{_PROPERTIES}',member='PropertiesChanged',"
     f"path_namespace='{_PATH}/unit',arg0='{_NAME}.Unit'"
 )
+_JOBS = f"type='signal',interface='{_NAME}.Manager',member='JobRemoved',path='{_PATH}'"
 _IN_FLIGHT = 32
 """The limit for concurrent calls. The bus allows 128 pending replies per connection."""
 _SIGKILL = 9
@@ -42,7 +43,7 @@ class SystemdError(StrakeError):
 
     def __init__(self, name: str, message: str) -> None:
         super().__init__(f"systemd: {message}")
-        self.name = name
+        self.name, self.reason = name, message
 
 
 class BusError(StrakeError):
@@ -61,13 +62,33 @@ class UnitStatus:
     sub: str
 
 
+@dataclass(frozen=True, slots=True)
+class UnitChanged:
+    """A signal that a unit's properties have changed. systemd sends one for every transition."""
+
+    name: str
+    properties: Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class JobEnded:
+    """A signal that a unit's job has ended, with a result such as `done` or `dependency`."""
+
+    name: str
+    job: str
+    result: str
+
+
+Signal = UnitChanged | JobEnded
+
+
 class Systemd:
     """A client for the systemd manager. Its methods raise SystemdError and BusError."""
 
     def __init__(self, connection: DBusConnection) -> None:
         self._connection = connection
         self._replies: dict[int, asyncio.Future[Message | None]] = {}
-        self._watchers: list[Callable[[str], None]] = []
+        self._watchers: list[Callable[[Signal], None]] = []
         self._receiver = asyncio.create_task(self._receive())
         self._in_flight = asyncio.Semaphore(_IN_FLIGHT)
         self._reloading = asyncio.Lock()
@@ -91,13 +112,13 @@ class Systemd:
         (rows,) = await self._call("ListUnitsByNames", "as", [name])
         return any(job_type == "stop" for *_, job_type, _ in rows)
 
-    async def start(self, name: str) -> None:
-        """Queue a start job for a unit, without waiting for it to finish."""
-        await self._call("StartUnit", "ss", name, "replace")
+    async def start(self, name: str) -> str:
+        """Queue a start job for a unit, and return the job's path without waiting for it."""
+        return str((await self._call("StartUnit", "ss", name, "replace"))[0])
 
-    async def restart(self, name: str) -> None:
-        """Queue a restart job for a unit. A stopped unit is started."""
-        await self._call("RestartUnit", "ss", name, "replace")
+    async def restart(self, name: str) -> str:
+        """Queue a restart job for a unit, and return the job's path. A stopped unit is started."""
+        return str((await self._call("RestartUnit", "ss", name, "replace"))[0])
 
     async def stop(self, name: str) -> None:
         """Queue a stop job for a unit, without waiting for it to finish."""
@@ -111,15 +132,23 @@ class Systemd:
         """Reset a unit's failed state, so that systemd can unload the unit."""
         await self._call("ResetFailedUnit", "s", name)
 
-    async def needs_reload(self, name: str) -> bool:
-        """Return whether a loaded unit's files have changed on disk since systemd read them."""
+    async def is_loaded(self, name: str) -> bool:
+        """Return whether systemd has a unit in memory. Unlike other methods, this loads nothing."""
         try:
-            (path,) = await self._call("GetUnit", "s", name)
+            await self._call("GetUnit", "s", name)
         except SystemdError:
             return False
-        unit = DBusAddress(path, _NAME, _PROPERTIES)
-        ((_, stale),) = await self._call("Get", "ss", f"{_NAME}.Unit", "NeedDaemonReload", to=unit)
-        return bool(stale)
+        return True
+
+    async def get(self, name: str, key: str, interface: str = "Unit") -> Any:
+        """Return a property of a unit from an interface such as `Unit` or `Service`."""
+        unit = DBusAddress(unit_path(name), _NAME, _PROPERTIES)
+        ((_, value),) = await self._call("Get", "ss", f"{_NAME}.{interface}", key, to=unit)
+        return value
+
+    async def needs_reload(self, name: str) -> bool:
+        """Return whether a loaded unit's files have changed on disk since systemd read them."""
+        return await self.is_loaded(name) and bool(await self.get(name, "NeedDaemonReload"))
 
     async def reload(self) -> None:
         """Run a daemon-reload. Calls that arrive during a reload share the next reload."""
@@ -130,16 +159,19 @@ class Systemd:
                 await self._call("Reload")
                 self._reloads_done = covered
 
-    async def watch(self, changed: Callable[[str], None]) -> None:
-        """Call `changed` with the name of each unit that changes, until this task is cancelled.
+    async def watch(
+        self, changed: Callable[[Signal], None], subscribed: Callable[[], None]
+    ) -> None:
+        """Call `changed` with each signal, in order, until this task is cancelled.
 
-        `changed` is also called with an empty name once the subscription is active.
+        `subscribed` is called once no further signal can be missed.
         """
         self._watchers.append(changed)
         try:
-            await self._call("AddMatch", "s", _CHANGES, to=_BUS)
+            for rule in (_CHANGES, _JOBS):
+                await self._call("AddMatch", "s", rule, to=_BUS)
             await self._call("Subscribe")
-            changed("")
+            subscribed()
             await asyncio.shield(self._receiver)
             raise BusError
         finally:
@@ -196,9 +228,27 @@ class Systemd:
         reply = self._replies.get(fields.get(HeaderFields.reply_serial))
         if reply is not None and not reply.done():
             reply.set_result(message)
-        elif fields.get(HeaderFields.member) == "PropertiesChanged":
+        elif signal := _signal(message):
             for changed in self._watchers:
-                changed(unit_name_from_path(fields[HeaderFields.path]))
+                changed(signal)
+
+
+def _signal(message: Message) -> Signal | None:
+    fields = message.header.fields
+    member = fields.get(HeaderFields.member)
+    if member == "PropertiesChanged":
+        properties = {key: value for key, (_, value) in message.body[1].items()}
+        return UnitChanged(unit_name_from_path(fields[HeaderFields.path]), properties)
+    if member == "JobRemoved":
+        _, job, name, result = message.body
+        return JobEnded(name, job, result)
+    return None
+
+
+def unit_path(name: str) -> str:
+    """Return the D-Bus object path of a unit."""
+    escaped = re.sub(r"^[0-9]|[^A-Za-z0-9]", lambda match: f"_{ord(match[0]):02x}", name)
+    return f"{_PATH}/unit/{escaped}"
 
 
 def unit_name_from_path(path: str) -> str:

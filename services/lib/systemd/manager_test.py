@@ -9,11 +9,21 @@ from contextlib import asynccontextmanager
 import pytest
 from jeepney import DBusAddress, HeaderFields, Parser, new_error, new_method_return, new_signal
 
-from services.lib.systemd.manager import BusError, SystemdError, connected
+from services.lib.systemd.manager import (
+    BusError,
+    JobEnded,
+    SystemdError,
+    UnitChanged,
+    connected,
+    unit_name_from_path,
+    unit_path,
+)
 
 UNIT = DBusAddress(
     "/org/freedesktop/systemd1/unit/web_401_2eservice", interface="org.freedesktop.DBus.Properties"
 )
+CHANGE = ("org.freedesktop.systemd1.Unit", {"SubState": ("s", "dead")}, [])
+JOB = (7, "/job/7", "web@1.service", "dependency")
 
 
 async def serve(reader, writer):
@@ -29,7 +39,8 @@ async def serve(reader, writer):
                 case "StopUnit":
                     replies = [new_error(call, "systemd1.NoSuchUnit", "s", ("not loaded",))]
                 case "Subscribe":
-                    replies.append(new_signal(UNIT, "PropertiesChanged"))
+                    replies.append(new_signal(UNIT, "PropertiesChanged", "sa{sv}as", CHANGE))
+                    replies.append(new_signal(UNIT, "JobRemoved", "uoss", JOB))
                 case "Reload":
                     writer.close()
                     return
@@ -73,8 +84,9 @@ def test_watch_reports_changes_until_the_connection_is_lost(bus):
     async def run():
         async with bus() as systemd:
             changes = asyncio.Queue()
-            watching = asyncio.create_task(systemd.watch(changes.put_nowait))
-            assert {await changes.get(), await changes.get()} == {"", "web@1.service"}
+            watching = asyncio.create_task(systemd.watch(changes.put_nowait, lambda: None))
+            assert await changes.get() == UnitChanged("web@1.service", {"SubState": "dead"})
+            assert await changes.get() == JobEnded("web@1.service", "/job/7", "dependency")
             for ending in (systemd.reload(), watching, systemd.start("a.service")):
                 with pytest.raises(BusError, match="lost the connection"):
                     await ending
@@ -86,3 +98,9 @@ def test_watch_reports_changes_until_the_connection_is_lost(bus):
 def test_no_bus():
     with pytest.raises(BusError, match="cannot connect"):
         asyncio.run(connected().__aenter__())
+
+
+@pytest.mark.parametrize("name", ["web@1.service", "1st.timer", "mnt-a\\x2db.mount"])
+def test_unit_path_round_trip(name):
+    assert unit_path(name).replace("/", "").isidentifier()
+    assert unit_name_from_path(unit_path(name)) == name

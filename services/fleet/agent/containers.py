@@ -1,0 +1,195 @@
+"""Finding and ending the containers of a unit.
+
+podman and Docker Engine run a container outside the cgroup of the unit that started it, so systemd
+cannot end it. fleet therefore sets `PODMAN_SYSTEMD_UNIT` in every service. podman copies that
+variable to a label of each new container, and so does the image's `docker` command. A unit's
+containers are those with its label, and those that its `ExecStart=` starts by name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import pwd
+import signal
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.fleet import unit as units
+from services.fleet.model import CutOff, Option, Unit
+from services.fleet.registry.coalescer import Coalescer
+from services.fleet.unit import service
+from services.lib.errors import StrakeError
+
+LABEL = "PODMAN_SYSTEMD_UNIT"
+_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_LIST_TIMEOUT_S, _STOP_TIMEOUT_S = 60.0, 600.0
+_PODMAN_ALIVE = ("running", "paused", "stopping")
+_STOP_POST = (
+    f"ExecStopPost=-+/usr/bin/env -i PATH={_PATH} /bin/sh -c '[ ! -e {{marker}} ] ||"
+    f' {{engine}} ps --quiet --filter "label={LABEL}=$$0" | xargs -r {{engine}} stop\' %n\n'
+)
+
+
+class ContainerError(StrakeError):
+    """A container engine failed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Engine:
+    """A container engine: `podman` or `docker`, and the user who owns its containers."""
+
+    program: str
+    uid: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """A container that has processes, or is about to be restarted. `unit` is its label."""
+
+    engine: Engine
+    id: str
+    name: str
+    unit: str
+    pid: int
+
+
+def drop_in(unit: Unit, options: Sequence[Option]) -> str:
+    """Return the drop-in that labels a service's containers, or "" for other types of units.
+
+    A unit that must not run twice also ends its containers whenever it stops. Otherwise `Restart=`
+    would start a second container after the first one's client has died.
+    """
+    if not unit.name.endswith(".service"):
+        return ""
+    text = f"[Service]\nEnvironment={LABEL}=%n\n"
+    attached = not (service.is_oneshot(options) or service.detaches_container(options))
+    if attached and unit.requirements.cut_off is not CutOff.KEEP:
+        text += _STOP_POST.format(engine="podman", marker="/run/crun")
+        text += _STOP_POST.format(engine="docker", marker="/run/docker.pid")
+    return text
+
+
+class Containers:
+    """The containers on this machine. Methods raise ContainerError."""
+
+    def __init__(self, run: Path = Path("/run"), path: str = _PATH) -> None:
+        self._run, self._path = run, path
+        self._list = Coalescer(self._list_for_all)
+        self._known: Sequence[Container] = ()
+
+    async def of(self, unit: Unit) -> list[Container]:
+        """Return a unit's containers."""
+        return _owned(unit, await self._list(None))
+
+    async def stop(self, unit: Unit, *flags: str) -> None:
+        """Stop a unit's containers, each within its own stop timeout, and verify the result."""
+        found = await self.of(unit)
+        failure = ""
+        for engine in {container.engine for container in found}:
+            ids = [container.id for container in found if container.engine == engine]
+            try:
+                await self._call(engine, _STOP_TIMEOUT_S, "stop", *flags, *ids)
+            except ContainerError as error:  # A container may have ended in the meantime.
+                failure = f": {error.message}"
+        if found and (left := await self.of(unit)):
+            raise ContainerError(f"container {left[0].name} is still running{failure}")
+
+    def kill(self, unit: Unit) -> None:
+        """Kill the known containers of a unit now, without waiting for a container engine."""
+        pids = set(_monitored_processes(unit.name))
+        for container in _owned(unit, self._known):
+            with suppress(OSError):  # The cgroup shows that the PID has not been reused.
+                if container.id in Path(f"/proc/{container.pid}/cgroup").read_text():
+                    pids.add(container.pid)
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+    def _engines(self) -> Iterator[Engine]:
+        """Yield the engines that may have running containers. This starts none of them."""
+        if any(self._run.glob("crun/*")) or any(self._run.glob("runc/*")):
+            yield Engine("podman")
+        for uid in {int(path.parent.parent.name) for path in self._run.glob("user/[1-9]*/crun/*")}:
+            yield Engine("podman", uid)
+        if (self._run / "docker.pid").exists():
+            yield Engine("docker")
+
+    async def _list_for_all(self, requests: Sequence[None]) -> Sequence[Sequence[Container]]:
+        found = await asyncio.gather(*map(self._list_engine, self._engines()))
+        self._known = [container for containers in found for container in containers]
+        return [self._known] * len(requests)
+
+    async def _list_engine(self, engine: Engine) -> list[Container]:
+        try:
+            if engine.program == "podman":
+                rows = await self._call(engine, _LIST_TIMEOUT_S, "ps", "--all", "--format=json")
+                return [
+                    Container(engine, row["Id"], row["Names"][0], _label(row), row["Pid"])
+                    for row in json.loads(rows)
+                    if row["State"] in _PODMAN_ALIVE
+                ]
+            ids = (await self._call(engine, _LIST_TIMEOUT_S, "ps", "--quiet")).split()
+            if not ids:
+                return []
+            # `inspect` fails if one container has gone, but it still prints the others.
+            rows = await self._call(engine, _LIST_TIMEOUT_S, "inspect", *ids, check=False)
+            return [
+                Container(engine, r["Id"], r["Name"][1:], _label(r["Config"]), r["State"]["Pid"])
+                for r in json.loads(rows)
+                if r["State"]["Running"]
+            ]
+        except (ValueError, LookupError, TypeError) as error:
+            raise ContainerError(f"cannot read the output of {engine.program}: {error}") from error
+
+    async def _call(self, engine: Engine, timeout: float, *args: str, check: bool = True) -> str:
+        argv, variables = [engine.program, *args], {"PATH": self._path}
+        if engine.uid:
+            user = pwd.getpwuid(engine.uid)
+            ids = f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--init-groups"
+            argv = ["setpriv", *ids, *argv]
+            variables |= {"HOME": user.pw_dir, "XDG_RUNTIME_DIR": f"{self._run}/user/{engine.uid}"}
+        pipe, null = asyncio.subprocess.PIPE, asyncio.subprocess.DEVNULL
+        try:
+            process = await asyncio.create_subprocess_exec(
+                *argv, stdin=null, stdout=pipe, stderr=pipe, env=variables
+            )
+            try:
+                output, errors = await asyncio.wait_for(process.communicate(), timeout)
+            finally:
+                if process.returncode is None:
+                    process.kill()
+        except OSError as error:
+            reason = error.strerror or "timed out"
+            raise ContainerError(f"{engine.program} {args[0]} failed: {reason}") from error
+        if check and process.returncode:
+            reason = errors.decode(errors="replace").strip().rpartition("\n")[2]
+            raise ContainerError(f"{engine.program} {args[0]} failed: {reason}")
+        return output.decode(errors="replace")
+
+
+def _label(fields: dict[str, dict[str, str] | None]) -> str:
+    return (fields.get("Labels") or {}).get(LABEL, "")
+
+
+def _owned(unit: Unit, containers: Sequence[Container]) -> list[Container]:
+    if not containers:
+        return []
+    started = service.started_containers(units.parse(unit.contents))
+    names = set(map(units.check_name(unit.name).expand, started))
+    return [found for found in containers if found.unit == unit.name or found.name in names]
+
+
+def _monitored_processes(unit: str) -> Iterator[int]:
+    """Yield the first process of each container that a conmon process of `unit` monitors."""
+    variable = f"{LABEL}={unit}".encode()
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (process / "comm").read_bytes() != b"conmon\n":
+                continue
+            if variable in (process / "environ").read_bytes().split(b"\0"):
+                children = (process / "task" / process.name / "children").read_text()
+                yield from map(int, children.split())

@@ -1,0 +1,201 @@
+"""The states of the local units: systemd's status, combined with what fleet knows about them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from services.fleet.agent import diagnosis
+from services.fleet.agent.outcomes import DEPENDENCY_FAILED, Run
+from services.fleet.agent.ownership import Ownership
+from services.fleet.agent.reconcile import RUNNING, LocalUnit
+from services.fleet.agent.unit_files import UnitFiles, now
+from services.fleet.agent.usage import UsageMeter
+from services.fleet.model import NEVER_RAN, Outcome, Resources, Unit, UnitState
+from services.lib.systemd.manager import JobEnded, Signal, Systemd, UnitStatus
+
+_POLL_S = 5.0
+"""The polling interval for a unit that is being waited for, in case a D-Bus signal is missed."""
+_SAMPLE_S, _SAMPLE_PER_UNIT_S = 10.0, 0.5
+"""The usage sampling interval: a base, plus a delay per unit that keeps the CPU cost bounded."""
+_NOT_LOADED = UnitStatus("error", "inactive", "dead")
+
+
+@dataclass(slots=True, eq=False)
+class Entry:
+    """Everything that the agent knows about one local unit."""
+
+    unit: Unit
+    ends: bool = False
+    """Whether the unit's program is meant to end."""
+    required: frozenset[str] = frozenset()
+    """The units whose failure or stop keeps this unit from running."""
+    since: float = 0.0
+    stop_request: float = 0.0
+    run: Run = field(default_factory=Run)
+    refusal: str = ""
+    """Why the unit file is not installed, or an empty string if it is."""
+    override: str = ""
+    """Why the running unit is not the one that the unit file describes."""
+    stopping: bool = False
+    stop_error: str = ""
+    status: UnitStatus = _NOT_LOADED
+    unchecked: bool = False
+    """Whether a job has ended since the unit was last checked for an override."""
+    saved: dict[str, Any] = field(default_factory=dict)
+
+
+class UnitStates:
+    """The local units and their states, which stay current while `monitor` runs."""
+
+    def __init__(
+        self, machine_id: str, files: UnitFiles, systemd: Systemd, ownership: Ownership
+    ) -> None:
+        self.entries: dict[str, Entry] = {}
+        self.local: dict[str, LocalUnit] = {}
+        """The complete states. A new unit is absent until its status has been read."""
+        self.changed: Callable[[Entry, UnitState | None], None] = lambda entry, before: None
+        """A callback for each changed state, which also receives the previous state."""
+        self.subscribed = asyncio.Event()
+        self._machine_id, self._files = machine_id, files
+        self._systemd, self._ownership = systemd, ownership
+        self._dirty: set[str] = set()
+        self._wakeup, self._refreshed = asyncio.Event(), asyncio.Event()
+
+    def restore(self, entry: Entry) -> None:
+        """Add an installed unit, with what a previous agent recorded about it."""
+        name = entry.unit.name
+        entry.saved = saved = self._files.run(name)
+        entry.since, entry.stopping = self._files.started(name), self._files.stopping(name)
+        entry.stop_request = saved.get("stop_request", 0.0)
+        with suppress(ValueError):
+            entry.run = Run(Outcome(saved.get("outcome", "")), saved.get("cause", ""))
+        self.entries[name] = entry
+
+    def forget(self, name: str) -> None:
+        del self.entries[name]
+        self.local.pop(name, None)
+
+    async def monitor(self) -> None:
+        """Track state changes and resource usage until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            watch = self._systemd.watch(self._on_signal, self._on_subscribed)
+            group.create_task(watch, name="fleet-systemd")
+            group.create_task(self._measure(), name="fleet-usage")
+            while True:
+                await self._wakeup.wait()
+                self._wakeup.clear()
+                names, self._dirty = self._dirty, set()
+                await self.refresh(names)
+
+    def refresh_soon(self, names: Iterable[str]) -> None:
+        """Queue a refresh of some units."""
+        self._dirty.update(names)
+        if self._dirty:
+            self._wakeup.set()
+
+    async def refresh(self, names: Iterable[str]) -> None:
+        """Read the status of some units from systemd, and update their states."""
+        entries = [self.entries[name] for name in names if name in self.entries]
+        installed = [entry.unit.name for entry in entries if not entry.refusal]
+        found = await self._systemd.status(installed) if installed else {}
+        for entry in entries:
+            entry.status = found.get(entry.unit.name) or replace(_NOT_LOADED)
+        for entry, status, since in [(entry, entry.status, entry.since) for entry in entries]:
+            displaced = entry.refusal or await self._diagnose(entry, status)
+            is_latest = entry.status is status and entry.since == since
+            if is_latest and self.entries.get(entry.unit.name) is entry:
+                self._publish(entry, displaced)
+        refreshed, self._refreshed = self._refreshed, asyncio.Event()
+        refreshed.set()
+
+    async def wait_for(self, entry: Entry, condition: Callable[[UnitStatus], bool]) -> None:
+        """Wait until a unit's status satisfies `condition`."""
+        await self.refresh([entry.unit.name])
+        while not condition(entry.status):
+            try:
+                await asyncio.wait_for(self._refreshed.wait(), _POLL_S)
+            except TimeoutError:
+                await self.refresh([entry.unit.name])
+
+    async def _diagnose(self, entry: Entry, status: UnitStatus) -> str:
+        """Fetch the details of a problem. Return a cause if the unit is no longer fleet's."""
+        name, run = entry.unit.name, entry.run
+        if displaced := await self._ownership.displaced(name):
+            return displaced
+        if status.active == "failed" or status.load != "loaded" or "auto-restart" in status.sub:
+            run.failure = await diagnosis.failure(self._systemd, name, status) or run.failure
+        if run.cause == DEPENDENCY_FAILED:
+            run.cause = await diagnosis.failed_dependency(self._systemd, entry.required)
+        if status.active == "active" and entry.unchecked:
+            entry.unchecked = False
+            entry.override = await self._ownership.overridden(name)
+        return ""
+
+    def _publish(self, entry: Entry, displaced: str) -> None:
+        unit, run = entry.unit, entry.run
+        status = _NOT_LOADED if displaced else entry.status
+        run.was_up |= status.active == "active"
+        run.settle(status, now())
+        outcome, cause = run.verdict(status, bool(entry.since), entry.ends)
+        active, sub = status.active, status.sub
+        if displaced or (entry.override and active in RUNNING):
+            outcome, cause = Outcome.REFUSED, displaced or entry.override
+        if entry.stopping:
+            active, outcome, cause = "deactivating", Outcome.NONE, entry.stop_error
+        elif entry.since and active not in RUNNING and outcome in NEVER_RAN:
+            active = sub = "failed"  # Older clients know nothing but these fields.
+        known = self.local.get(unit.name)
+        before = known.state if known else None
+        state = UnitState(
+            *(unit.name, self._machine_id, unit.hash, status.load, active, sub, entry.since),
+            used=before.used if before else Resources(),
+            outcome=outcome,
+            cause=cause,
+            restarts=run.restarts,
+        )
+        request = -1.0 if entry.stopping else entry.stop_request
+        local = LocalUnit(state, unit.requirements.cut_off, request, unit.contents)
+        self._save(entry)
+        if local != known:
+            self.local[unit.name] = local
+            self.changed(entry, before)
+
+    def _save(self, entry: Entry) -> None:
+        run = entry.run
+        fields = {"outcome": run.outcome, "cause": run.cause, "stop_request": entry.stop_request}
+        fields = {key: value for key, value in fields.items() if value}
+        if fields != entry.saved and not entry.refusal:
+            with suppress(OSError):  # The state is still correct as long as this agent runs.
+                self._files.record_run(entry.unit.name, fields)
+                entry.saved = fields
+
+    def _on_subscribed(self) -> None:
+        self.subscribed.set()
+        self.refresh_soon(self.entries)
+
+    def _on_signal(self, signal: Signal) -> None:
+        entry = self.entries.get(signal.name)
+        if entry is not None and not entry.refusal:
+            entry.run.observe(signal, now())
+            entry.unchecked |= isinstance(signal, JobEnded)
+            self.refresh_soon([signal.name])
+
+    async def _measure(self) -> None:
+        meter = UsageMeter()
+        while True:
+            await asyncio.sleep(_SAMPLE_S + _SAMPLE_PER_UNIT_S * len(self.local))
+            reported = {
+                name: local.state.used
+                for name, local in self.local.items()
+                if local.state.outcome is not Outcome.REFUSED
+            }
+            found = meter.sample(reported, now()) if reported else {}
+            for name, local in list(self.local.items()):
+                if (used := found.get(name, Resources())) != local.state.used:
+                    self.local[name] = replace(local, state=replace(local.state, used=used))
+                    self.changed(self.entries[name], local.state)
+            self.refresh_soon(name for name, entry in self.entries.items() if entry.run.restarts)

@@ -1,0 +1,34 @@
+"""The causes that the API gives for a unit that is not running normally.
+
+The agent words the cause, and the unit's state carries it. `fleetctl` and the dashboard show that
+text unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from services.fleet.engine.cluster import SHORT_ID_LENGTH
+from services.fleet.model import Machine, UnitState
+
+
+def cause(state: UnitState) -> str:
+    """Return a state's cause. An older fleetd sends none, so a general one is supplied."""
+    if state.cause:
+        return state.cause
+    if "auto-restart" in state.sub:
+        return "its program ended, and systemd will restart it"
+    return "it failed" if state.active == "failed" else ""
+
+
+def reasons(name: str, states: Iterable[UnitState], machines: Iterable[Machine]) -> Iterator[str]:
+    """Yield what the machines say about a unit, as opposed to what the scheduler says."""
+    for state in sorted(states, key=lambda state: state.machine):
+        if text := cause(state):
+            yield f"{state.active} on {state.machine[:SHORT_ID_LENGTH]}: {text}"
+    for machine in machines:
+        if name in machine.kept:
+            yield (
+                f"{machine.id[:SHORT_ID_LENGTH]} keeps its own copy, because the registry is new or"
+                " was restored: see `fleetctl recover`"
+            )
