@@ -52,6 +52,8 @@ class Cluster:
             return None
         if name in ("k", "kill"):
             return self.kill(command.strip() or random.choice(self.systems).name)
+        if name == "fleetctl" and len(words := command.split()) == 2 and words[0] == "ssh":
+            return self._shell_through_fleet(line)
         if name in ("fleetctl", "etcdctl"):
             result = self.systems[0].run(f"exec 2>&1; {line}", check=False)
             return result.stdout.decode(errors="replace").rstrip()
@@ -76,12 +78,22 @@ class Cluster:
         self.systems = tuple(system for system in self.systems if system is not victim)
         return f"{name} ({victim.address}) is powered off"
 
+    def _shell_through_fleet(self, line: str) -> str:
+        """Open a shell where `fleetctl ssh TARGET` leads. Commands here get no terminal."""
+        result = self.systems[0].run(f"exec 2>&1; {line} uname -n", check=False)
+        output = result.stdout.decode(errors="replace").rstrip()
+        system = self._find(output)
+        if system is None:
+            return output
+        system.handle.shell()
+        return ""
+
     def _find(self, name: str) -> System | None:
         return next((system for system in self.systems if system.name == name), None)
 
 
 def names(count: int) -> list[str]:
-    """Return `count` host names: `system` to `nine`, then `n10`, `n11` and so on."""
+    """Return `count` host names: `one` to `nine`, then `n10`, `n11` and so on."""
     words = "one two three four five six seven eight nine".split()
     return [*words[:count], *(f"n{number}" for number in range(len(words) + 1, count + 1))]
 
@@ -143,6 +155,10 @@ def _share_ssh_key(systems: Sequence[System]) -> None:
     """Let root on each system log in to every system as `core`, which `fleetctl ssh` needs."""
     prepare = "set -e; umask 077; mkdir -p /root/.ssh"
     key = systems[0].run(f"{prepare}; ssh-keygen -q -t ed25519 -N '' -f {_KEY}; cat {_KEY}").stdout
+    # The prompt cannot answer ssh's question about an unknown host key.
+    scan = f"ssh-keyscan -T 120 -t ed25519 {' '.join(system.address for system in systems)}"
+    host_keys = systems[0].run(scan).stdout
     for system in systems:
+        system.run("mkdir -p /root/.fleetctl; cat >/root/.fleetctl/known_hosts", stdin=host_keys)
         authorize = f"ssh-keygen -y -f {_KEY} | update-ssh-keys -u core -a cluster"
         system.run(f"{prepare}; cat >{_KEY}; {authorize}", stdin=key)

@@ -46,3 +46,13 @@ def test_a_killed_system_is_removed_from_the_cluster() -> None:
     assert cluster.execute("k one") == "one (10.77.0.1) is powered off"
     assert cluster.execute("all date") == "two: did date"
     assert cluster.execute("k") == "two is the last machine: use quit to stop the cluster"
+
+
+def test_fleetctl_ssh_without_a_command_opens_a_shell() -> None:
+    class Answering(FakeSystem):
+        def run(self, command: str, **_: Any) -> Completed:
+            return Completed((command,), 0, b"two\n", b"", 0.1)
+
+    two = FakeSystem(0)
+    cluster = Cluster((System("one", "10.77.0.1", Answering(0)), System("two", "10.77.0.2", two)))
+    assert (cluster.execute("fleetctl ssh web"), two.shells) == ("", 1)
