@@ -58,6 +58,9 @@ from services.lib.version import Version
 CLOCK_TOLERANCE = datetime.timedelta(hours=1)
 """The maximum time by which the local clock may lag behind the signer's clock."""
 
+_DAMAGED_COPY = "a mirror or a cache holds a damaged copy, or a proxy changes the file"
+"""The hint for a download that does not match the signed metadata."""
+
 _NOT_FOUND_STATUSES = frozenset({403, 404})
 """HTTP status codes for a missing file. Object stores respond with 403."""
 
@@ -357,15 +360,21 @@ class Session:
                 size += len(chunk)
                 if size > target.size:
                     raise EndlessDataError(
-                        f"{target.path} exceeds its signed length of {target.size} bytes"
+                        f"{target.path} exceeds its signed length of {target.size} bytes",
+                        _DAMAGED_COPY,
                     )
                 for hasher in hashers.values():
                     hasher.update(chunk)
                 yield chunk
         if size != target.size:
-            raise MismatchError(f"{target.path} is truncated: {size} of {target.size} bytes")
+            raise MismatchError(
+                f"{target.path} is truncated: {size} of {target.size} bytes",
+                "the connection was cut, or a mirror has only part of the file; try again",
+            )
         if any(hasher.hexdigest() != target.digests[name] for name, hasher in hashers.items()):
-            raise MismatchError(f"{target.path} is not the file that was signed: wrong digest")
+            raise MismatchError(
+                f"{target.path} is not the file that was signed: wrong digest", _DAMAGED_COPY
+            )
 
     def part(self, target: Target, start: int, length: int) -> Iterator[bytes]:
         """Yield a byte range of a target, unverified. The caller must check it with its own hashes.

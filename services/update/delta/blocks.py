@@ -133,7 +133,8 @@ def download_missing(plan: Plan, fetch: Fetch, local: BlockSources, progress: Pr
             leaf = plan.leaves[at * DIGEST : (at + 1) * DIGEST]
             if plan.verity.digest(block) != leaf:
                 raise IntegrityError(
-                    f"block {at} of the root slot does not match the signed hash tree"
+                    f"block {at} of the root slot does not match the signed hash tree",
+                    "a mirror or a cache holds a damaged copy, or a proxy changes the file",
                 )
             if plan.sources[at] == _MISSING:
                 plan.sources[at] = local.add(block)
