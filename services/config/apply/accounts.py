@@ -83,7 +83,7 @@ def steps(
 
 
 def _folded(users: Iterable[User]) -> list[User]:
-    """Merge the entries of each user. Lists are concatenated, and otherwise the later value wins."""
+    """Merge each user's entries. Lists are concatenated, and otherwise the later value wins."""
     result: dict[str, User] = {}
     for user in users:
         if earlier := result.get(user.name):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import date
 
 from services.config import ssh_keys, yamltext
@@ -60,13 +60,16 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
     for record in (*own, *listed):
         name = record.text("name").strip()
         is_default = name == _DEFAULT or any(record is other for other in own)
-        if is_default and default == DEFAULT_USER and record.lines.keys() <= {"name"}:
+        if is_default and default == DEFAULT_USER and record.lines.keys() <= {"name"} and not record.doubts:
             continue
         if user := _user(default if is_default else name, record, report):
-            users.append(_as_default(user) if user.name == default and is_default else user)
+            users.append(user)
             changes += () if user.keys_only else passwords.of_user(user.name, record, report)
     changes += passwords.top_level(config, default, report)
-    is_valid = any(user.name == default and not user.keys_only for user in users)
+    entries = [user for user in users if user.name == default]
+    is_valid = bool(entries) and not any(user.keys_only for user in entries)
+    if is_valid and default not in (DEFAULT_USER, "root"):
+        users.append(_administrator(entries))
     holders = [DEFAULT_USER, *[default] * is_valid]
     holders += ["root"] * (config.values.get("disable_root") is False)
     key_urls = tuple(_imported(config, report))
@@ -161,11 +164,12 @@ def _groups(node: Node, report: Report) -> Iterator[Group]:
                 yield Group(name, members=members)
 
 
-def _as_default(user: User) -> User:
-    if user.name in (DEFAULT_USER, "root") or user.keys_only:
-        return user
-    rules = _DEFAULT_SUDO if user.sudo_rules is None else user.sudo_rules
-    return replace(user, groups=user.groups or _DEFAULT_GROUPS, sudo_rules=rules)
+def _administrator(entries: Sequence[User]) -> User:
+    """Return what the default user gets unless its entries say otherwise."""
+    has_groups = any(user.groups for user in entries)
+    has_rules = any(user.sudo_rules is not None for user in entries)
+    groups = _DEFAULT_GROUPS if not (has_groups or has_rules) else ()
+    return User(entries[0].name, groups=groups, sudo_rules=None if has_rules else _DEFAULT_SUDO)
 
 
 def _user(name: str, record: Record, report: Report) -> User | None:
