@@ -21,16 +21,17 @@ class GzipError(ValueError):
 
 
 def measure(data: bytes, allowance: Allowance, line: int = 1) -> None:
-    """Count the decompressed size against `allowance`. Raises GzipError or LimitError."""
+    """Count the decompressed size without keeping the result. Raises GzipError or LimitError."""
     for piece in _pieces(data):
         allowance.spend(len(piece), line)
 
 
 def gunzip(data: bytes, allowance: Allowance, line: int = 1) -> bytes:
     """Decompress one or more concatenated members. Raises GzipError or LimitError."""
-    measure(data, allowance, line)
     output = io.BytesIO()
-    output.writelines(_pieces(data))
+    for piece in _pieces(data):
+        allowance.spend(len(piece), line)
+        output.write(piece)
     return output.getvalue()
 
 

@@ -32,7 +32,8 @@ def warning(text: str, line: int = 1) -> Finding:
 _BASE64 = re.compile(rb"[A-Za-z0-9+/_\s-]{8,}+={0,2}\s*+")
 _URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _WHITESPACE = b" \t\n\r\v\f"
-_CONTROL = re.compile(r"[\0-\x08\x0e-\x1a]")
+_CONTROLS = "".join(map(chr, (*range(0x09), *range(0x0E, 0x1B))))
+_SAMPLE_BYTES = 16384
 _BINARY_FORMATS = (
     (b"\xfd7zXZ\0", "compressed with xz"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd"),
@@ -89,7 +90,8 @@ def _decode_base64(data: bytes) -> bytes:
     if data.startswith((b"\xff\xfe", b"\xfe\xff")) or data[1:2] == b"\0":
         data = data.replace(b"\0", b"").strip(b"\xff\xfe")
     data = data.removeprefix(b"\xef\xbb\xbf")
-    if not _BASE64.fullmatch(data):
+    is_long = len(data) > _SAMPLE_BYTES
+    if (is_long and not _decode_base64(_sample(data))) or not _BASE64.fullmatch(data):
         return b""
     try:
         # The decoder ignores padding that is not needed.
@@ -105,7 +107,7 @@ def _decode_base64(data: bytes) -> bytes:
 
 def _sample(data: bytes) -> bytes:
     """Return enough of the start of possible base64 text to recognize what it encodes."""
-    return data[:16384].translate(None, _WHITESPACE + b"\0")[:4096]
+    return data[:_SAMPLE_BYTES].translate(None, _WHITESPACE + b"\0")[:4096]
 
 
 def to_text(data: bytes, notes: list[Finding]) -> str:
@@ -130,10 +132,11 @@ def to_text(data: bytes, notes: list[Finding]) -> str:
         result = _decode_cp1252(data, error, notes)
     if result.startswith("\ufeff"):
         notes.append(warning("begins with a byte-order mark: save it as UTF-8 without one"))
-    if control := _CONTROL.search(result):
-        line = result.count("\n", 0, control.start()) + 1
-        raise DecodeError(f"not text: it contains the character U+{ord(control[0]):04X}", line)
-    return result.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+    if controls := [offset for offset in map(result.find, _CONTROLS) if offset >= 0]:
+        line, control = result.count("\n", 0, min(controls)) + 1, result[min(controls)]
+        raise DecodeError(f"not text: it contains the character U+{ord(control):04X}", line)
+    result = result.removeprefix("\ufeff")
+    return result.replace("\r\n", "\n").replace("\r", "\n") if "\r" in result else result
 
 
 def _decode_cp1252(data: bytes, error: UnicodeDecodeError, notes: list[Finding]) -> str:

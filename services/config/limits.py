@@ -72,7 +72,8 @@ class Budget:
     def spend_text(self, data: bytes, line: int = 1) -> None:
         """Count a document's bytes and lines, including escaped line breaks. Raises LimitError."""
         self.text.spend(len(data), line)
-        self.lines.spend(max(data.count(b"\n"), data.count(b"\r")) + data.count(b"\\n"), line)
+        self.lines.spend(data.count(b"\n" if b"\n" in data else b"\r"), line)
+        self.lines.spend(data.count(b"\\n") if b"\\" in data else 0, line)
 
 
 def read_bounded(file: BinaryIO) -> bytes:

@@ -31,6 +31,7 @@ CASES = {
     "Ignition": (IGNITION % b"data:,$private_ipv4", False, "$private_ipv4", "$private_ipv4"),
     "Ignition that needs the network": (IGNITION % b"http://127.0.0.1/a", False, None, "fetched"),
     "local user data wins": (TEXT % b"a", True, "a", "a"),
+    "bootcmd waits for the network": (TEXT % b"a" + b"\nbootcmd: []", False, None, "a"),
     "all from the service": (None, True, None, "served"),
 }
 
@@ -72,3 +73,15 @@ def test_user_data_is_applied_before_or_after_the_network(
     assert program.main() == 0
     assert [*seen, file.read_text()] == [early, late]
     assert (SERVICE if service else INTERFACE) in (tmp_path / "run/metadata/coreos").read_text()
+
+
+def test_one_time_user_data_is_saved_and_a_failure_to_save_it_is_reported(monkeypatch, tmp_path):
+    logged = []
+    provisioner = Provisioner(LocalMachine(tmp_path), logged.append, root=tmp_path)
+    given = Metadata(user_data=b"a", first_boot_only=True)
+    monkeypatch.setattr(program, "SAVED_USER_DATA", tmp_path / "config/user-data")
+    program._persist_user_data(given, provisioner)
+    assert program._persist_user_data(Metadata(), provisioner).user_data == b"a"
+    monkeypatch.setattr(program, "SAVED_USER_DATA", tmp_path / "config/user-data/below-a-file")
+    assert program._persist_user_data(given, provisioner) == given
+    assert len(logged) == 1 and logged[0].startswith("cannot save the user data")

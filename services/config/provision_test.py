@@ -1,18 +1,24 @@
 from __future__ import annotations
 
+import errno
 import json
+import os
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from services.config import fetching
+from services.config.apply import perform, record
 from services.config.apply.accounts import MANUAL
-from services.config.apply.machine import LocalMachine
+from services.config.apply.machine import LocalMachine, Volume
 from services.config.apply.record import Outcome, Report
 from services.config.desired import Remote
 from services.config.errors import ConfigError
 from services.config.provision import Provisioner
 from services.config.sources.metadata import Metadata
+from services.config.testkit_bombs import multipart
+from services.lib import files
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e"
 CLOUD_CONFIG = f"""#cloud-config
@@ -39,6 +45,9 @@ class DirectoryMachine(LocalMachine):
 
     def uid(self, name: str) -> int:
         return 1000
+
+    def volume(self, device: str) -> Volume:
+        return Volume("ext4")
 
 
 class FakeMachine:
@@ -83,6 +92,13 @@ def machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeMachine:
     programs.mkdir()
     for name in ("systemctl", "hostname"):
         (programs / name).write_text(f'#!/bin/sh\necho "$*" >"{tmp_path}/machine/{name}"\n')
+        (programs / name).chmod(0o755)
+    for name, text in {
+        "mkfs.ext4": f'echo formatted >>"{tmp_path}/machine/disk"',
+        "wipefs": "",
+        "systemd-run": f'for last; do :; done; cd "{tmp_path}/machine"; PATH=/usr/bin:/bin "$last"',
+    }.items():
+        (programs / name).write_text(f"#!/bin/sh\n{text}\n")
         (programs / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(programs))
     (tmp_path / "machine").mkdir()
@@ -222,3 +238,213 @@ def test_outcomes_are_stored_as_plain_strings(tmp_path: Path) -> None:
         assert Report.load(path) == Report(outcome=outcome)
     released = ["nothing", "applied", "partly applied", "refused", "failed", "earlier"]
     assert stored == [*released, "in progress"]
+
+
+def _boot(machine: FakeMachine, text: str, **more: Any) -> Report:
+    provisioner = machine.boot(text.encode(), **more)
+    provisioner.run_commands()
+    return provisioner.report
+
+
+COMMANDS = """#cloud-config
+bootcmd: [echo boot $(cat etc/a) >>log]
+write_files: [{path: /etc/a, content: a}]
+runcmd: [echo run $private_ipv4 >>log, echo edited >etc/a]
+"""
+
+
+def test_runcmd_runs_once_per_instance_and_its_edits_stay(machine: FakeMachine) -> None:
+    for instance_id in ("one", "one", "", "two"):
+        assert _boot(machine, COMMANDS, instance_id=instance_id).outcome == "applied"
+    assert machine.text("log") == "boot\nrun\n" + "boot edited\n" * 3 + "run\n"
+
+
+@pytest.mark.parametrize(("instance_id", "runs"), [("one", 1), ("", 2)])
+def test_an_edited_runcmd(machine: FakeMachine, instance_id: str, runs: int) -> None:
+    for text, address in ((COMMANDS, "10.0.0.1"), (COMMANDS, "10.0.0.2")):
+        _boot(machine, text, instance_id=instance_id, addresses={"private_ipv4": address})
+    report = _boot(machine, COMMANDS.replace("edited", "other"), instance_id=instance_id)
+    assert (machine.text("log") or "").count("run") == runs
+    assert ["runs only once" in note for note in report.notes] == [True] * (2 - runs)
+
+
+def test_a_failed_command_is_reported_on_later_boots_too(machine: FakeMachine) -> None:
+    text = "#cloud-config\nruncmd: ['false', echo a >>log]"
+    first, second = _boot(machine, text), _boot(machine, text)
+    assert first.outcome == "partly applied" and "line 2 (false)" in first.problems[0]
+    assert (second.notes, machine.text("log")) == (
+        (f"on an earlier run, {first.problems[0]}",),
+        "a\n",
+    )
+
+
+def test_a_script_that_failed_after_provisioning_is_in_the_report(tmp_path: Path) -> None:
+    Report(outcome=Outcome.APPLIED).save(tmp_path / "report.json")
+    (tmp_path / record.SCRIPT_FAILED.name).write_text("it failed\n")
+    expected = Report(outcome=Outcome.PARTLY_APPLIED, problems=("it failed",))
+    assert Report.load(tmp_path / "report.json") == expected
+
+
+@pytest.mark.parametrize(("kind", "runs"), [("instance", 2), ("once", 1)])
+def test_mime_scripts_keep_their_frequency(machine: FakeMachine, kind: str, runs: int) -> None:
+    text = multipart(["#!/bin/sh\necho >>log"], f"Content-Type: text/x-shellscript-per-{kind}\n")
+    for instance_id in ("one", "one", "two"):
+        _boot(machine, text, instance_id=instance_id)
+    assert machine.text("log") == "\n" * runs
+
+
+@pytest.mark.parametrize(("age_s", "runs"), [(0, 1), (60, 0)], ids=["new", "updated"])
+def test_an_update_does_not_start_an_old_runcmd(
+    machine: FakeMachine, age_s: int, runs: int
+) -> None:
+    for name, time in (("run/strake/config", 1000), ("var/lib/strake/config", 1000 - age_s)):
+        (machine.root / name).mkdir(parents=True)
+        os.utime(machine.root / name, (time, time))
+    for _ in range(2):
+        record.note_adoption(machine.root)
+        _boot(machine, COMMANDS, instance_id="one")
+    assert (machine.text("log") or "").count("run") == runs
+    (machine.root / "var/lib/strake/config/once/runcmd").unlink()
+    _boot(machine, COMMANDS, instance_id="one")
+    assert (machine.text("log") or "").count("run") == runs + 1
+
+
+def test_append_is_not_repeated_and_keeps_the_mode(machine: FakeMachine) -> None:
+    file = machine.root / "etc/a"
+    file.parent.mkdir()
+    file.write_text("old\n")
+    file.chmod(0o600)
+    entry = '- {path: /etc/a, append: true, content: "%s\\n"}\n'
+    text = "#cloud-config\nwrite_files:\n" + entry % "one"
+    _boot(machine, text)
+    for marker in machine.root.glob("var/lib/strake/config/once/*"):
+        marker.unlink()  # as after a power cut between the file and its marker
+    _boot(machine, text)
+    file.write_text(file.read_text() + "mine\n")
+    _boot(machine, text)
+    _boot(machine, text + entry % "two")
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("old\none\nmine\ntwo\n", 0o600)
+
+
+def test_sources(machine: FakeMachine) -> None:
+    (machine.root / "etc").mkdir()
+    (machine.root / "etc/kept").write_text("kept")
+    text = """#cloud-config
+write_files:
+- {path: /etc/fetched, source: {uri: "http://example.org/x"}}
+- {path: /etc/copy, source: {uri: "file:///etc/fetched"}}
+- {path: /etc/inline, source: {uri: "http://example.org/y"}, content: inline}
+- {path: /etc/kept, source: {uri: "file:///etc/missing"}}
+"""
+    for machine.served in (machine.served, {}):
+        report = _boot(machine, text)
+        assert report.problems == ("/etc/kept is not written: /etc/missing does not exist",)
+        assert report.outcome == "partly applied"
+        for name in ("fetched", "inline", "kept"):
+            assert machine.text(f"etc/{name}") == name
+        assert machine.text("etc/copy") == "fetched"
+
+
+@pytest.mark.parametrize(
+    ("vendor", "user", "outcome"),
+    [
+        (b"nonsense", NAMED, "partly applied"),
+        (b"#cloud-config\nwrite_files: [{path: /etc/a, contnet: a}]", NAMED, "partly applied"),
+        (CLOUD_CONFIG.encode(), b"nonsense", "refused"),
+        (CLOUD_CONFIG.encode(), NAMED, "applied"),
+    ],
+)
+def test_the_outcome_covers_all_inputs(
+    machine: FakeMachine, vendor: bytes, user: bytes, outcome: str
+) -> None:
+    assert machine.boot(user, vendor_data=vendor).report.outcome == outcome
+    later = machine.boot(user, vendor_data=vendor).report.outcome
+    assert later == ("earlier" if outcome == "applied" else outcome)
+    assert (machine.text("run/strake/config-failed") is None) == (b"nonsense" not in (vendor, user))
+
+
+def test_rejected_user_data_removes_no_keys(machine: FakeMachine) -> None:
+    machine.boot(CLOUD_CONFIG.encode())
+    machine.boot(b"#cloud-config\n[", vendor_data=b"#cloud-config\nhostname: a")
+    machine.boot(multipart(["#cloud-config\n[", "#cloud-config\nhostname: a"]).encode())
+    assert machine.keys["each/core"] == "own"
+
+
+WIPING = f"""variant: fcos
+version: 1.5.0
+passwd: {{users: [{{name: core, ssh_authorized_keys: [{KEY} own]}}]}}
+storage:
+  filesystems: [{{device: /dev/vdb, format: ext4, wipe_filesystem: true}}]
+  files: [{{path: /etc/a, append: [{{source: "http://example.org/x"}}]}}]
+systemd: {{units: [{{name: a.service, contents: "[Service]"}}]}}
+""".encode()
+
+
+class PowerCutError(BaseException):
+    pass
+
+
+@pytest.mark.parametrize(
+    "before", ["write /etc/a", "write /etc/systemd", "run systemctl --no-block"]
+)
+def test_a_disk_is_wiped_once_despite_a_power_cut(
+    machine: FakeMachine, monkeypatch: pytest.MonkeyPatch, before: str
+) -> None:
+    execute = perform._execute
+
+    def cut(step, root, undo):
+        if str(step).startswith(before):
+            undo.pop_all() if undo else None
+            raise PowerCutError
+        execute(step, root, undo)
+
+    with monkeypatch.context() as patch, pytest.raises(PowerCutError):
+        patch.setattr(perform, "_execute", cut)
+        machine.boot(WIPING)
+    outcome = machine.boot(WIPING).report.outcome
+    assert outcome == ("earlier" if "systemctl" in before else "applied")
+    assert (machine.text("disk"), machine.text("etc/a")) == ("formatted\n", "fetched")
+    marker = json.loads(machine.text("var/lib/strake/config/applied.json") or "")
+    assert marker == {"sha256": record.digest(WIPING)}
+    (machine.root / "var/lib/strake/config/applied.json").unlink()
+    machine.boot(WIPING)
+    assert machine.text("disk") == "formatted\n" * 2
+
+
+@pytest.mark.parametrize(("full_at", "wiped"), [("applied.json.new", None), ("a", "formatted\n")])
+def test_a_disk_is_wiped_once_despite_a_full_state_partition(
+    machine: FakeMachine, monkeypatch: pytest.MonkeyPatch, full_at: str, wiped: str | None
+) -> None:
+    writer = files.atomic_writer
+
+    def full(path, **options):
+        if path.name == full_at:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        return writer(path, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "atomic_writer", full)
+        report = machine.boot(WIPING).report
+    assert report.outcome == "failed" and "no space left" in report.problems[0]
+    assert machine.text("disk") == wiped
+    assert machine.boot(WIPING).report.outcome == "applied"
+    assert machine.text("disk") == "formatted\n"
+
+
+def test_the_user_can_log_in_while_a_server_is_down(
+    machine: FakeMachine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    published: list[Report] = []
+
+    def fetch(remote, max_retry_s, progress):
+        progress("waiting")
+        assert machine.keys == {"each/core": "own"}
+        return b"fetched"
+
+    monkeypatch.setattr(fetching, "fetch", fetch)
+    local, log = DirectoryMachine(machine.root), machine.logged.append
+    provisioner = Provisioner(local, log, root=machine.root, publish=published.append)
+    provisioner.apply_user_data(Metadata(user_data=WIPING))
+    assert published == [Report(outcome=Outcome.IN_PROGRESS, notes=("waiting",))]
+    assert (provisioner.report.outcome, machine.logged) == ("applied", ["waiting"])
+    assert machine.keys == {"first/core": "own"}

@@ -17,9 +17,8 @@ def redact_url(url: str) -> str:
         scheme, rest = "", url
     if "@" in rest and not _HOST.match(rest):
         # A password that was not percent-encoded can contain any character, also "/" and "@".
-        start = rest.index("@")
-        end = re.compile(r"[/?#]|$").search(rest, start)
-        rest = _HIDDEN + rest[rest.rindex("@", 0, end.start() if end else len(rest)) :]
+        end = rest.find("?", rest.index("@"))
+        rest = _HIDDEN + rest[rest.rindex("@", 0, end if end >= 0 else len(rest)) :]
     path, mark, query = rest.partition("?")
     return f"{scheme}{separator}{path}{mark}{query and _HIDDEN}"
 

@@ -104,6 +104,7 @@ BOMBS: dict[str, tuple[Callable[[], str | bytes], str]] = {
     "deep MIME": (lambda: _nested_mime(1500), "nested deeper"),
     "wide JSON": (lambda: _IGNITION % f"[{'[],' * 1_000_000}0]", "values in total"),
     "wide YAML": (lambda: f"{CLOUD}a: [{'1,' * 1_000_000}]", "values in total"),
+    "many names": (lambda: f"{CLOUD}users: {'a,' * 300_000}", "values in total"),
     "many parts": (lambda: multipart(["#!/bin/sh"] * 20_000), "MIME parts"),
     "a long header": (lambda: multipart([""], f'A: b; c="{";" * 100_000}\n'), "headers"),
     "unknown keys": (lambda: CLOUD + "".join(f"k{n}: 1\n" for n in range(20_000)), "unknown"),

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -70,14 +71,30 @@ def decode(data: bytes) -> UserData:
         return _refused(str(error), error.line)
 
 
-_HEADER = re.compile(
-    r"^[^\S\n]*+#++[^\S\n]*+cloud[-_ ]?config(?![-\w])", re.IGNORECASE | re.MULTILINE
-)
-_KEY = re.compile(r"""^["']?([A-Za-z][\w-]*+)["']?[ \t]*+:(?=\s|$)""", re.MULTILINE)
+class _LinePattern:
+    """A pattern for the start of a line.
+
+    Searching for a line break first is many times faster than `^` on a text with long lines.
+    """
+
+    def __init__(self, pattern: str) -> None:
+        self._first, self._later = re.compile(pattern), re.compile(f"\n(?:{pattern})")
+
+    def matches(self, text: str, end: int = sys.maxsize) -> Iterator[re.Match[str]]:
+        if match := self._first.match(text, 0, end):
+            yield match
+        yield from self._later.finditer(text, 0, end)
+
+    def search(self, text: str, end: int = sys.maxsize) -> re.Match[str] | None:
+        return next(self.matches(text, end), None)
+
+
+_HEADER = _LinePattern(r"[ \t]*+#{1,80}+[ \t]*+(?i:cloud[-_ ]?config)(?![-\w])")
+_KEY = _LinePattern(r"""["']?([A-Za-z][\w-]{0,80}+)["']?[ \t]*+:(?=\s|$)""")
+_CONTENT = _LinePattern(r"[ \t]*+(?!---[ \t]*+(?:\n|$))[^#\s]")
+_FENCE = _LinePattern(r"((?:```|~~~)[\w -]{0,20})(?=\n|$)")
 _TEMPLATE = re.compile(r"\{[{%#]")
 _FIRST_LINE = re.compile(r"\s*+(.{0,200})")
-_CONTENT = re.compile(r"^[^\S\n]*+(?!---[^\S\n]*+$)[^#\s]", re.MULTILINE)
-_FENCE = re.compile(r"^(?:```|~~~)[\w -]{0,20}$", re.MULTILINE)
 _IGNITION = re.compile(r'"ignition(?:Version)?"\s*:')
 _CLOUD_CONFIG = frozenset(
     "coreos hostname manage_etc_hosts ssh_authorized_keys users write_files"
@@ -106,15 +123,15 @@ def _detect_format(text: str, notes: list[Finding], expected: Kind | None = None
     if first.startswith("#!"):
         return UserData(Kind.SCRIPT, text.lstrip(), tuple(notes))
     if fence := _FENCE.search(text):
-        reason = f"found the Markdown code fence {fence[0]}: remove the fences and any text outside"
-        return _refused(reason, text.count("\n", 0, fence.start()) + 1)
+        reason = f"found the Markdown code fence {fence[1]}: remove the fences and any text outside"
+        return _refused(reason, text.count("\n", 0, fence.end()) + 1)
     if reason := _unsupported_format(first, text):
         return _refused(reason)
     content = _CONTENT.search(text)
-    if header := _HEADER.search(text, 0, content.start() if content else len(text)):
+    if header := _HEADER.search(text, content.start() if content else len(text)):
         kind = Kind.CLOUD_CONFIG
         if first != "#cloud-config" or not text.startswith(first):
-            line = text.count("\n", 0, header.start()) + 1
+            line = text.count("\n", 0, header.end()) + 1
             notes.append(encodings.warning(f"{UNRECOGNISED}: line {line} is used as the header"))
     elif not content:
         kind, text = Kind.EMPTY, ""
@@ -186,7 +203,7 @@ def _kind(text: str) -> Kind:
 
 def _keys(text: str) -> set[str]:
     """Return the top-level keys of a YAML or JSON document."""
-    keys = {match[1] for match in islice(_KEY.finditer(text), MAX_VALUES)}
+    keys = {match[1] for match in islice(_KEY.matches(text), MAX_VALUES)}
     if _first_line(text).startswith("{") and text.count(",") <= MAX_VALUES:
         with suppress(ValueError, RecursionError):
             keys = set(json.loads(text))

@@ -135,6 +135,8 @@ def test_a_script_begins_at_its_first_character():
         (b"#cloud-config\nhostname: \x81\x8d", "not valid UTF-8"),
         (b"#include\nhttps://example.org/config", "#include is not supported"),
         (b"## template: jinja\n#cloud-config\nhostname: {{ name }}", "render the template first"),
+        (b"```yaml\n#cloud-config\nhostname: x\n```\n", "Markdown code fence ```yaml"),
+        (b'Use this:\n```\n{"ignition": {}}\n```', "Markdown code fence"),
         (b"<html>404</html>", "a web page"),
     ],
 )
@@ -170,3 +172,56 @@ def test_multipart(pack):
     assert plain.text == compressed.text == CONFIG
     assert other.kind is Kind.UNKNOWN
     assert texts(other) == ["cloud-init part handlers are not supported (4.txt)"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "#cloud-config\na:\n- b: |\n    prix:\xa05\n    \xa0 -\xa0x\n\n    c:\xa0d\n",
+        '#cloud-config\na: "b:\xa0c"\nd: e:\xa0f\ng: [{h: "i, j:\xa0k"}]\n',
+        "#cloud-config\na: |\n  ```\n  b\n  ```\n",
+        '{"ignition": {"a": "b:\xa0\\":\xa0"}}',
+        "#!/bin/sh\necho a:\xa0b\ncat <<E\n```\nE\n",
+    ],
+)
+def test_content_stays_as_it_is(text):
+    found = decode(text.encode())
+    assert (found.text, found.findings) == (text, ())
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "#cloud-config\na:\n__-_b:_|\n______c:\xa0d\n________e\n____f:_{g:_h,_i:_j}\n",
+        '{\n__"ignition":_{"a":_"b:\xa0c"}}',
+    ],
+)
+def test_a_pasted_config_is_repaired_around_its_content(text):
+    assert decode(text.replace("_", "\xa0").encode()).text == text.replace("_", " ")
+
+
+def mime(headers, body, end="\n--b--\n"):
+    return decode(
+        f"Content-Type: multipart/mixed; boundary=b\n\n--b\n{headers}\n\n{body}{end}".encode()
+    )
+
+
+@pytest.mark.parametrize(
+    ("headers", "body", "cause"),
+    [
+        ("Content-Type: text/part-handler", SCRIPT, "part handlers"),
+        ("Content-Type: text/jinja2", SCRIPT + "rm -r /a/{{ b }}", "render the template"),
+        ("Launch-Index: 2", SCRIPT, "Launch-Index"),
+        ("Content-Transfer-Encoding: base64", "IyEvYmluL3NoCnJtIC", "damaged or truncated"),
+        ("Content-Transfer-Encoding: x-uuencode", SCRIPT, "not supported"),
+        ("Content-Type: multipart/mixed; boundary=c", SCRIPT, "matches its boundary"),
+    ],
+)
+def test_a_part_that_is_not_understood_is_not_run(headers, body, cause):
+    (part,) = mime(headers, body).parts
+    assert part.kind is Kind.UNKNOWN and cause in texts(part)[0]
+
+
+def test_a_message_without_its_closing_boundary():
+    assert "may be truncated" in texts(mime("A: b", SCRIPT, end="").parts[0])[0]
+    assert [texts(part) for part in mime("A: b", SCRIPT, end="\n--b\n").parts] == [[], []]

@@ -16,8 +16,10 @@ from services.config.desired import (
     EnvFile,
     File,
     Filesystem,
+    Group,
     Link,
     Partition,
+    Password,
     Unit,
     User,
 )
@@ -343,3 +345,78 @@ def test_a_partition_is_resized() -> None:
 def test_masking_sshd_closes_the_port() -> None:
     steps = plan(DesiredState(units=(Unit("sshd.socket", masked=True),)), FakeMachine({})).steps
     assert MakeLink("/etc/systemd/system/ssh.socket", "/dev/null") in steps
+
+
+def _commands(desired: DesiredState, nodes: dict[str, Any] | None = None) -> list[str]:
+    steps = plan(desired, FakeMachine(nodes or {}, {DISK: Volume("ext4")})).steps
+    return [" ".join(step.argv) for step in steps if isinstance(step, Run)]
+
+
+@pytest.mark.parametrize(
+    ("user", "command"),
+    [
+        (User("core", exists=False), "userdel --remove core"),
+        (User("core", groups=("docker",)), "usermod --groups docker core"),
+        (User("core", home="/var/core"), "usermod --home /var/core --move-home core"),
+        (User("core", home="/var/there"), "usermod --home /var/there core"),
+    ],
+)
+def test_ignition_changes_an_existing_user(user: User, command: str) -> None:
+    desired = DesiredState(first_boot_only=True, users=(user,))
+    assert _commands(desired, {"/var/there": None}) == [command]
+
+
+def test_a_home_on_an_additional_disk_is_created_while_the_disk_is_mounted() -> None:
+    filesystems = (Filesystem(DISK, "ext4", "/var/home/ann"),)
+    desired = DesiredState(first_boot_only=True, users=(User("ann"),), filesystems=filesystems)
+    assert [line.split()[0] for line in _commands(desired)] == ["mount", "useradd", "umount"]
+
+
+def test_users_and_groups_that_share_names() -> None:
+    users = (User("a", groups=("b",)), User("b"), User("c"), User("b", shell="/bin/sh"))
+    commands = _commands(DesiredState(users=users, groups=(Group("c", members=("a",)),)))
+    assert [line.split()[0] for line in commands] == [
+        *["groupadd"] * 2,
+        *["useradd"] * 3,
+        "usermod",
+    ]
+    assert "--gid b --shell /bin/sh" in commands[3] and "--gid c" in commands[4]
+
+
+def test_a_skipped_user_is_not_created_but_an_existing_one_keeps_its_keys() -> None:
+    users = tuple(User(name, keys=("k",), keys_only=True) for name in ("ann", "core"))
+    assert _describe(plan(DesiredState(users=users), FakeMachine({}))) == [
+        "write /var/lib/strake/keys/each/core (2 bytes)"
+    ]
+
+
+def test_sudo_rules_are_validated_and_revoked() -> None:
+    old = "/etc/sudoers.d/90-config-each-bob"
+    user = User("a.b", groups=("sudo",), sudo_rules=("ALL=(ALL) ALL",))
+    _, rule, removal = plan(DesiredState(users=(user,)), FakeMachine({old: ""})).steps
+    assert (rule.path, rule.content) == (
+        "/etc/sudoers.d/90-config-each-a+b",
+        b"a.b ALL=(ALL) ALL\n",
+    )
+    assert rule.validate[0] == "visudo" and removal == Remove(old)
+
+
+def test_a_password_is_set_once_and_is_in_no_argument() -> None:
+    desired = DesiredState(passwords=(Password("core", "secret", expired=True),))
+    change, expiry = plan(desired, FakeMachine({})).steps
+    assert (change.stdin, expiry.argv[0]) == ("core:secret\n", "passwd")
+    assert "secret" not in repr(change)
+    assert _commands(desired, {change.marker.path: change.marker.content.decode()}) == []
+
+
+@pytest.mark.parametrize(("target", "content"), [("/usr/share/a", b"ab"), ("/run/a", None)])
+def test_appending_to_a_link_loses_nothing(target: str, content: bytes | None) -> None:
+    desired = DesiredState(files=(File("/etc/a", append=(b"b",), keep_existing=True),))
+    found = plan(desired, FakeMachine({"/etc/a": (target,), target: "a"}))
+    assert [step.content for step in found.steps] == [content] * bool(content)
+    assert bool(found.refusals) == (content is None)
+
+
+def test_partitions_do_not_replace_a_filesystem_on_the_whole_disk() -> None:
+    found = plan(DesiredState(disks=(DATA,)), FakeMachine({}, {DISK: Volume("ext4")}))
+    assert not found.steps and "set `wipe_table`" in found.refusals[0]

@@ -66,6 +66,7 @@ def _entries(section: Record, report: Report) -> Iterator[tuple[int, str, str, s
         else:
             yield record.line, name, record.text("password").rstrip("\n"), kind
     for item in section.texts("list"):
+        report.budget.values.spend(item.text.count("\n"), item.line)
         yield from _pairs(item)
 
 

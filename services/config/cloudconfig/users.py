@@ -60,7 +60,12 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
     for record in (*own, *listed):
         name = record.text("name").strip()
         is_default = name == _DEFAULT or any(record is other for other in own)
-        if is_default and default == DEFAULT_USER and record.lines.keys() <= {"name"} and not record.doubts:
+        if (
+            is_default
+            and default == DEFAULT_USER
+            and record.lines.keys() <= {"name"}
+            and not record.doubts
+        ):
             continue
         if user := _user(default if is_default else name, record, report):
             users.append(user)
@@ -144,6 +149,7 @@ def _names(node: Node, report: Report) -> Iterator[str]:
         if not isinstance(item, Scalar):
             report.skip(item.line, "an item", "want a name")
         elif not item.null:
+            report.budget.values.spend(item.text.count(","), item.line)
             yield from filter(None, map(str.strip, item.text.split(",")))
 
 
@@ -283,6 +289,7 @@ def _imported(record: Record, report: Report) -> Iterator[str]:
 def keys(texts: Sequence[Scalar], report: Report) -> Iterator[str]:
     """Yield one authorized_keys line per key, and warn about lines that are not public keys."""
     for text in texts:
+        report.budget.values.spend(text.text.count("\n"), text.line)
         for key in filter(None, map(str.strip, text.text.splitlines())):
             if not ssh_keys.is_public_key(key) and not key.startswith("#"):
                 report.budget.unknown_keys.spend(line=text.line)
