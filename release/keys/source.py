@@ -182,7 +182,7 @@ def _load_pem(pem: bytes, where: str, prompt: Prompt) -> PrivateKeyTypes:
     pem = pem_text.restore_lines(pem)
     if b"-----BEGIN" in pem and b"-----END" not in pem:
         raise WrongKeyError(
-            f"{where} contains only the beginning of a private key",
+            f"{where} contains no readable private key, only the beginning of one",
             "it was cut off, probably at a line break; store all of its lines",
         )
     password = prompt(f"passphrase of {where}").encode() if b"ENCRYPTED" in pem else None

@@ -6,6 +6,7 @@ current value.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -16,6 +17,8 @@ from services.config.redaction import redact
 DEFAULT_USER = "core"
 DEFAULT_RETRY_S = 48.0
 """Long enough for a slow network start or a server restart."""
+
+_CONTROL = re.compile(r"[\0-\x08\x0b-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -334,6 +337,7 @@ class Finding:
         text = redact(self.text[:10_000])
         if "\n" in text or len(text) > 500:
             text = " ".join(text.split())
+        text = _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
         object.__setattr__(self, "text", text if len(text) <= 500 else f"{text[:499]}…")
 
     def __str__(self) -> str:

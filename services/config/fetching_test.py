@@ -160,16 +160,18 @@ def test_default_headers_are_those_of_ignition_and_can_be_replaced():
 )
 def test_messages_name_the_cause_and_no_credential(response, options, cause):
     shown = []
-    with scripted(response) as (url, _), pytest.raises(ConfigError, match=cause) as caught:
+    with scripted(response) as (url, _):
         remote = Remote(f"{with_login(url)}/a?signature=s%40cret", **options)
-        fetch(remote, sleep=lambda _: None, progress=shown.append)
+        with pytest.raises(ConfigError, match=cause) as caught:
+            fetch(remote, sleep=lambda _: None, progress=shown.append)
     assert "cret" not in " ".join((caught.value.render(), *shown))
 
 
 def test_a_proxy_that_refuses_is_not_asked_again():
-    with scripted((407, {}, b"")) as (proxy, _), pytest.raises(ConfigError, match="proxy answered"):
+    with scripted((407, {}, b"")) as (proxy, _):
         transport = Transport((("https", with_login(proxy)),), retry_s=None)
-        fetch(Remote("https://name.invalid/", transport=transport), sleep=pytest.fail)
+        with pytest.raises(ConfigError, match="proxy answered"):
+            fetch(Remote("https://name.invalid/", transport=transport), sleep=pytest.fail)
 
 
 def test_ignition_retries_any_server_error_for_as_long_as_it_takes():

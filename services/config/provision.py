@@ -7,7 +7,7 @@ configs are all or nothing. A cloud-config is applied best effort.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -146,18 +146,8 @@ class Provisioner:
         store = replace(keys, prune=keys.prune and is_whole and None not in first.values())
         recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
 
-        outcomes = [Outcome.APPLIED_EARLIER] * (len(provided) - len(pending))
-        for item in inputs:
-            errors = [str(f) for f in item.parsed.findings if f.level is Level.ERROR]
-            self.fail(errors)
-            if item.parsed.desired is None:
-                outcomes.append(Outcome.REFUSED)
-            elif item not in first:
-                outcomes.append(recurring.degraded() if errors else recurring)
-            elif state := first[item]:
-                outcomes.append(self._apply_first_boot(state, item.data, item is [*first][-1]))
-            else:
-                outcomes.append(Outcome.FAILED)
+        results = {item.data: self._finish(item, recurring, first) for item in inputs}
+        outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in provided]
         is_rejected = Outcome.REFUSED in outcomes or Outcome.FAILED in outcomes
         if is_rejected:
             self._install_keys([item.parsed for item in inputs], keys)
@@ -283,13 +273,27 @@ class Provisioner:
         if (fetched := self._fetched(desired, fetch, store)) is None:
             return Outcome.FAILED
         outcome = self._apply(fetched, store)
-        if outcome is not Outcome.FAILED and states and store.name != MANUAL.name:
+        if outcome is not Outcome.FAILED and states:
             self.fail(intent.save(desired, self._root))
         if outcome is not Outcome.FAILED:
             self._recurring = DesiredState(scripts=desired.scripts)
         return outcome.degraded() if len(self.report.problems) > known else outcome
 
-    def _apply_first_boot(self, desired: DesiredState, data: bytes, is_last: bool) -> Outcome:
+    def _finish(
+        self, item: _Input, recurring: Outcome, first: Mapping[_Input, DesiredState | None]
+    ) -> Outcome:
+        """Report an input's errors, apply it if it is a first-boot config, and judge it."""
+        errors = [str(finding) for finding in item.parsed.findings if finding.level is Level.ERROR]
+        self.fail(errors)
+        if item.parsed.desired is None:
+            return Outcome.REFUSED
+        if item not in first:
+            return recurring.degraded() if errors else recurring
+        if (state := first[item]) is None:
+            return Outcome.FAILED
+        return self._apply_first_boot(state, item.data, is_last=item is [*first][-1])
+
+    def _apply_first_boot(self, desired: DesiredState, data: bytes, *, is_last: bool) -> Outcome:
         def with_markers(steps: Sequence[Step]) -> Sequence[Step]:
             return first_boot.with_markers(steps, desired, data, is_last=is_last)
 

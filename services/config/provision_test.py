@@ -225,7 +225,7 @@ def test_missing_unit_is_reported_in_the_motd(machine: FakeMachine) -> None:
 
 def test_overlong_file_name_is_reported_in_one_line(machine: FakeMachine) -> None:
     (machine.root / "etc").mkdir()
-    assert machine.boot(NAMED.replace(b"hostname", b"x" * 300)).report.outcome == "failed"
+    assert machine.boot(NAMED.replace(b"hostname", b"x" * 300)).report.outcome == "refused"
     (line,) = machine.logged
     assert "too long" in line
 
@@ -336,8 +336,9 @@ write_files:
 - {path: /etc/inline, source: {uri: "http://example.org/y"}, content: inline}
 - {path: /etc/kept, source: {uri: "file:///etc/missing"}}
 """
-    for machine.served in (machine.served, {}):
+    for _ in range(2):
         report = _boot(machine, text)
+        machine.served = {}
         assert report.problems == ("/etc/kept is not written: /etc/missing does not exist",)
         assert report.outcome == "partly applied"
         for name in ("fetched", "inline", "kept"):
@@ -394,13 +395,15 @@ def test_a_disk_is_wiped_once_despite_a_power_cut(
 
     def cut(step, root, undo):
         if str(step).startswith(before):
-            undo.pop_all() if undo else None
+            if undo:
+                undo.pop_all()
             raise PowerCutError
         execute(step, root, undo)
 
-    with monkeypatch.context() as patch, pytest.raises(PowerCutError):
+    with monkeypatch.context() as patch:
         patch.setattr(perform, "_execute", cut)
-        machine.boot(WIPING)
+        with pytest.raises(PowerCutError):
+            machine.boot(WIPING)
     outcome = machine.boot(WIPING).report.outcome
     assert outcome == ("earlier" if "systemctl" in before else "applied")
     assert (machine.text("disk"), machine.text("etc/a")) == ("formatted\n", "fetched")

@@ -21,7 +21,15 @@ ssh_authorized_keys:
 - ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGqm2RnTy0bGwBHlKVrbRTUh0kGZ6sJM7qKDXnvVfW3e own
 users:
 - {name: ann, groups: [sudo, docker, dev]}
+- {name: bob, sudo: "ALL=(ALL) NOPASSWD:ALL", plain_text_passwd: word, lock_passwd: false}
+bootcmd:
+- echo boot >>/var/log/commands
+- [cloud-init-per, once, example, sh, -c, echo once >>/var/log/commands]
+runcmd:
+- cat /run/greeting >>/var/log/commands
 write_files:
+- {path: /etc/hosts, append: true, content: "10.77.9.1 db\\n"}
+- {path: /home/bob/.config/app/hosts, owner: "bob:bob", source: {uri: "file:///etc/hosts"}}
 - path: /opt/bin/greet
   permissions: "0755"
   content: |
@@ -105,6 +113,17 @@ def test_a_cloud_config(lab: Lab) -> None:
         )
         system.run("until ss -ltn | grep -q ':2222 '; do sleep 0.2; done")
         assert "own" in system.run("cat /var/lib/strake/keys/each/core").text
+        assert system.run("su bob -c 'sudo -n id -u'").text == "0\n"
+        assert system.run("passwd --status bob").text.startswith("bob P ")
+        assert system.run("stat -c %U /home/bob/.config /home/bob/.config/app").text == "bob\nbob\n"
+
+        system.reboot()
+        assert _report(system)["outcome"] == "applied"
+        commands = system.run("cat /var/log/commands").text
+        assert commands == "boot\nonce\nhello from 10.77.9.9\nboot\n"
+        hosts = system.run("cat /etc/hosts").text
+        assert (hosts.count(" db\n"), "localhost" in hosts) == (1, True)
+        assert system.run("cat /home/bob/.config/app/hosts").text == hosts
 
 
 def test_ignition_is_applied_before_its_units_start(lab: Lab) -> None:

@@ -57,6 +57,7 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
                     _execute(step, root, undo if atomic else None)
                 if isinstance(step, Commit) and step.path == str(APPLIED):
                     atomic = False
+                    undo.pop_all()
             except (OSError, LookupError, ValueError, OverflowError, ConfigError) as error:
                 reason = error.message if isinstance(error, ConfigError) else _reason(error)
                 text = f"cannot {step}: {reason}"

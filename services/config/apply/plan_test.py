@@ -405,7 +405,7 @@ def test_a_password_is_set_once_and_is_in_no_argument() -> None:
     desired = DesiredState(passwords=(Password("core", "secret", expired=True),))
     change, expiry = plan(desired, FakeMachine({})).steps
     assert (change.stdin, expiry.argv[0]) == ("core:secret\n", "passwd")
-    assert "secret" not in repr(change)
+    assert "core:secret" not in f"{change} {change!r}"
     assert _commands(desired, {change.marker.path: change.marker.content.decode()}) == []
 
 

@@ -67,6 +67,11 @@ def test_a_file_that_is_not_understood_is_skipped(rest, cause):
     assert [file.path for file in state.files] == ["/etc/ok"]
 
 
+@pytest.mark.parametrize("name", ["a" * 256, "a\\0b", "a/"], ids=["long", "NUL", "directory"])
+def test_a_path_that_cannot_be_a_file_is_skipped(name):
+    assert skipped(f'write_files: [{{path: "/etc/{name}"}}]', "path").files == ()
+
+
 def test_a_comment_key_does_not_skip_a_file():
     assert read("write_files: [{path: /etc/a, comment: b}]", Context()).desired.files
 

@@ -211,8 +211,9 @@ def _path(record: Record, report: Report) -> str:
     if not written:
         report.skip(line, "a file without a path")
         return ""
-    if written.endswith("/") or not written.isprintable() or len(written) > values.MAX_PATH:
-        report.skip(line, repr(written), "it is not the path of a file")
+    is_directory = "it is the path of a directory" if written.endswith("/") else ""
+    if problem := values.path_length_problem(written) or is_directory:
+        report.skip(line, written[:100], problem)
         return ""
     path = _normalized(written)
     if advice := writable_paths.why_unwritable(path):

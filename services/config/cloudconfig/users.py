@@ -16,6 +16,7 @@ from services.config.cloudconfig import keys as schema
 from services.config.cloudconfig import passwords, values
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import DEFAULT_USER, Finding, Group, Level, Password, User
+from services.config.ignition.values import path_length_problem
 from services.config.yamltext import Entry, Mapping, Node, Scalar
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,30}\$?")
@@ -230,6 +231,8 @@ def _problem(name: str, record: Record, *, has_keys: bool) -> str:
         return '"snapuser" needs snapd, which is not installed'
     if record.flag("ssh_redirect_user") and (has_keys or name == DEFAULT_USER):
         return '"ssh_redirect_user" cannot be used for a user who has SSH keys'
+    if problem := path_length_problem(record.text("homedir")):
+        return f'"homedir": {problem}'
     if not 0 <= (record.number("uid") or 0) <= _MAX_UID:
         return f'"uid" must be between 0 and {_MAX_UID}'
     if (record.number("inactive") or 0) < -1:

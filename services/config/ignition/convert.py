@@ -7,15 +7,13 @@ from dataclasses import replace
 from typing import Any
 
 from services.config import desired, hostnames
+from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
 from services.config.ignition import values
 from services.config.ignition.content import content_of
 
 Object = Mapping[str, Any]
-
-PRESET = "/etc/systemd/system-preset/05-ignition.preset"
-"""The first preset file that matches a unit wins, and the image's presets end with `disable *`."""
 
 _NO_PASSWORD = "*"
 
@@ -27,7 +25,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     files = [_file(file, transport) for file in storage.get("files", ())]
     hostname = _hostname(files)
     if presets := _presets(units):
-        files.append(desired.File(PRESET, presets.encode(), 0o644))
+        files.append(desired.File(FROM_IGNITION, presets.encode(), 0o644))
     return DesiredState(
         first_boot_only=True,
         hostname=hostname,

@@ -8,7 +8,8 @@ import re
 from services.lib.systemd import unit_file
 
 MAX_MODE = 0o7777
-MAX_PATH = 4096
+MAX_PATH = 4095
+_MAX_NAME = 255
 _MAX_TIMEOUT_S = 1 << 31
 
 _GUID = re.compile(r"(?:[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12})?")
@@ -29,10 +30,18 @@ def path_problem(path: str) -> str:
         return "path not specified"
     if not path.startswith("/"):
         return "path not absolute"
-    if len(path) > MAX_PATH:
-        return f"path is longer than {MAX_PATH} characters"
+    if problem := path_length_problem(path):
+        return problem
     clean = normalize(path)
     return "" if path == clean else f"path is not fully simplified: {path} is {clean}"
+
+
+def path_length_problem(path: str) -> str:
+    """Check that the kernel accepts a path."""
+    data = path.encode(errors="replace")
+    if len(data) > MAX_PATH or max(map(len, data.split(b"/"))) > _MAX_NAME:
+        return f"path is too long: want at most {_MAX_NAME} bytes a name, and {MAX_PATH} in all"
+    return "path contains a NUL character" if "\0" in path else ""
 
 
 def normalize(path: str) -> str:
