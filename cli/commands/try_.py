@@ -35,6 +35,7 @@ from qa.scenarios.faults import MIN_MACHINES, TTL_S, inject_faults
 from qa.scenarios.release import Release, adjacent_versions
 from qa.scenarios.repository import CHANNEL, publish
 from qa.scenarios.serving import serve_repository
+from qa.scenarios.single_writer import cut_off_single_writers
 from release.errors import ReleaseError
 from services.lib import trust
 from services.lib.errors import StrakeError
@@ -49,7 +50,7 @@ _DISK = "{brand}_{version}.raw.zst"
 def try_() -> None:
     """Run an end-to-end scenario and watch it.
 
-    `update`, `upgrade`, `rollout` and `released` use virtual machines. `cluster` and `manuals` use
+    `update`, `upgrade`, `rollout` and `released` use virtual machines. The other scenarios use
     namespaces on this host if you are root, and virtual machines if you are not or if you pass
     --vm.
     """
@@ -224,6 +225,22 @@ def cluster(
             click.echo(text)
             sys.exit(status)
         _run_prompt(systems)
+
+
+@try_.command("single-writer")
+@click.option("--vm", is_flag=True, help="Boot the full image in virtual machines.")
+def single_writer(vm: bool) -> None:
+    """Cut off a machine that runs SingleWriter units in containers, and check that none runs twice.
+
+    Three machines run etcd and fleet. The containers are started by a plain `docker run`, and
+    ignore SIGTERM. Exits with status 1 if a container ran on two machines at the same time.
+    """
+    log = timed_log()
+    with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch, new_lab(vm, scratch) as lab:
+        systems = clusters.start(lab, MIN_MACHINES, clusters.fleet_config(MIN_MACHINES), log)
+        rows = list(cut_off_single_writers(systems.systems, log))
+    click.echo(table(rows))
+    sys.exit(any(row.met is False for row in rows))
 
 
 @try_.command()

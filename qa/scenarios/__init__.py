@@ -8,6 +8,7 @@ that `used_machine` describes, and `rollout` on a cluster, while `rollout_client
 
 Clusters: `cluster` starts machines with etcd and fleet, `faults` injects faults into them, and
 `unit_history` reads from their journals where each unit ran.
+`single_writer` checks with real containers that a unit never runs twice.
 
 Compatibility: `manuals` runs the commands from the manuals of CoreOS and its successors, with
 `registry` as a mock container registry.
