@@ -5,11 +5,13 @@
              └► butane ──────┘      ▲
     sources (instance metadata) ────┘
 
-`sources` gets the user data and metadata from the platform. `userdata` and `encodings` decode the
-user data and detect its format. `read` passes it to the parser for that format, which takes a
-config and a `Context` and returns a `ParseResult` without changing the machine. `apply` compares
-the desired state with the machine and performs the missing steps. `provision` ties these stages
-together.
+`sources` gets the user data and metadata from the platform. `userdata` decodes the user data and
+detects its format, with `encodings`, `compression`, `mime` and `spaces`. `read` passes it to the
+parser for that format, which takes a config and a `Context` and returns a `ParseResult` without
+changing the machine. `limits` bounds all of this. `downloads` gets remote content through
+`fetching`, and `redaction` keeps credentials out of messages. `apply` compares the desired state
+with the machine and performs the missing steps. `provision` ties these stages together, and
+`predict` finds out what a config will do.
 
 The entry points are `__main__` (at boot), `ctl` (`strakectl config`) and `cloudinit`
 (`coreos-cloudinit`).

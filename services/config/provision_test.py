@@ -302,7 +302,8 @@ def test_an_update_does_not_start_an_old_runcmd(
         os.utime(machine.root / name, (time, time))
     for _ in range(2):
         record.note_adoption(machine.root)
-        _boot(machine, COMMANDS, instance_id="one")
+        notes = _boot(machine, COMMANDS, instance_id="one").notes
+        assert ["was not run" in note for note in notes] == [True] * (1 - runs)
     assert (machine.text("log") or "").count("run") == runs
     (machine.root / "var/lib/strake/config/once/runcmd").unlink()
     _boot(machine, COMMANDS, instance_id="one")

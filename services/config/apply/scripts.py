@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from services.config.apply import once
 from services.config.apply.machine import Machine
 from services.config.apply.record import SCRIPT_FAILED
-from services.config.apply.steps import Mark, Run, RunScript, Step, Write
+from services.config.apply.steps import Mark, Marker, Run, RunScript, Step, Write
 from services.config.desired import DesiredState, Frequency, Instance, Script
 
 SCRIPT = "/run/strake/config/script"
@@ -85,6 +85,7 @@ def _once(
     entries = [once.Entry(instance.id, _fingerprint(script, instance)) for script in group]
     if instance.adopted and not history:
         notes.append(f"{name} was not run, because the machine was in use before: {again}")
+        yield Mark(Marker(failure_path(path), f"{notes[-1]}\n".encode()))
         yield Mark(once.marker(path, entries))
         return
     is_settled = any(
