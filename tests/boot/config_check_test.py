@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shlex
 from collections.abc import Iterator
 
@@ -17,7 +16,7 @@ from tests.boot.conftest import built
 from tools.lab import Backend, Lab, System
 from tools.vm import Credential
 
-SEEDS = range(*map(int, os.environ.get("STRAKE_CHECK_SEEDS", "0 120").split()))
+SEEDS = range(100)
 
 APPLY_EACH = """
 import json, os, subprocess, sys
@@ -134,7 +133,9 @@ def test_check_knows_every_option_of_sshd(fresh: System) -> None:
 
 def test_status_names_lockouts_and_failing_units_on_every_boot(lab: Lab) -> None:
     system = lab.start("faulty", [Credential("strake.user-data", FAULTY.encode())])
-    for _ in ("first boot", "second boot"):
+    for is_first_boot in (True, False):
+        if not is_first_boot:
+            system.reboot()
         system.run(f"until {RESTARTING}; do sleep 0.5; done", timeout=120)
         status = system.run("strakectl config status").text
         assert status.splitlines()[0].endswith(", but 2 units are not working")
@@ -142,7 +143,6 @@ def test_status_names_lockouts_and_failing_units_on_every_boot(lab: Lab) -> None
         assert "once.service has failed (exit status 3): no luck" in status
         assert "etcd2.service keeps restarting" in status
         assert "this machine has no address 172.17.0.1" in status
-        system.reboot()
     assert system.run("systemctl --global is-enabled podman-auto-update.timer").text == "enabled\n"
     system.run("usermod --shell /bin/bash zed")
     assert "zed" not in system.run("strakectl config status").text

@@ -88,7 +88,7 @@ _DAEMON_USERS = {
 }
 _USER_DIRECTORIES = (".cache", ".config", ".local")
 _DOCKER_BRIDGE = re.compile(r"(?<![\w.])(?:172\.17\.(?:0|42)\.1(?!\d)|docker0\b)")
-_OWN_BRIDGE = re.compile(r"(?:Address=|[Ss]ubnet\W{1,4}|addr\w* add )172\.17\.|Kind=bridge")
+_OWN_BRIDGE = re.compile(r"(?:Address=|[Ss]ubnet\W{1,4}|addr(?:ess)? add )172\.17\.|Kind=bridge")
 
 
 def check(setup: Setup) -> Iterator[Notice]:

@@ -10,6 +10,8 @@ from services.config import spelling
 from services.config.desired import Finding, Level
 
 _MAX_CLUE = 200
+_MAX_OCCURRENCES = 200
+_ENTRY = re.compile(r"""(?:name|path|device)["']?: *["']?\Z""")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,14 +32,24 @@ class Notice:
         """Return the finding at the last clue that `source` contains, or else at line 1."""
         position = 0
         for clue in filter(None, self.clues):
-            word = re.escape(clue[:_MAX_CLUE])
-            end = r"(?![\w/.-])"
-            entry = re.compile(rf"""(?:name|path|device)["']?: *["']?{word}{end}""")
-            anywhere = re.compile(rf"(?<![\w.-]){word}{end}")
-            found = entry.search(source, position) or anywhere.search(source, position)
-            position = found.start() if found else position
+            position = _find(clue[:_MAX_CLUE], source, position)
         printable = re.sub(r"[\x00-\x1f\x7f\ud800-\udfff]", lambda m: ascii(m[0])[1:-1], self.text)
         return Finding(self.level, source.count("\n", 0, position) + 1, printable)
+
+
+def _find(clue: str, source: str, start: int) -> int:
+    """Return where `clue` names an entry, or else where it is a whole word, or else `start`."""
+    words, position = [], start
+    for _ in range(_MAX_OCCURRENCES):
+        if (position := source.find(clue, position)) < 0:
+            break
+        before, end = source[max(position - 16, 0) : position], position + len(clue)
+        if not re.match(r"[\w/.-]", source[end : end + 1]):
+            if _ENTRY.search(before):
+                return position
+            words += [] if re.match(r"[\w.-]", before[-1:]) else [position]
+        position = end
+    return words[0] if words else start
 
 
 def about_file(path: str, text: str, detail: str = "", level: Level = Level.WARNING) -> Notice:

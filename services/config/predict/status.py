@@ -42,8 +42,11 @@ def warnings(setup: Setup) -> list[Notice]:
 
 def lockouts(machine: Base, root: Path = Path("/")) -> list[str]:
     """Return what keeps users from logging in, for the console."""
-    setup = current(machine, root)
-    notices = review(setup, access_only=True) if setup.intent != intent.Intent() else []
+    try:
+        setup = current(machine, root)
+        notices = review(setup, access_only=True) if setup.intent != intent.Intent() else []
+    except Exception as error:  # advice must never keep the config's units from starting
+        return [f"warning: cannot check whether users can log in: {error!r}"]
     return [str(notice) for notice in notices if notice.level is Level.WARNING]
 
 
