@@ -48,10 +48,13 @@ def is_online(current: Platform, system: System) -> bool:
     return bool(current.metadata_urls) or online.has_config_urls(current, system)
 
 
-def network(current: Platform, system: System, client: Client) -> Metadata:
+def network(
+    current: Platform, system: System, client: Client, progress: online.Progress | None = None
+) -> Metadata:
     """Return the metadata from the platform's metadata service and from config URLs.
 
     `client` connects to the metadata service: `Client(current.metadata_urls)` on a machine, or a
-    client for a mock in tests.
+    client for a mock in tests. With `progress`, an unavailable config URL is retried without end,
+    as Ignition does, unless that would hold up the SSH keys of a metadata service.
     """
-    return online.collect(current, system, client)
+    return online.collect(current, system, client, progress)

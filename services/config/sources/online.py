@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+from collections.abc import Callable, Iterator
 
 from services.config import limits
-from services.config.desired import Remote
+from services.config.desired import Remote, Transport
 from services.config.errors import ConfigError
 from services.config.sources import (
     azure,
@@ -26,6 +27,9 @@ from services.config.sources.metadata import Metadata
 from services.config.sources.platforms import Platform
 from services.config.sources.system import System
 
+Progress = Callable[[str], object]
+"""Tells the user why a download is still being retried."""
+
 _PROVIDERS = {
     "digitalocean": digitalocean.provider,
     "ec2": ec2.provider,
@@ -36,7 +40,9 @@ _PROVIDERS = {
 }
 
 
-def collect(current: Platform, system: System, client: Client) -> Metadata:
+def collect(
+    current: Platform, system: System, client: Client, progress: Progress | None = None
+) -> Metadata:
     """Merge all network datasources.
 
     The metadata service is queried first, because it has the SSH keys, but config URLs take
@@ -47,7 +53,9 @@ def collect(current: Platform, system: System, client: Client) -> Metadata:
     )
     result = Metadata(current.name)
     for url, is_seed in _config_urls(current, system):
-        result = result.merge(_seed(url, system) if is_seed else _file(url))
+        result = result.merge(
+            _seed(url, system) if is_seed else _file(url, None if from_service else progress)
+        )
     return result.merge(from_service).merge(Metadata(addresses=system.addresses()))
 
 
@@ -84,9 +92,9 @@ def _config_urls(current: Platform, system: System) -> Iterator[tuple[str, bool]
             yield url, False
 
 
-def _file(url: str) -> Metadata:
+def _file(url: str, progress: Progress | None) -> Metadata:
     try:
-        return Metadata(user_data=_download(url) or None)
+        return Metadata(user_data=_download(url, progress) or None)
     except ConfigError as error:
         return Metadata(complete=False, notes=(error.message,))
 
@@ -108,9 +116,12 @@ def _seed(url: str, system: System) -> Metadata:
         return Metadata(complete=False, notes=(error.message,))
 
 
-def _download(url: str) -> bytes:
-    """Download a URL. Raises ConfigError."""
+def _download(url: str, progress: Progress | None = None) -> bytes:
+    """Download a URL, with endless retries if there is `progress`. Raises ConfigError."""
     # Imported lazily: urllib and ssl are large, and metadata services do not need them.
     from services.config import fetching
 
-    return fetching.fetch(Remote(url, max_bytes=limits.MAX_BYTES))
+    if progress is None:
+        return fetching.fetch(Remote(url, max_bytes=limits.MAX_BYTES))
+    remote = Remote(url, transport=Transport(retry_s=None), max_bytes=limits.MAX_BYTES)
+    return fetching.fetch(remote, max_retry_s=math.inf, progress=progress)

@@ -48,6 +48,16 @@ def test_nocloud_seed_in_the_serial_number(tmp_path: Path) -> None:
     assert metadata.complete
 
 
+def test_waiting_for_a_config_url_is_reported(tmp_path: Path) -> None:
+    reports: list[str] = []
+    with serve_metadata(served, fault=Fault.UNAVAILABLE) as service:
+        line = f"ignition.config.url={service.url}/user-data"
+        machine = FakeSystem(tmp_path, files={"/proc/cmdline": line.encode()})
+        metadata = network(MACHINE, machine, Client(()), reports.append)
+    assert metadata.user_data == GIVEN.user_data
+    assert "503" in reports[0]
+
+
 def test_config_url_not_found(tmp_path: Path) -> None:
     with serve_metadata(served) as service:
         line = f"cloud-config-url={service.url}/other"

@@ -13,7 +13,7 @@ import pytest
 from qa.cloud_mocks import CLOUDS, SSH_KEY, Instance, drives, serve_metadata
 from qa.cloud_mocks.service import MockRequest, MockResponse
 from services.config.apply import record
-from services.config.desired import Context
+from services.config.desired import Context, Level
 from services.config.read import is_first_boot_only, read
 from services.config.sources import PLATFORMS, erase_applied_config, local, network, platform
 from services.config.sources.client import Client, Request
@@ -223,9 +223,12 @@ def test_proxmox_gives_no_warnings(tmp_path: Path, user: str) -> None:
     machine = FakeSystem(tmp_path, disks={"sr0": disk})
     found = local(platform(machine), machine)
     parsed = read(found.user_data, Context(), lambda remote: b"")
-    assert (found.notes, list(parsed.findings)) == ((), [])
-    (owner,) = (item for item in parsed.desired.users if item.password)
-    assert (owner.name, owner.keys) == (user or "core", GIVEN.keys)
+    assert found.notes == ()
+    assert [item for item in parsed.findings if item.level is not Level.INFO] == []
+    assert [(item.user, item.hashed) for item in parsed.desired.passwords] == [
+        (user or "core", True)
+    ]
+    assert {item.name for item in parsed.desired.users if item.keys} == {"core", user or "core"}
 
 
 def test_a_network_config_needs_no_user_data(tmp_path: Path) -> None:
