@@ -126,3 +126,11 @@ def test_a_private_copy_becomes_readable_for_the_agent(world):
     copy(world).chmod(0o600)
     world.reboot()
     assert world.store.file(ONE, "docker").stat().st_mode & 0o777 == 0o644
+
+
+def test_a_copy_that_cannot_be_read_fails_the_trial(world):
+    world.make_unaware()
+    path = world.write(PLACES[1], "not a file system")
+    world.update(TWO)
+    world.reboot(healthy=False)
+    assert f"{path} cannot be read" in world.host.text("/run/strake/extensions/lost")

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
 from contextlib import suppress
 
 from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import status
 from services.update.extensions.adopt import adopt
-from services.update.extensions.host import RUN, Host
+from services.update.extensions.host import RUN, SYSEXT, Host
 from services.update.extensions.matching import os_release_of
 from services.update.extensions.store import Store
 from services.update.extensions.survey import Survey
@@ -40,12 +41,25 @@ def prepare(host: Host) -> frozenset[str]:
         print(f"<3>the extensions cannot be rearranged: {error}", file=sys.stderr)
     for note in survey.lists.notes:
         print(f"<4>{note}", file=sys.stderr)
-    lost = ""
-    if host.on_trial() and other is not None and other < survey.running:
-        for loss in survey.losses(os_release_of(other, survey.system), survey.system):
-            lost += f"Extension {loss.image.path} does not load under this release: {loss.why}\n"
-    (run / "lost").write_text(lost)
+    lost = _lost(survey, other) if other and other < survey.running and host.on_trial() else ()
+    (run / "lost").write_text("".join(f"{line}\n" for line in lost))
     return survey.managed
+
+
+def _lost(survey: Survey, previous: Version) -> Iterator[str]:
+    """Describe each of the owner's extensions that the update from `previous` has cost.
+
+    If that release ignored extensions, an image that cannot be read may be its Docker Engine.
+    """
+    for loss in survey.losses(os_release_of(previous, survey.system), survey.system):
+        yield f"Extension {loss.image.path} does not load under this release: {loss.why}"
+    for image in survey.own:
+        if (
+            image.release is None
+            and image.kind is SYSEXT
+            and not Store(survey.host).selects(previous)
+        ):
+            yield f"Extension {image.path} cannot be read: repair or remove it"
 
 
 def _other_release(host: Host, running: Version) -> Version | None:

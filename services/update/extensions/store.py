@@ -87,6 +87,10 @@ class Store:
         self.create(running)
         (self.top / str(running) / _SELECTS).touch()
 
+    def selects(self, version: Version) -> bool:
+        """Return whether a release is known to select its own extensions."""
+        return (self.top / str(version) / _SELECTS).exists()
+
     def put(self, source: Path, version: Version, name: str, *, copy: bool = False) -> None:
         """Make a file the image of an extension. Without `copy`, use a hard link if possible."""
         self.create(version)
@@ -127,7 +131,7 @@ class Store:
 
     def link_fallbacks(self, names: Collection[str], running: Version, other: Version) -> None:
         """Make the fallback links lead to the builds of `other`, if that release may need them."""
-        needed = other < running and not (self.top / str(other) / _SELECTS).exists()
+        needed = other < running and not self.selects(other)
         for name in names:
             link = self.fallback_link(name)
             if os.path.lexists(link) and not self.owns(link):
