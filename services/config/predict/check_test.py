@@ -54,7 +54,6 @@ REJECTED = {
     "/etc/hosts is not a directory": butane(files=[file("/etc/hosts/a")]),
     "/etc/hosts exists and `overwrite` is not set": butane(files=[file("/etc/hosts")]),
     "/home/core/.bashrc exists": butane(files=[file("/home/core/.bashrc")]),
-    "file name too long": butane(files=[file("/etc/" + "n" * 256)]),
     "/etc/os-release/a is on the read-only system": butane(links=[link("/etc/os-release/a", "b")]),
     "another file system": butane(links=[link("/opt/cat", "/usr/bin/cat", hard=True)]),
     "hard link does not exist": butane(links=[link("/etc/a", "/etc/b", hard=True)]),

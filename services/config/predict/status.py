@@ -45,7 +45,8 @@ def lockouts(machine: Base, root: Path = Path("/")) -> list[str]:
     try:
         setup = current(machine, root)
         notices = review(setup, access_only=True) if setup.intent != intent.Intent() else []
-    except Exception as error:  # advice must never keep the config's units from starting
+    # Advice must never keep the units of the config from starting.
+    except Exception as error:  # noqa: BLE001
         return [f"warning: cannot check whether users can log in: {error!r}"]
     return [str(notice) for notice in notices if notice.level is Level.WARNING]
 
