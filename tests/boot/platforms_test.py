@@ -83,7 +83,8 @@ cd "$(mktemp -d)"
 disk=devices/controller/0:0:0:1/$name
 mkdir -p class/block $disk/queue
 touch devices/controller/uevent $disk/../uevent $disk/queue/io_timeout
-echo '{f8b3781a-1e82-4818-a1c3-63d806ec15bb}' >devices/controller/device_id
+[ $name = sdc ] && controller=b || controller=a
+echo "{f8b3781$controller-1e82-4818-a1c3-63d806ec15bb}" >devices/controller/device_id
 ln -s /sys/class/block $disk/subsystem
 cat >$disk/uevent
 export SYSTEMD_DEVICE_VERIFY_SYSFS=0
@@ -159,6 +160,7 @@ def test_google_changes_keys_and_routes_while_the_machine_runs(system: System) -
         ("nvme1n1", "AZURE_DISK_TYPE=data,AZURE_DISK_LUN=3", " /dev/disk/azure/data/by-lun/3\n"),
         ("sdb", "ID_VENDOR=Google,ID_SERIAL_SHORT=data", " /dev/disk/by-id/google-data\n"),
         ("sdb", "ID_VENDOR=Msft", " /dev/disk/azure/resource\n"),
+        ("sdc", "ID_VENDOR=Msft", "'echo ${0##*:}' 0:0:0:1"),
     ],
 )
 def test_udev_names_a_disk(system: System, name: str, properties: str, expected: str) -> None:
