@@ -6,6 +6,7 @@ The mock of the metadata service runs inside the system, on its loopback interfa
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -144,7 +145,11 @@ def test_google_changes_keys_and_routes_while_the_machine_runs(system: System) -
     assert system.run("/usr/lib/strake/authorized-keys core").text.strip() == SECOND_KEY
     system.run("systemctl restart systemd-networkd && ping -c1 10.4.0.9")
     assert system.run("ip route get fd20::9").text.startswith("local ")
-    until(system, "! systemctl status strake-gce-watch | grep -q python3")
+    until(system, "pgrep -x curl")
+    processes = "$(cat /sys/fs/cgroup/system.slice/strake-gce-watch.service/cgroup.procs)"
+    status = system.run(f"for pid in {processes}; do cat /proc/$pid/status; done").text
+    assert re.findall(r"Name:\s+(\S+)", status) == ["watch-gce", "curl"]
+    assert sum(map(int, re.findall(r"RssAnon:\s+(\d+) kB", status))) < 3 * 1024
 
 
 @pytest.mark.parametrize(
