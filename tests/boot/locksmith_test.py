@@ -40,6 +40,7 @@ def output(system: System, command: str) -> str:
 
 
 def wait_until(what: str, condition: Callable[[], object]) -> None:
+    print(f"{time.strftime('%X')} waiting for {what}", flush=True)
     deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline, f"timed out: {what}"
@@ -47,7 +48,10 @@ def wait_until(what: str, condition: Callable[[], object]) -> None:
 
 
 def wait_for_status(system: System, text: str) -> None:
-    wait_until(f"{system.name}: {text}", lambda: text in output(system, "strakectl status"))
+    """Wait until the status has a text. Only its files are polled, which costs far less CPU."""
+    notices = "cat /run/strake/reboot-*.json"
+    wait_until(f"{system.name}: {text}", lambda: text in output(system, notices))
+    assert text in output(system, "strakectl status")
 
 
 def test_members_reboot_one_at_a_time(way: Backend) -> None:
@@ -74,7 +78,10 @@ def test_members_reboot_one_at_a_time(way: Backend) -> None:
                 f"{system.name} reboots",
                 lambda system=system: output(system, BOOT_ID) not in ("", boots[system.name]),
             )
-        wait_until("the release", lambda: "Available: 1" in output(one, "locksmithctl status"))
+        for system in systems:
+            claims = "ls /var/lib/strake/locksmith && echo none"
+            wait_until("the release", lambda s=system, c=claims: output(s, c) == "none")
+        assert "Available: 1" in output(one, "locksmithctl status")
         for system in systems:
             assert output(system, "cat /var/at-reboot") == "1 3 inactive"
         machines = one.run("curl -s --unix-socket /run/fleet.sock http://x/fleet/v1/machines").text
