@@ -89,7 +89,8 @@ def _set_up(machine: Machine, feature: Feature, log: Log) -> None:
     machine.ssh("cat >/tmp/setup", stdin=feature.setup.encode())
     result = machine.ssh("sudo sh -e /tmp/setup 2>&1", check=False, timeout=UPDATE_TIMEOUT_S)
     if result.returncode != 0:
-        raise ScenarioError(f"setting up {feature.name} failed:\n{result.text.strip()}")
+        failure = f"setting up {feature.name} failed with status {result.returncode}"
+        raise ScenarioError(f"{failure}:\n{result.text.strip()}")
 
 
 def _run_and_await_reboot(machine: Machine, command: str, log: Log) -> Version:
