@@ -11,11 +11,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from posixpath import normpath
 
-from services.config import compression, encodings, writable_paths, yamltext
+from services.config import compression, encodings, validators, writable_paths, yamltext
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import File, Remote, Transport
 from services.config.downloads import LOCAL
-from services.config.ignition import values
 
 _PLAIN = frozenset(("", "text/plain", "plain", "utf-8", "utf8"))
 _BASE64 = frozenset(("b64", "base64"))
@@ -136,9 +135,9 @@ def _headers(source: Record) -> Iterator[tuple[str, str]]:
             raise _SkipError('"headers" must map names to values')
         for entry in node.entries:
             value = entry.value.text.strip() if isinstance(entry.value, yamltext.Scalar) else ""
-            if problem := values.header_name_problem(entry.key) or values.header_value_problem(
-                value
-            ):
+            if problem := validators.header_name_problem(
+                entry.key
+            ) or validators.header_value_problem(value):
                 raise _SkipError(problem)
             yield entry.key, value
 
@@ -179,8 +178,8 @@ def _mode(record: Record, report: Report) -> int | None:
         return 0o644
     text = scalar.text.strip().replace("0o", "0", 1)
     octal = int(text, 8) if _OCTAL.fullmatch(text) else None
-    is_decimal = re.fullmatch("[1-9][0-9]{2}", text) and values.is_plausible(int(text))
-    if is_decimal and (octal is None or not values.is_plausible(octal)):
+    is_decimal = re.fullmatch("[1-9][0-9]{2}", text) and validators.is_plausible_mode(int(text))
+    if is_decimal and (octal is None or not validators.is_plausible_mode(octal)):
         usual = f'"0{int(text):o}"'
         if scalar.plain:
             report.remark(
@@ -212,7 +211,7 @@ def _path(record: Record, report: Report) -> str:
         report.skip(line, "a file without a path")
         return ""
     is_directory = "it is the path of a directory" if written.endswith("/") else ""
-    if problem := values.path_length_problem(written) or is_directory:
+    if problem := validators.path_length_problem(written) or is_directory:
         report.skip(line, written[:100], problem)
         return ""
     path = _normalized(written)

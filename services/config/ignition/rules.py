@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from services.config import hostnames
+from services.config import hostnames, validators
 from services.config.ignition import content, schema, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
@@ -32,8 +32,8 @@ _VALUES: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Filesystem", "device"): values.path_problem,
     ("Filesystem", "path"): lambda path: values.path_problem(path) if path else "",
     ("Group", "name"): lambda name: "" if name else "group name is required",
-    ("Header", "name"): values.header_name_problem,
-    ("Header", "value"): values.header_value_problem,
+    ("Header", "name"): validators.header_name_problem,
+    ("Header", "value"): validators.header_value_problem,
     ("Link", "path"): values.path_problem,
     ("Link", "target"): lambda target: "" if target else "link target is required",
     ("Partition", "guid"): values.guid_problem,
@@ -132,7 +132,7 @@ def _nodes(storage: Object, path: Path) -> Iterator[tuple[Path, dict[str, Any]]]
 
 def _parents(path: str) -> Iterator[str]:
     """Yield the directories above a path, innermost first."""
-    path = path[: values.MAX_PATH]
+    path = path[: validators.MAX_PATH]
     while path := path.rpartition("/")[0]:
         yield path
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 import posixpath
 import re
 
+from services.config.validators import is_plausible_mode, path_length_problem
 from services.lib.systemd import unit_file
 
 MAX_MODE = 0o7777
-MAX_PATH = 4095
-_MAX_NAME = 255
 _MAX_TIMEOUT_S = 1 << 31
 
 _GUID = re.compile(r"(?:[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12})?")
@@ -18,8 +17,6 @@ _UNITS = frozenset(
 )
 _NETWORK = frozenset({"link", "netdev", "network"})
 _INSTANCE = re.compile(r"([^@]++)@(.+)\.(\w++)")
-_HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
-_HEADER_VALUE = re.compile(r"[\t -~\xa0-\xff]+")
 MAX_LABELS = {"btrfs": 256, "ext4": 16, "swap": 15, "vfat": 11, "xfs": 12}
 """The maximum label length of each filesystem type."""
 
@@ -34,14 +31,6 @@ def path_problem(path: str) -> str:
         return problem
     clean = normalize(path)
     return "" if path == clean else f"path is not fully simplified: {path} is {clean}"
-
-
-def path_length_problem(path: str) -> str:
-    """Check that the kernel accepts a path."""
-    data = path.encode(errors="replace")
-    if len(data) > MAX_PATH or max(map(len, data.split(b"/"))) > _MAX_NAME:
-        return f"path is too long: want at most {_MAX_NAME} bytes a name, and {MAX_PATH} in all"
-    return "path contains a NUL character" if "\0" in path else ""
 
 
 def normalize(path: str) -> str:
@@ -60,29 +49,7 @@ def decimal_mode(mode: int) -> int | None:
     if len(digits) not in (3, 4) or set(digits) & {"8", "9"}:
         return None
     intended = int(digits, 8)
-    return intended if is_plausible(intended) and not is_plausible(mode) else None
-
-
-def is_plausible(mode: int) -> bool:
-    """Return whether a mode is plausible: owner-readable, and no wider for group or others."""
-    owner, group, others = mode >> 6 & 7, mode >> 3 & 7, mode & 7
-    nested = group & ~owner == 0 and others & ~group == 0
-    return nested and owner & 4 != 0 and mode < 0o1000
-
-
-def header_name_problem(name: str) -> str:
-    """Check the name of an HTTP header. It is not quoted, because it may hold the value too."""
-    if not name:
-        return "HTTP header name can't be empty"
-    return "" if _HEADER_NAME.fullmatch(name) else "invalid HTTP header name: want a single word"
-
-
-def header_value_problem(value: str) -> str:
-    """Check the value of an HTTP header. It is not quoted, because it may be a credential."""
-    if not value:
-        return "unable to parse HTTP header"
-    advice = "remove line breaks and other special characters"
-    return "" if _HEADER_VALUE.fullmatch(value) else f"invalid HTTP header value: {advice}"
+    return intended if is_plausible_mode(intended) and not is_plausible_mode(mode) else None
 
 
 def timeout_problem(seconds: int) -> str:
