@@ -66,7 +66,10 @@ def main() -> int:
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
     if online:
-        metadata = metadata.merge(sources.network(current, system, Client(current.metadata_urls)))
+        # With `progress`, a config URL is awaited without end. It must not hold up local user data.
+        progress = provisioner.show_progress if metadata.user_data is None else None
+        client = Client(current.metadata_urls)
+        metadata = metadata.merge(sources.network(current, system, client, progress))
     elif not metadata.addresses or not applied:
         metadata = metadata.merge(Metadata(addresses=_wait_for_addresses(system)))
     if (

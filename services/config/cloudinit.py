@@ -14,6 +14,7 @@ from pathlib import Path
 from services.config import addresses, fetching, limits, sources
 from services.config.apply.accounts import MANUAL
 from services.config.apply.machine import LocalMachine
+from services.config.apply.record import Outcome, Report
 from services.config.desired import Remote
 from services.config.provision import Provisioner
 from services.config.read import is_first_boot_only, validate
@@ -219,6 +220,9 @@ def _run(datasources: dict[str, str], *, check: bool) -> int:
     for line in (*report.findings, *report.notes):
         if line not in report.problems:
             print(line)
+    earlier = Report.load() or Report()
+    if earlier.outcome is not Outcome.IN_PROGRESS:  # the boot's own run would overwrite it
+        earlier.followed_by(report).save()
     return 1 if report.problems else 0
 
 

@@ -148,12 +148,13 @@ class Provisioner:
 
         results = {item.data: self._finish(item, recurring, first) for item in inputs}
         outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in provided]
+        if not (metadata.complete or metadata.user_data):  # a datasource that failed may have some
+            outcomes.append(Outcome.FAILED)
         is_rejected = Outcome.REFUSED in outcomes or Outcome.FAILED in outcomes
         if is_rejected:
             self._install_keys([item.parsed for item in inputs], keys)
         if keys != MANUAL:
-            is_lost = not (metadata.complete or metadata.user_data)
-            self._record(is_rejected=is_rejected or is_lost, is_whole=is_whole)
+            self._record(is_rejected=is_rejected, is_whole=is_whole)
         self.report = replace(self.report, outcome=record.overall(outcomes))
 
     def run_commands(self) -> None:
@@ -202,9 +203,9 @@ class Provisioner:
         # Imported lazily: urllib and ssl are large, and most configs download nothing.
         from services.config import fetching
 
-        return fetching.fetch(remote, max_retry_s=math.inf, progress=self._show_progress)
+        return fetching.fetch(remote, max_retry_s=math.inf, progress=self.show_progress)
 
-    def _show_progress(self, text: str) -> None:
+    def show_progress(self, text: str) -> None:
         """Say what provisioning waits for, and let the user log in to find out why."""
         self._log(text)
         notes = (*self.report.notes, text)

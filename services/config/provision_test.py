@@ -130,7 +130,8 @@ def test_later_metadata_does_not_override_user_data(machine: FakeMachine) -> Non
 
 def test_unresponsive_metadata_service_removes_no_keys(machine: FakeMachine) -> None:
     machine.boot(CLOUD_CONFIG.encode())
-    machine.boot(None, keys=(), complete=False, notes=("no answer",))
+    unanswered = machine.boot(None, keys=(), complete=False, notes=("no answer",))
+    assert unanswered.report.outcome == "failed"
     assert machine.keys == {"each/core": "own", "platform/core": "platform"}
     assert machine.logged == ["no answer"]
     machine.boot(None, keys=())
@@ -452,3 +453,11 @@ def test_the_user_can_log_in_while_a_server_is_down(
     assert published == [Report(outcome=Outcome.IN_PROGRESS, notes=("waiting",))]
     assert (provisioner.report.outcome, machine.logged) == ("applied", ["waiting"])
     assert machine.keys == {"first/core": "own"}
+
+
+def test_a_manual_run_adds_to_the_report_of_the_boot() -> None:
+    manual = Report(outcome=Outcome.APPLIED, notes=("b",))
+    assert Report().followed_by(manual) == manual
+    boot = Report("ec2", Outcome.REFUSED, problems=("a",))
+    expected = Report("ec2", Outcome.PARTLY_APPLIED, problems=("a",), notes=("b",))
+    assert boot.followed_by(manual) == expected

@@ -69,6 +69,17 @@ class Report:
     """Refusals and failures."""
     notes: tuple[str, ...] = ()
 
+    def followed_by(self, later: Report) -> Report:
+        """Return the report that also covers a later, manual run."""
+        outcomes = [item.outcome for item in (self, later) if item.outcome is not Outcome.NOTHING]
+        return Report(
+            self.platform or later.platform,
+            overall(outcomes),
+            tuple(dict.fromkeys((*self.findings, *later.findings))),
+            tuple(dict.fromkeys((*self.problems, *later.problems))),
+            tuple(dict.fromkeys((*self.notes, *later.notes))),
+        )
+
     def save(self, path: Path = REPORT) -> None:
         """Save the report for `strakectl config status`.
 
@@ -90,7 +101,7 @@ class Report:
         values["outcome"] = Outcome(values.get("outcome", Outcome.NOTHING))
         report = cls(**values)
         if (failure := path.with_name(SCRIPT_FAILED.name)).exists():
-            problems = (*report.problems, failure.read_text().strip())
+            problems = tuple(dict.fromkeys((*report.problems, failure.read_text().strip())))
             return replace(report, outcome=report.outcome.degraded(), problems=problems)
         return report
 
