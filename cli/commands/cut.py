@@ -94,7 +94,7 @@ def cut(
         policy=Policy(parse_version(floor) if floor else None, rollout),
     )
     with DelayedProgressBar("publishing") as bar:
-        effects = cuts.Effects(
+        effects = cuts.SideEffects(
             build=_build,
             package=make_packages,
             boot_test=_boot_problems,

@@ -15,9 +15,9 @@ from cli.hints import suggest
 from cli.paths import CallerPath, with_product_paths
 from cli.release_options import keys_dir, keys_option, now, prompt_secret
 from release.keys import (
-    Draft,
     KeyDirectory,
     KeysError,
+    MetadataDraft,
     discard_test_keys,
     generate_keyring,
     has_own_keys,
@@ -180,7 +180,7 @@ def show(directory: Path, as_json: bool) -> None:
     _print_drafts(drafts)
 
 
-def _print_drafts(drafts: Iterable[Draft]) -> None:
+def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
     missing: dict[str, None] = {}
     for draft in drafts:
         state = "complete" if draft.complete else "INCOMPLETE"
@@ -199,7 +199,7 @@ def _print_drafts(drafts: Iterable[Draft]) -> None:
 
 
 def _as_json(
-    key_directory: KeyDirectory, drafts: Iterable[Draft], test_keys: set[str]
+    key_directory: KeyDirectory, drafts: Iterable[MetadataDraft], test_keys: set[str]
 ) -> dict[str, object]:
     return {
         "keys": [

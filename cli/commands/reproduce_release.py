@@ -27,7 +27,7 @@ from release.reproduce import (
     report,
     statement,
 )
-from release.reproduce.published import Published, find
+from release.reproduce.published import PublishedRelease, find
 from release.signing import BundleError, KeySigner, Verifier, parse_bundle, parse_statement
 from release.signing.bundle import Envelope
 from services.lib.version import Version
@@ -89,7 +89,7 @@ def reproduce_release(version: Version, options: Options) -> None:
         sys.exit(1)
 
 
-def _read_statement(path: Path, published: Published) -> bytes:
+def _read_statement(path: Path, published: PublishedRelease) -> bytes:
     """Read a rebuilder's statement and check that it is about this release.
 
     The signer is not checked here.
@@ -110,7 +110,7 @@ def _read_statement(path: Path, published: Published) -> bytes:
     return data
 
 
-def _rebuild(published: Published, options: Options, store: Store) -> tuple[Outcome, ...]:
+def _rebuild(published: PublishedRelease, options: Options, store: Store) -> tuple[Outcome, ...]:
     root, version = repo_root(), published.manifest.version
     work = _work_dir(version)
     shutil.rmtree(work, ignore_errors=True)
@@ -148,7 +148,7 @@ def _signer(options: Options) -> KeySigner:
 
 
 def _show(
-    published: Published,
+    published: PublishedRelease,
     outcomes: tuple[Outcome, ...],
     store: Store,
     trusted_verifier: Verifier,

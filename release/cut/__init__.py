@@ -13,7 +13,7 @@ results stay cached, so a retry is fast. A lock makes a second, concurrent cut f
 """
 
 from release.cut.checks import CHECKS, Candidate, Check, CheckResult
-from release.cut.cut import CutError, Effects, Request, Result, cut, published_versions
+from release.cut.cut import CutError, Request, Result, SideEffects, cut, published_versions
 
 __all__ = [
     "CHECKS",
@@ -23,7 +23,7 @@ __all__ = [
     "Request",
     "Result",
     "CheckResult",
-    "Effects",
+    "SideEffects",
     "cut",
     "published_versions",
 ]

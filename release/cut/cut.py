@@ -68,7 +68,7 @@ class Result:
 
 
 @dataclass(frozen=True, slots=True)
-class Effects:
+class SideEffects:
     """Callbacks for the side effects of a cut, so that tests can replace them.
 
     Attributes:
@@ -92,7 +92,7 @@ class Effects:
     generate_delta: GenerateDelta | None = None
 
 
-def cut(request: Request, effects: Effects) -> Result:
+def cut(request: Request, effects: SideEffects) -> Result:
     """Build, check, sign and publish a release. If this fails, nothing is published.
 
     Raises:
@@ -122,7 +122,7 @@ def cut(request: Request, effects: Effects) -> Result:
 
 
 def _build_and_publish(
-    request: Request, effects: Effects, tree: WorkTree, version: Version
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version
 ) -> Result:
     started, commit = effects.clock(), tree.head()
     built = artifact_set(request.root, request.brand, version)
@@ -168,7 +168,7 @@ def _build_and_publish(
 
 def _stage(
     request: Request,
-    effects: Effects,
+    effects: SideEffects,
     tree: WorkTree,
     built: ArtifactSet,
     stage: Stage,
@@ -182,7 +182,7 @@ def _stage(
 
 
 def _check(
-    request: Request, effects: Effects, built: ArtifactSet, stage: Stage, manifest: Manifest
+    request: Request, effects: SideEffects, built: ArtifactSet, stage: Stage, manifest: Manifest
 ) -> tuple[CheckResult, ...]:
     """Run the release checks. Raises CutError if any of them fails."""
     candidate = Candidate(
@@ -219,7 +219,7 @@ def _commit_version(tree: WorkTree, version: Version, log: Log) -> bool:
 
 
 def _sign_for_secure_boot(
-    request: Request, effects: Effects, tree: WorkTree, version: Version, new_version: bool
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version, new_version: bool
 ) -> None:
     """Sign the EFI binaries that lack a Secure Boot signature, and commit the signatures."""
     brand = request.brand

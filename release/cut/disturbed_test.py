@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from release.artifacts import ArtifactSpec
-from release.cut import CutError, Effects, cut, published_versions, stage
+from release.cut import CutError, SideEffects, cut, published_versions, stage
 from release.cut.testkit import FIRST, NOW, FakeTree, assert_nothing_published
 from release.errors import ManifestError, ReleaseError
 from release.git import GitError, WorkTree
@@ -50,7 +50,7 @@ def test_a_concurrent_cut_is_refused(tree: FakeTree) -> None:
     assert cut(tree.request(), tree.effects()).version == FIRST
 
 
-def _at(tree: FakeTree, moment: str, action: Callable[[], object]) -> Effects:
+def _at(tree: FakeTree, moment: str, action: Callable[[], object]) -> SideEffects:
     """Return effects that call `action` when a progress message starts with `moment`."""
 
     def say(text: str) -> None:

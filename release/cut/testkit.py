@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from release.artifacts import ARTIFACTS_FILE, FORMATS_FILE, artifact_set
 from release.brand import replace_test_key
-from release.cut import Effects, Request, published_versions
+from release.cut import Request, SideEffects, published_versions
 from release.cut.secureboot import load_certificate
 from release.keys import KeyDirectory, open_rsa
 from release.manifest import describe_file
@@ -205,9 +205,9 @@ class FakeTree:
         words = {**given, "boot_signing": lambda: open_rsa(*boot), **more}
         return Request(self.root, channel=channel, repository=repository, **words)
 
-    def effects(self) -> Effects:
+    def effects(self) -> SideEffects:
         """Return fake effects that record the built targets and the progress messages."""
-        return Effects(
+        return SideEffects(
             build=self.build,
             package=lambda: None,  # `build` also writes the Python packages.
             boot_test=lambda _: self.boot_problems,

@@ -23,7 +23,7 @@ _LOCK = "os/packages/packages.lock"
 _SET = "mkimage"
 
 
-class Published(Protocol):
+class PublishedFiles(Protocol):
     """The files of a published release: its root slot image and its signed UKI."""
 
     @property
@@ -32,7 +32,7 @@ class Published(Protocol):
     def uki(self) -> Path: ...
 
 
-def generate_delta(old: Published, new: Published, target: Path) -> str | None:
+def generate_delta(old: PublishedFiles, new: PublishedFiles, target: Path) -> str | None:
     """Generate and verify the delta from `old` to `new`, and write it to `target`.
 
     Return the root hash of the old slot. Return None if the old release has no liblz4 and therefore
@@ -46,7 +46,7 @@ def generate_delta(old: Published, new: Published, target: Path) -> str | None:
     return _run("make", old, new, target)
 
 
-def verify_delta(old: Published, new: Published, delta_path: Path) -> str | None:
+def verify_delta(old: PublishedFiles, new: PublishedFiles, delta_path: Path) -> str | None:
     """Verify a delta by applying it to `old` and comparing the result with `new`.
 
     The return value and the exceptions are the same as for generating a delta. UpdateError is also
@@ -55,7 +55,7 @@ def verify_delta(old: Published, new: Published, delta_path: Path) -> str | None
     return _run("try", old, new, delta_path)
 
 
-def _run(mode: str, old: Published, new: Published, path: Path) -> str | None:
+def _run(mode: str, old: PublishedFiles, new: PublishedFiles, path: Path) -> str | None:
     with tempfile.TemporaryDirectory(prefix=".difference-", dir=path.parent) as scratch:
         box = Sandbox(
             _tools(),

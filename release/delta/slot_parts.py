@@ -33,7 +33,7 @@ _MAX_OCCURRENCES = 8
 
 
 @dataclass(frozen=True, slots=True)
-class _Located:
+class _LocatedCluster:
     """A cluster of a file, located at offset `at` in the new slot or in its rebuilt bytes."""
 
     at: int
@@ -93,7 +93,7 @@ def parts(
 
 def _locate_clusters(
     files: Mapping[File, Sequence[FileCluster]], blocks: Sequence[bytes], old_blocks: set[bytes]
-) -> Iterator[_Located]:
+) -> Iterator[_LocatedCluster]:
     """Locate the non-tail clusters in the new slot, skipping those found in `old_blocks`."""
     places: dict[bytes, list[int]] = {}
     for at, block in enumerate(blocks):
@@ -110,7 +110,7 @@ def _locate_clusters(
         )
         at = min(votes, key=lambda at: (-votes[at], at), default=len(blocks))
         for cluster, own in body:
-            found = _Located(at * BLOCK, file, cluster)
+            found = _LocatedCluster(at * BLOCK, file, cluster)
             agrees = b"".join(blocks[at : at + len(own)]).startswith(cluster.stored)
             if agrees and taken.isdisjoint(_blocks_of(found)) and not old_blocks.issuperset(own):
                 taken.update(_blocks_of(found))
@@ -119,8 +119,8 @@ def _locate_clusters(
 
 
 def _locate_tails(
-    files: Mapping[File, Sequence[FileCluster]], rebuilt: bytes, bodies: Iterable[_Located]
-) -> list[_Located]:
+    files: Mapping[File, Sequence[FileCluster]], rebuilt: bytes, bodies: Iterable[_LocatedCluster]
+) -> list[_LocatedCluster]:
     """Locate inline tails in the rebuilt bytes. Each tail usually follows the previous tail."""
     taken, found, last = bytearray(len(rebuilt)), [], 0
 
@@ -140,13 +140,13 @@ def _locate_tails(
             at = free(cluster.stored, last)
             if at >= 0 or (at := free(cluster.stored, 0)) >= 0:
                 take(last := at, len(cluster.stored))
-                found.append(_Located(at, file, cluster))
+                found.append(_LocatedCluster(at, file, cluster))
     return found
 
 
-def _groups(found: Iterable[_Located]) -> list[list[_Located]]:
+def _groups(found: Iterable[_LocatedCluster]) -> list[list[_LocatedCluster]]:
     """Group consecutive clusters into runs."""
-    groups: list[list[_Located]] = []
+    groups: list[list[_LocatedCluster]] = []
     for located in found:
         if groups and _continues(groups[-1], located):
             groups[-1].append(located)
@@ -155,7 +155,7 @@ def _groups(found: Iterable[_Located]) -> list[list[_Located]]:
     return groups
 
 
-def _continues(group: Sequence[_Located], located: _Located) -> bool:
+def _continues(group: Sequence[_LocatedCluster], located: _LocatedCluster) -> bool:
     last = group[-1]
     follows = (
         located.at == last.at + len(last.cluster.stored)
@@ -168,7 +168,7 @@ def _continues(group: Sequence[_Located], located: _Located) -> bool:
     )
 
 
-def _cluster(found: _Located, lz4: Lz4, level: int) -> Cluster:
+def _cluster(found: _LocatedCluster, lz4: Lz4, level: int) -> Cluster:
     """Describe a cluster for the plan, with the shortest lookahead that reproduces it."""
     cluster = found.cluster
     full = Cluster(
@@ -236,7 +236,7 @@ def _blocks(data: bytes) -> list[bytes]:
     return [data[at : at + BLOCK] for at in range(0, len(data), BLOCK)]
 
 
-def _blocks_of(found: _Located) -> range:
+def _blocks_of(found: _LocatedCluster) -> range:
     return range(found.at // BLOCK, -(-(found.at + len(found.cluster.stored)) // BLOCK))
 
 

@@ -11,7 +11,7 @@
 - `errors`: the exceptions of this package.
 """
 
-from release.keys.directory import Draft, KeyDirectory
+from release.keys.directory import KeyDirectory, MetadataDraft
 from release.keys.errors import KeysError, ThresholdError, WrongKeyError
 from release.keys.keyring import KeyEntry, Keyring, load_keyring
 from release.keys.rsa import RsaSigner, open_rsa
@@ -28,7 +28,7 @@ from release.keys.testkeys import is_test_key
 
 __all__ = [
     "Prompt",
-    "Draft",
+    "MetadataDraft",
     "KeyDirectory",
     "KeyEntry",
     "Keyring",

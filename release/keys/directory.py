@@ -47,7 +47,7 @@ _Document = TypeVar("_Document", Root, Targets)
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class MetadataDraft:
     """A version of the root or targets metadata, with its signature status."""
 
     role: str
@@ -180,7 +180,7 @@ class KeyDirectory:
             found[file.name] = data
         return found
 
-    def draft(self, now: datetime.datetime, renew: Iterable[str] = ()) -> tuple[Draft, ...]:
+    def draft(self, now: datetime.datetime, renew: Iterable[str] = ()) -> tuple[MetadataDraft, ...]:
         """Write new unsigned versions of root and targets if the keyring has changed.
 
         An existing draft that lacks signatures is replaced. `renew` lists the roles, `root` or
@@ -218,7 +218,7 @@ class KeyDirectory:
             self._write(self.path / KEYS / name, data)
         return tuple(each for each in self.drafts() if not each.complete)
 
-    def drafts(self) -> tuple[Draft, ...]:
+    def drafts(self) -> tuple[MetadataDraft, ...]:
         """Return the signature status of the newest root and the newest targets metadata."""
         found = []
         roots = self.roots()
@@ -240,7 +240,7 @@ class KeyDirectory:
             )
         return tuple(found)
 
-    def sign(self, entries: Iterable[KeyEntry]) -> tuple[Draft, ...]:
+    def sign(self, entries: Iterable[KeyEntry]) -> tuple[MetadataDraft, ...]:
         """Sign the newest root and targets metadata, each with the given keys of its role.
 
         Raises:
@@ -359,9 +359,9 @@ def _named(key: Key, name: str) -> Key:
 
 def _draft(
     document: Metadata[Root] | Metadata[Targets], found: tuple[SignatureStatus, ...]
-) -> Draft:
+) -> MetadataDraft:
     signed = document.signed
-    return Draft(signed.type, signed.version, signed.expires, found)
+    return MetadataDraft(signed.type, signed.version, signed.expires, found)
 
 
 def _complete(roots: Sequence[Metadata[Root]]) -> list[Metadata[Root]]:

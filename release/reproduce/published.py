@@ -22,7 +22,7 @@ class NotPublishedError(ReleaseError):
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class PublishedRelease:
     """The manifest and source commit of a release. `brand` is the name of its brand directory."""
 
     manifest: Manifest
@@ -30,7 +30,7 @@ class Published:
     brand: str
 
 
-def find(repository: Repository, version: Version, signers: Verifier) -> Published:
+def find(repository: Repository, version: Version, signers: Verifier) -> PublishedRelease:
     """Look up a published release and verify its provenance.
 
     Raises:
@@ -50,7 +50,7 @@ def find(repository: Repository, version: Version, signers: Verifier) -> Publish
         manifest = parse_manifest(data, where)
         listed = state.roles[release_role(name, version)].signed.targets
         statement = _provenance(repository, name, version, listed, signers)
-        return Published(manifest, commit_of(statement), _brand(statement))
+        return PublishedRelease(manifest, commit_of(statement), _brand(statement))
     raise NotPublishedError(
         f"no channel contains {version}", "list the releases", command="./strake channels"
     )

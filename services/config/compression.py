@@ -6,7 +6,7 @@ import io
 import zlib
 from collections.abc import Iterator
 
-from services.config.limits import Allowance
+from services.config.limits import RemainingLimit
 
 MAGIC = b"\x1f\x8b"
 
@@ -20,13 +20,13 @@ class GzipError(ValueError):
     """The data is not valid gzip."""
 
 
-def measure(data: bytes, allowance: Allowance, line: int = 1) -> None:
+def measure(data: bytes, allowance: RemainingLimit, line: int = 1) -> None:
     """Count the decompressed size without keeping the result. Raises GzipError or LimitError."""
     for piece in _pieces(data):
         allowance.spend(len(piece), line)
 
 
-def gunzip(data: bytes, allowance: Allowance, line: int = 1) -> bytes:
+def gunzip(data: bytes, allowance: RemainingLimit, line: int = 1) -> bytes:
     """Decompress one or more concatenated members. Raises GzipError or LimitError."""
     output = io.BytesIO()
     for piece in _pieces(data):

@@ -15,12 +15,12 @@ from services.config.apply import record
 from services.config.apply.machine import LocalMachine
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
-from services.config.apply.steps import Mark
+from services.config.apply.steps import WriteMarker
 from services.config.desired import Context, DesiredState, Finding, Level, Remote
 from services.config.errors import ConfigError
 from services.config.predict import describe, status
 from services.config.predict.check import predict
-from services.config.predict.simulation import Base
+from services.config.predict.simulation import LowerLayer
 from services.config.read import fetch_remote_content, read
 from services.lib.errors import StrakeError
 
@@ -30,7 +30,7 @@ _MAX_SEARCHED = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Checked:
+class CheckResult:
     """The result of checking a config. `desired` is None if it cannot be parsed."""
 
     desired: DesiredState | None
@@ -94,14 +94,16 @@ def read_file(path: Path) -> bytes:
         raise ConfigError(f"cannot read {path}: {(error.strerror or '').lower()}") from error
 
 
-def check(data: bytes, machine: Base, context: Context, files: Path | None = None) -> Checked:
+def check(
+    data: bytes, machine: LowerLayer, context: Context, files: Path | None = None
+) -> CheckResult:
     """Parse a config, and predict its result on a machine or on the inventory of an image.
 
     `files` is the directory for the local files of a Butane config.
     """
     parsed = read(data, context, _fetch, files)
     if parsed.desired is None:
-        return Checked(None, parsed.findings)
+        return CheckResult(None, parsed.findings)
     decoded = userdata.decode(data)
     texts = (decoded.text, *(part.text for part in decoded.parts))
     source = "\n".join(text[:_MAX_SEARCHED] for text in texts if text)[:_MAX_SEARCHED]
@@ -114,7 +116,7 @@ def check(data: bytes, machine: Base, context: Context, files: Path | None = Non
         text = "the config sets nothing" if source.strip() else "the config is empty"
         findings.append(Finding(Level.WARNING, 1, f"{text}, so a machine applies nothing"))
     findings.sort(key=lambda finding: finding.line)
-    return Checked(parsed.desired, tuple(findings), "" if prediction.rejected else summary)
+    return CheckResult(parsed.desired, tuple(findings), "" if prediction.rejected else summary)
 
 
 def changes(desired: DesiredState) -> tuple[str, ...]:
@@ -130,7 +132,11 @@ def changes(desired: DesiredState) -> tuple[str, ...]:
     if desired.first_boot_only and refusals:
         return (*refusals, "nothing would be changed")
     steps = (*change_plan.early, *change_plan.steps, *change_plan.commands, *change_plan.scripts)
-    lines = [*refusals, *(str(s) for s in steps if not isinstance(s, Mark)), *change_plan.notes]
+    lines = [
+        *refusals,
+        *(str(s) for s in steps if not isinstance(s, WriteMarker)),
+        *change_plan.notes,
+    ]
     return tuple(lines) or ("no changes: the machine already matches the config",)
 
 

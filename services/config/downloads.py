@@ -14,7 +14,7 @@ from services.config import compression
 from services.config.apply.machine import Machine
 from services.config.desired import DesiredState, File, Remote
 from services.config.errors import ConfigError
-from services.config.limits import MAX_BYTES, MAX_DOWNLOAD_BYTES, Allowance, LimitError
+from services.config.limits import MAX_BYTES, MAX_DOWNLOAD_BYTES, LimitError, RemainingLimit
 from services.config.redaction import redact_url
 
 Fetch = Callable[[Remote], bytes]
@@ -26,7 +26,7 @@ _MAX_LINKS = 8
 
 
 @dataclass(slots=True)
-class Fetched:
+class FetchedState:
     """A desired state without remote content."""
 
     desired: DesiredState
@@ -63,7 +63,7 @@ def unpack(remote: Remote, data: bytes) -> bytes:
 
 def _gunzip(remote: Remote, data: bytes) -> bytes:
     try:
-        return compression.gunzip(data, Allowance(remote.max_bytes, too_large(remote).message))
+        return compression.gunzip(data, RemainingLimit(remote.max_bytes, too_large(remote).message))
     except compression.GzipError as error:
         raise ConfigError(f"{redact_url(remote.url)} is {error}") from error
 
@@ -73,7 +73,7 @@ def resolve(
     fetch: Fetch,
     machine: Machine | None = None,
     max_bytes: int = MAX_DOWNLOAD_BYTES,
-) -> Fetched:
+) -> FetchedState:
     """Fetch all remote content. `file://` URLs are read from `machine`.
 
     A file of a cloud-config whose content is unavailable is left out, so it stays as it is.
@@ -81,7 +81,7 @@ def resolve(
     Raises:
         ConfigError: a file of a first-boot config is unavailable, or `max_bytes` is exceeded.
     """
-    result = Fetched(desired)
+    result = FetchedState(desired)
     remotes = [part for file in desired.files for part in _parts(file) if isinstance(part, Remote)]
     if not remotes:
         return result
@@ -129,7 +129,9 @@ def _download(
     """Download everything before anything is decompressed or kept in memory."""
     from tempfile import SpooledTemporaryFile  # imported lazily: most configs download nothing
 
-    total = Allowance(max_bytes, f"the remote files are larger than {max_bytes >> 20} MiB in total")
+    total = RemainingLimit(
+        max_bytes, f"the remote files are larger than {max_bytes >> 20} MiB in total"
+    )
     results: dict[Remote, bytes | ConfigError] = {}
     stored: dict[Remote, tuple[int, int]] = {}
     """The size of each download, as it was served and decompressed."""
@@ -159,7 +161,7 @@ def _store(remote: Remote, fetch: Fetch, spool: IO[bytes], max_bytes: int) -> tu
     data = fetch(raw)
     size = len(data)
     if remote.compression == "gzip":
-        allowance = Allowance(max_bytes, too_large(raw).message)
+        allowance = RemainingLimit(max_bytes, too_large(raw).message)
         try:
             compression.measure(data, allowance)
         except compression.GzipError as error:

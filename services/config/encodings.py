@@ -11,7 +11,7 @@ import re
 
 from services.config import compression
 from services.config.desired import Finding, Level
-from services.config.limits import MAX_BYTES, Allowance, Budget, LimitError
+from services.config.limits import MAX_BYTES, Budget, LimitError, RemainingLimit
 
 _MAX_LAYERS = 8
 
@@ -53,7 +53,9 @@ def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
     """Remove nested layers of gzip and base64. Raises DecodeError or LimitError."""
     encoded = 0
     size = min(MAX_BYTES, budget.text.remaining)
-    unpacked = Allowance(size, f"longer than {MAX_BYTES >> 20} MiB in total after decompression")
+    unpacked = RemainingLimit(
+        size, f"longer than {MAX_BYTES >> 20} MiB in total after decompression"
+    )
     for _ in range(_MAX_LAYERS):
         if data.startswith(compression.MAGIC):
             data = gunzip(data, unpacked)
@@ -68,7 +70,7 @@ def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
     return data
 
 
-def gunzip(data: bytes, allowance: Allowance | None = None) -> bytes:
+def gunzip(data: bytes, allowance: RemainingLimit | None = None) -> bytes:
     """Decompress user data. Raises DecodeError, or LimitError if `allowance` is exceeded."""
     try:
         return compression.gunzip(data, allowance or Budget().text)

@@ -30,7 +30,7 @@ class LimitError(ConfigError):
         self.line = line
 
 
-class Allowance:
+class RemainingLimit:
     """What remains of one limit."""
 
     def __init__(self, limit: int, problem: str) -> None:
@@ -49,23 +49,25 @@ class Budget:
 
     def __init__(self) -> None:
         size = f"{MAX_BYTES >> 20} MiB"
-        self.text = Allowance(
+        self.text = RemainingLimit(
             MAX_BYTES, f"the config is longer than {size} in total, with its parts and references"
         )
-        self.content = Allowance(
+        self.content = RemainingLimit(
             MAX_BYTES,
             f"the content is larger than {size} in total, after aliases are expanded and gzip is "
             "decompressed: download large files from a URL",
         )
-        self.lines = Allowance(MAX_LINES, f"the config has more than {MAX_LINES} lines in total")
-        self.values = Allowance(
+        self.lines = RemainingLimit(
+            MAX_LINES, f"the config has more than {MAX_LINES} lines in total"
+        )
+        self.values = RemainingLimit(
             MAX_VALUES, f"the config has more than {MAX_VALUES} values in total"
         )
-        self.unknown_keys = Allowance(
+        self.unknown_keys = RemainingLimit(
             MAX_UNKNOWN_KEYS,
             f"the config has more than {MAX_UNKNOWN_KEYS} unknown or duplicate keys",
         )
-        self.references = Allowance(
+        self.references = RemainingLimit(
             MAX_REFERENCES, f"the config refers to more than {MAX_REFERENCES} other configs"
         )
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from email.message import Message
 from email.parser import BytesHeaderParser
 
-from services.config.limits import Allowance, LimitError
+from services.config.limits import LimitError, RemainingLimit
 
 MAX_DEPTH = 10
 MAX_PARTS = 500
@@ -38,11 +38,11 @@ class Part:
 
 def parts(data: bytes) -> list[Part]:
     """Return the parts of a message in order. Raises LimitError."""
-    count = Allowance(MAX_PARTS, f"the message has more than {MAX_PARTS} MIME parts")
+    count = RemainingLimit(MAX_PARTS, f"the message has more than {MAX_PARTS} MIME parts")
     return list(_parts(memoryview(data.lstrip()), 0, count))
 
 
-def _parts(data: memoryview, depth: int, count: Allowance) -> Iterator[Part]:
+def _parts(data: memoryview, depth: int, count: RemainingLimit) -> Iterator[Part]:
     count.spend()
     if depth > MAX_DEPTH:
         raise LimitError(f"the MIME parts are nested deeper than {MAX_DEPTH} levels")
@@ -63,7 +63,7 @@ def _parts(data: memoryview, depth: int, count: Allowance) -> Iterator[Part]:
 
 
 def _children(
-    parent: Part, body: memoryview, boundary: bytes, depth: int, count: Allowance
+    parent: Part, body: memoryview, boundary: bytes, depth: int, count: RemainingLimit
 ) -> Iterator[Part]:
     delimiter = re.compile(rb"--%s(--)?[ \t]*+(?:\r?\n|\Z)" % re.escape(boundary))
     start: int | None = None

@@ -48,7 +48,7 @@ class Table:
 
 
 @dataclass(slots=True)
-class History:
+class MergeHistory:
     """What earlier merges know, as keys such as "/etc/passwd:core" and "member:docker:core".
 
     Attributes:
@@ -66,7 +66,7 @@ class Result:
 
     texts: Mapping[str, str]
     notes: Mapping[str, list[str]]
-    history: History
+    history: MergeHistory
 
 
 def tables(texts: Mapping[str, str]) -> dict[str, Table]:
@@ -80,7 +80,10 @@ def is_regular(row: Row) -> bool:
 
 
 def merge(
-    base: Mapping[str, str], image: Mapping[str, str], local: Mapping[str, str], history: History
+    base: Mapping[str, str],
+    image: Mapping[str, str],
+    local: Mapping[str, str],
+    history: MergeHistory,
 ) -> Result:
     """Merge the files, given as text by path. `local` lacks the files that do not exist."""
     merger = _Merger(tables(base), tables(image), tables(local), history)
@@ -100,10 +103,10 @@ class _Merger:
         base: Mapping[str, Table],
         image: Mapping[str, Table],
         local: Mapping[str, Table],
-        history: History,
+        history: MergeHistory,
     ) -> None:
         self.base, self.image, self.local = base, image, local
-        self.history = History(history.offered | _optional(base), set(history.own))
+        self.history = MergeHistory(history.offered | _optional(base), set(history.own))
         self.notes: dict[str, list[str]] = {}
         self._groups_changed = local[GROUP].text() != image[GROUP].text()
         self._created: set[tuple[str, str]] = set()

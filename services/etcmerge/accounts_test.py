@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from services.etcmerge import accounts, legacy
-from services.etcmerge.accounts import GROUP, GSHADOW, PASSWD, SHADOW, SUBUID, History
+from services.etcmerge.accounts import GROUP, GSHADOW, PASSWD, SHADOW, SUBUID, MergeHistory
 
 OLD = {
     PASSWD: "root:x:0:0::/root:/bin/bash\ncore:x:1000:1000::/home/core:/bin/bash\n",
@@ -41,7 +41,7 @@ def with_core_in_kvm(files):
 
 
 def merged(base, image, local, history=None):
-    result = accounts.merge(base, image, local, history or History())
+    result = accounts.merge(base, image, local, history or MergeHistory())
     files = local | dict(result.texts)
     assert not accounts.merge(image, image, files, result.history).texts
     return files, result

@@ -115,7 +115,7 @@ def _select(
     image: Snapshot,
     store: Mapping[str, Entry],
     bundled: Collection[str],
-) -> selection.Selection:
+) -> selection.CaSelection:
     default = image[SELECTION]
     path = machine.resolve(SELECTION)
     local = machine.read(path)

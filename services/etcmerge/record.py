@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from services.etcmerge import snapshot
-from services.etcmerge.accounts import History
+from services.etcmerge.accounts import MergeHistory
 from services.etcmerge.machine import STATE, Machine
 from services.etcmerge.snapshot import Entry, Kind, Snapshot, SnapshotError, encode
 
@@ -22,12 +22,12 @@ _RECORD = f"{STATE}/record.json"
 
 @dataclass(slots=True)
 class Record:
-    """The state that the base alone does not hold. See `plan.make` and `accounts.History`."""
+    """The state that the base alone does not hold. See `plan.make` and `accounts.MergeHistory`."""
 
     bases: dict[str, Entry | None] = field(default_factory=dict)
     conflicts: list[str] = field(default_factory=list)
     departed: set[str] = field(default_factory=set)
-    history: History = field(default_factory=History)
+    history: MergeHistory = field(default_factory=MergeHistory)
     account_notes: dict[str, list[str]] = field(default_factory=dict)
 
     def notes(self) -> Iterator[str]:
@@ -62,7 +62,7 @@ def load(machine: Machine) -> Record:
             {path: entry and _entry(entry) for path, entry in data["bases"].items()},
             list(data["conflicts"]),
             set(data["departed"]),
-            History(set(data["offered"]), set(data["own"])),
+            MergeHistory(set(data["offered"]), set(data["own"])),
             dict(data["account_notes"]),
         )
     except (FileNotFoundError, ValueError, LookupError, TypeError, AttributeError):

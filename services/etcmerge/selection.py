@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class CaSelection:
     """The new text of the file, the names that it trusts, and the lines that name no shipped CA."""
 
     text: str
@@ -25,7 +25,7 @@ def names(text: str) -> set[str]:
     return {name for line in text.splitlines() if (name := _name(line))}
 
 
-def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> Selection:
+def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> CaSelection:
     """Bring the local file `text` up to date with the image's, and distrust more CAs.
 
     A CA whose line was deleted is distrusted, unless the file has only `!` lines. A CA that is new
@@ -57,7 +57,7 @@ def update(text: str, base: str, image: str, distrust: Collection[str] = ()) -> 
         elif name not in known or _is_denied(line):  # Distrust must outlast a rollback.
             result.append(line)
             unknown += [line.strip()] if name else []
-    return Selection(
+    return CaSelection(
         "".join(f"{line}\n" for line in result), frozenset(shipped - denied), tuple(unknown)
     )
 

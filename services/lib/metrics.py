@@ -1,7 +1,7 @@
 """Metrics in the Prometheus text exposition format.
 
 A `Registry` holds metric families of two kinds. A `Family` computes its value at each scrape. An
-`Observed` family accumulates the values that are passed to `observe`.
+`ObservedFamily` family accumulates the values that are passed to `observe`.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class Family(NamedTuple):
     value: Callable[[], float | Iterable[Sample]]
 
 
-class Observed:
+class ObservedFamily:
     """A family that accumulates observations. Without labels, it is exported from the start."""
 
     def __init__(self, names: tuple[str, ...], bounds: tuple[float, ...]) -> None:
@@ -93,7 +93,7 @@ class Registry:
 
     def __init__(self) -> None:
         self.families: list[Family] = []
-        self.observed: dict[str, Observed] = {}
+        self.observed: dict[str, ObservedFamily] = {}
 
     def observable(
         self,
@@ -102,9 +102,9 @@ class Registry:
         description: str,
         labels: tuple[str, ...] = (),
         bounds: tuple[float, ...] = (),
-    ) -> Observed:
+    ) -> ObservedFamily:
         """Register a family that gets its values from `observe`. Bounds make it a histogram."""
-        observed = self.observed[name] = Observed(labels, bounds)
+        observed = self.observed[name] = ObservedFamily(labels, bounds)
         self.families.append(Family(name, kind, description, observed.samples))
         return observed
 

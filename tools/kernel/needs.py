@@ -19,7 +19,7 @@ from tools.kernel.errors import FragmentError
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class KernelRequirements:
     """The kernel requirements of one program. The module docstring describes the fields."""
 
     name: str
@@ -29,14 +29,14 @@ class Needs:
     exceptions: Mapping[str, str]
 
 
-def parse(text: str, name: str) -> Needs:
+def parse(text: str, name: str) -> KernelRequirements:
     """Parse a requirements file.
 
     Raises:
         FragmentError: the file is malformed, or an exception is in neither list or has no reason.
     """
     with toml.parse(text, name, FragmentError) as top:
-        needs = Needs(
+        needs = KernelRequirements(
             name,
             top.string("about"),
             top.strings("need"),
@@ -51,7 +51,7 @@ def parse(text: str, name: str) -> Needs:
     return needs
 
 
-def problems(needs: Needs, values: Mapping[str, str]) -> Iterator[str]:
+def problems(needs: KernelRequirements, values: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each unmet requirement and each exception that is no longer needed."""
     for symbols, required in ((needs.need, True), (needs.avoid, False)):
         for symbol in symbols:

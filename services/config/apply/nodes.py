@@ -8,7 +8,15 @@ from dataclasses import replace
 
 from services.config.apply import once
 from services.config.apply.machine import Machine, Node
-from services.config.apply.steps import MakeDirectory, MakeLink, Mark, Owner, Remove, Step, Write
+from services.config.apply.steps import (
+    MakeDirectory,
+    MakeLink,
+    Owner,
+    Remove,
+    Step,
+    Write,
+    WriteMarker,
+)
 from services.config.desired import DesiredState, Directory, EnvFile, File, Instance, Link, Remote
 from services.config.hostnames import HOSTNAME
 from services.config.writable_paths import LINKS, resolve, within
@@ -157,7 +165,7 @@ def _file(
     entry = once.Entry(instance.id, item.fingerprint)
     marker = once.marker(_marker(item), [entry]) if item.once else None
     if node and present == content and _has_mode_and_owner(item, node, machine):
-        yield from [Mark(marker)] if marker else []
+        yield from [WriteMarker(marker)] if marker else []
     elif node and present != content and not (item.keep_existing or _may_replace(item)):
         refusals.append(f"{item.path} exists and `overwrite` is not set")
     else:

@@ -21,7 +21,6 @@ from services.config.apply.steps import (
     EnsureFilesystem,
     MakeDirectory,
     MakeLink,
-    Mark,
     Marker,
     Owner,
     Remove,
@@ -30,6 +29,7 @@ from services.config.apply.steps import (
     SetHostname,
     Step,
     Write,
+    WriteMarker,
 )
 from services.config.errors import ConfigError
 from services.lib import files
@@ -81,7 +81,7 @@ def _execute(step: Step, root: Path, undo: ExitStack | None) -> None:
         case Write():
             _write(step, root / step.path.lstrip("/"), undo)
             _mark(step.marker, root)
-        case Mark():
+        case WriteMarker():
             _mark(step.marker, root)
         case Commit():
             _commit(step, root)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from services.config.apply import accounts, disks, nodes, scripts, units
 from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, KeyStore
 from services.config.apply.machine import Machine
-from services.config.apply.steps import Mark, Run, RunScript, SetHostname, Step
+from services.config.apply.steps import Run, RunScript, SetHostname, Step, WriteMarker
 from services.config.desired import DesiredState
 from services.config.hostnames import HOSTNAME
 
@@ -33,9 +33,9 @@ class Plan:
     """
     notes: tuple[str, ...] = field(default=())
     """Informational messages, for example about a unit that does not exist."""
-    early: tuple[RunScript | Mark, ...] = ()
+    early: tuple[RunScript | WriteMarker, ...] = ()
     """The scripts that run before `steps`. They can change what the other steps should be."""
-    scripts: tuple[RunScript | Mark, ...] = ()
+    scripts: tuple[RunScript | WriteMarker, ...] = ()
     """The scripts that run after `commands`."""
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from services.config.apply import once
 from services.config.apply.machine import Machine
 from services.config.apply.record import SCRIPT_FAILED
-from services.config.apply.steps import Mark, Marker, Run, RunScript, Step, Write
+from services.config.apply.steps import Marker, Run, RunScript, Step, Write, WriteMarker
 from services.config.desired import DesiredState, Frequency, Instance, Script
 
 SCRIPT = "/run/strake/config/script"
@@ -32,7 +32,7 @@ echo "the script failed ($EXIT_CODE $EXIT_STATUS): see journalctl -u user-script
 class ScriptPlan:
     """The cloud-init scripts that are due, and notes about those that are not run again."""
 
-    steps: list[RunScript | Mark] = field(default_factory=list)
+    steps: list[RunScript | WriteMarker] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
 
@@ -72,7 +72,7 @@ def plan(desired: DesiredState, machine: Machine, *, early: bool) -> ScriptPlan:
 
 def _once(
     group: list[Script], instance: Instance, machine: Machine, notes: list[str]
-) -> Iterator[RunScript | Mark]:
+) -> Iterator[RunScript | WriteMarker]:
     """Yield the scripts of one name, unless they have run on this instance.
 
     As in cloud-init, an edit does not make them run again under the same instance ID. Without an
@@ -85,8 +85,8 @@ def _once(
     entries = [once.Entry(instance.id, _fingerprint(script, instance)) for script in group]
     if instance.adopted and not history:
         notes.append(f"{name} was not run, because the machine was in use before: {again}")
-        yield Mark(Marker(failure_path(path), f"{notes[-1]}\n".encode()))
-        yield Mark(once.marker(path, entries))
+        yield WriteMarker(Marker(failure_path(path), f"{notes[-1]}\n".encode()))
+        yield WriteMarker(once.marker(path, entries))
         return
     is_settled = any(
         group[0].frequency is Frequency.MACHINE
@@ -99,7 +99,7 @@ def _once(
         if any(earlier.matches(entry) for earlier in history):
             if entry.instance_id and not is_settled:
                 recorded = [entry if earlier.matches(entry) else earlier for earlier in recorded]
-                yield Mark(once.marker(path, recorded))
+                yield WriteMarker(once.marker(path, recorded))
         elif is_settled:
             notes.append(f"{name} is new or has changed, but runs only once: {again}")
         else:

@@ -134,7 +134,7 @@ class RunScript:
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class WriteMarker:
     """A step that only writes a marker."""
 
     marker: Marker
@@ -166,6 +166,6 @@ Step = (
     | Run
     | EnsureFilesystem
     | RunScript
-    | Mark
+    | WriteMarker
     | Commit
 )

@@ -33,7 +33,7 @@ _INLINE = ("inline", "local", "source")
 _GZIP = 16 + zlib.MAX_WBITS
 
 
-class _LocalError(StrakeError):
+class _LocalFileError(StrakeError):
     """A local file cannot be read."""
 
 
@@ -88,7 +88,7 @@ class DesugaredConfig:
         try:
             return self._read(self._resolve(name))
         except OSError as error:
-            raise _LocalError(f"{name}: {(error.strerror or str(error)).lower()}") from error
+            raise _LocalFileError(f"{name}: {(error.strerror or str(error)).lower()}") from error
 
     def _read(self, path: File) -> bytes:
         with path.open("rb") as file:
@@ -98,10 +98,10 @@ class DesugaredConfig:
 
     def _resolve(self, name: str) -> File:
         if self._files is None:
-            raise _LocalError(NO_FILES)
+            raise _LocalFileError(NO_FILES)
         inside = posixpath.normpath(name.lstrip("/"))
         if inside == ".." or inside.startswith("../"):
-            raise _LocalError(f"{name}: local file path traverses outside the files directory")
+            raise _LocalFileError(f"{name}: local file path traverses outside the files directory")
         return self._files / inside
 
     def _embed(self, value: Tree, path: Path) -> None:
@@ -115,7 +115,7 @@ class DesugaredConfig:
         if "local" in value:
             try:
                 data = self._local(value.pop("local"))
-            except _LocalError as error:
+            except _LocalFileError as error:
                 self._report.error((*path, "local"), error.message)
         elif "inline" in value:
             data = value.pop("inline").encode("utf-8", "surrogateescape")
@@ -156,7 +156,7 @@ class DesugaredConfig:
             )
         try:
             value["contents"] = self._local(name).decode()
-        except _LocalError as error:
+        except _LocalFileError as error:
             self._report.error((*path, "contentsLocal"), error.message)
         except UnicodeDecodeError:
             self._report.error((*path, "contentsLocal"), f"{name}: not valid UTF-8")
@@ -167,7 +167,7 @@ class DesugaredConfig:
             place = (*path, "sshAuthorizedKeysLocal", index)
             try:
                 lines = self._local(name).decode(errors="replace").splitlines()
-            except _LocalError as error:
+            except _LocalFileError as error:
                 self._report.error(place, error.message)
                 continue
             keys = value.setdefault("sshAuthorizedKeys", [])
@@ -225,7 +225,7 @@ class DesugaredConfig:
             return
         try:
             top = self._resolve(spec["local"])
-        except _LocalError as error:
+        except _LocalFileError as error:
             self._report.error(path, error.message)
             return
         if not top.is_dir():

@@ -14,7 +14,7 @@ from services.config.desired import Command, Frequency, Script
 from services.config.yamltext import Mapping, Node, Scalar, Sequence
 
 
-class _InvalidError(Exception):
+class _InvalidCommandError(Exception):
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(reason)
         self.line = line
@@ -25,7 +25,7 @@ def read(config: Record, report: Report) -> Iterator[Script]:
     for name, frequency in (("bootcmd", Frequency.BOOT), ("runcmd", Frequency.INSTANCE)):
         try:
             commands = tuple(command for node in config.nodes(name) for command in _commands(node))
-        except _InvalidError as error:
+        except _InvalidCommandError as error:
             report.skip(error.line, f"all of {name}", str(error))
             continue
         if commands:
@@ -34,7 +34,7 @@ def read(config: Record, report: Report) -> Iterator[Script]:
 
 def _commands(node: Node) -> Iterator[Command]:
     if not isinstance(node, Sequence):
-        raise _InvalidError(node.line, 'it must be a list: put "- " before each command')
+        raise _InvalidCommandError(node.line, 'it must be a list: put "- " before each command')
     for item in node.items:
         if isinstance(item, Sequence):
             if item.items:
@@ -45,13 +45,13 @@ def _commands(node: Node) -> Iterator[Command]:
 
 def _text(node: Node) -> str:
     if isinstance(node, Mapping):
-        raise _InvalidError(node.line, 'a command that contains ": " must be in quotes')
+        raise _InvalidCommandError(node.line, 'a command that contains ": " must be in quotes')
     if isinstance(node, Sequence):
-        raise _InvalidError(node.line, "an argument must be a string, not a list")
+        raise _InvalidCommandError(node.line, "an argument must be a string, not a list")
     if node.tag:
-        raise _InvalidError(node.line, f"the YAML tag {node.tag} was not resolved")
+        raise _InvalidCommandError(node.line, f"the YAML tag {node.tag} was not resolved")
     if "\0" in node.text:
-        raise _InvalidError(node.line, "a command cannot contain a NUL character")
+        raise _InvalidCommandError(node.line, "a command cannot contain a NUL character")
     return node.text
 
 

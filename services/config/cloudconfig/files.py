@@ -31,7 +31,7 @@ class ContentError(Exception):
     """A file's content does not match its encoding, so the whole config is rejected."""
 
 
-class _SkipError(Exception):
+class _SkippedEntryError(Exception):
     """An entry is not understood. The argument is the reason."""
 
 
@@ -58,7 +58,7 @@ def read(config: Record, report: Report) -> list[File]:
         try:
             _check_understood(record, mode, is_cut_off)
             files.append((record.flag("defer"), _file(record, path, content, mode, report)))
-        except _SkipError as error:
+        except _SkippedEntryError as error:
             report.skip(record.line, path, str(error))
     if corrupt:
         raise ContentError
@@ -80,17 +80,17 @@ def _check_understood(record: Record, mode: int | None, is_cut_off: bool) -> Non
     doubts = record.doubts | record.record("source").doubts
     for key, doubt in doubts.items():
         if not _ANNOTATION.fullmatch(key):
-            raise _SkipError(doubt.reason)
+            raise _SkippedEntryError(doubt.reason)
     if "path" in record.duplicates:
-        raise _SkipError('"path" is given twice: is a "-" missing before the second one?')
+        raise _SkippedEntryError('"path" is given twice: is a "-" missing before the second one?')
     if is_cut_off:
-        raise _SkipError(
+        raise _SkippedEntryError(
             "the keys that follow it seem to belong to it: check dashes and indentation"
         )
     if mode is None:
-        raise _SkipError('"permissions" is not valid')
+        raise _SkippedEntryError('"permissions" is not valid')
     if "source" in record.lines and not record.record("source").text("uri").strip():
-        raise _SkipError('"source" has no "uri"')
+        raise _SkippedEntryError('"source" has no "uri"')
 
 
 def _file(record: Record, path: str, inline: bytes, mode: int | None, report: Report) -> File:
@@ -124,7 +124,7 @@ def _source(record: Record, inline: bytes, report: Report) -> bytes | Remote:
         return Remote(uri, headers=headers, transport=_SOURCE_TRANSPORT, fallback=fallback)
     reason = '"uri" must be a URL that begins with http://, https:// or file:///'
     if fallback is None:
-        raise _SkipError(reason)
+        raise _SkippedEntryError(reason)
     report.remark(source.line_of("uri"), f'{reason}: "content" is used instead')
     return fallback
 
@@ -132,13 +132,13 @@ def _source(record: Record, inline: bytes, report: Report) -> bytes | Remote:
 def _headers(source: Record) -> Iterator[tuple[str, str]]:
     for node in source.nodes("headers"):
         if not isinstance(node, yamltext.Mapping):
-            raise _SkipError('"headers" must map names to values')
+            raise _SkippedEntryError('"headers" must map names to values')
         for entry in node.entries:
             value = entry.value.text.strip() if isinstance(entry.value, yamltext.Scalar) else ""
             if problem := validators.header_name_problem(
                 entry.key
             ) or validators.header_value_problem(value):
-                raise _SkipError(problem)
+                raise _SkippedEntryError(problem)
             yield entry.key, value
 
 

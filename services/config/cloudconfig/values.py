@@ -58,7 +58,7 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True)
-class Doubt:
+class DroppedKey:
     """A key that was dropped. `intended` is the known key that it is or resembles, or ""."""
 
     reason: str
@@ -80,7 +80,7 @@ class Record:
     values: dict[str, Value] = field(default_factory=dict)
     lines: dict[str, int] = field(default_factory=dict)
     """The line of every known key that occurs, even without a valid value."""
-    doubts: dict[str, Doubt] = field(default_factory=dict)
+    doubts: dict[str, DroppedKey] = field(default_factory=dict)
     unknown: dict[str, Scalar] = field(default_factory=dict)
     """The unrecognized keys that have a scalar value."""
     duplicates: set[str] = field(default_factory=set)
@@ -146,7 +146,7 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
         name = entry.key.replace("-", "_")
         if (key := keys.get(name)) is None:
             report.budget.unknown_keys.spend(line=entry.line)
-            record.doubts[name] = Doubt(f'"{name}" is not understood', intended(name, keys))
+            record.doubts[name] = DroppedKey(f'"{name}" is not understood', intended(name, keys))
             advice = hint(name, keys)
             if isinstance(entry.value, Scalar):
                 record.unknown[name] = entry.value
@@ -166,7 +166,7 @@ def _record(node: yamltext.Mapping, keys: Mapping[str, Key], report: Report) -> 
             continue
         value = _value(entry.value, name, entry.line, key, report)
         if value is None or _lost_items(entry.value, value):
-            record.doubts[name] = Doubt(f'the value of "{name}" is not valid', name)
+            record.doubts[name] = DroppedKey(f'the value of "{name}" is not valid', name)
         if value is None:
             continue
         if name in record.values:

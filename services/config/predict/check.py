@@ -17,8 +17,8 @@ from services.config.predict.intent import Intent
 from services.config.predict.inventory import UNKNOWN, Inventory
 from services.config.predict.notice import Notice
 from services.config.predict.review import MAX_PER_CHECK, review
-from services.config.predict.setup import Setup
-from services.config.predict.simulation import Base, Simulation
+from services.config.predict.setup import ProvisionedMachine
+from services.config.predict.simulation import LowerLayer, Simulation
 
 _FIRST_DISK = re.compile(r"/dev/(?:(?:s|v|xv)da|nvme0n1p?|mmcblk0p?)\d*")
 _ADDS_ACCOUNT = re.compile(r"\b(user|group)add\b[^;&|\n]{0,200}\s([A-Za-z_][\w.-]*)")
@@ -33,14 +33,14 @@ class Prediction:
     """Whether the machine would apply none of the config."""
 
 
-def predict(desired: DesiredState, base: Base) -> Prediction:
+def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
     """Predict the result of a config on a machine or an image. Nothing is downloaded or changed."""
     machine = Simulation(base)
     for kind, name in _ADDS_ACCOUNT.findall(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
     lost = list(_existing_users(desired, machine))
     failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
-    setup = Setup(machine, Intent.of(desired), _scripts(desired))
+    setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired))
     notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
     notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
     if reason := commands.interpreter_problem(desired.script or "", setup):
@@ -125,7 +125,7 @@ def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Noti
             yield Notice(text, (user.name, key))
 
 
-def _disks(desired: DesiredState, setup: Setup, is_image: bool) -> Iterator[Notice]:
+def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:
     devices = [*(d.device for d in desired.disks), *(f.device for f in desired.filesystems)]
     for device in dict.fromkeys(devices) if is_image else ():
         if _FIRST_DISK.fullmatch(device):

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from services.config.predict import units
 from services.config.predict.accounts import is_number
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.units import OwnFile
 from services.lib.systemd.unit_file import Entry
 
@@ -28,7 +28,7 @@ _ADVICE = {
 _SYSTEMD_ACCOUNTS = ("root", "nobody")
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the settings of the config's units that make them fail."""
     for file in units.own_files(setup):
         conditions = [entry.value for entry in file.entries if entry.key.startswith("Condition")]
@@ -46,7 +46,7 @@ def check(setup: Setup) -> Iterator[Notice]:
             yield about_file(path, f"{path} cannot run: {reason}")
 
 
-def _problem(entry: Entry, file: OwnFile, setup: Setup) -> str:
+def _problem(entry: Entry, file: OwnFile, setup: ProvisionedMachine) -> str:
     fails = f"{file.unit} fails"
     if _EXEC.fullmatch(entry.key):
         match = _PROGRAM.match(entry.value)
@@ -69,7 +69,7 @@ def _problem(entry: Entry, file: OwnFile, setup: Setup) -> str:
     return f"{file.unit} needs {path}, which this config does not write"
 
 
-def _account_problem(entry: Entry, setup: Setup) -> str:
+def _account_problem(entry: Entry, setup: ProvisionedMachine) -> str:
     kind = "user" if "User" in entry.key else "group"
     known = setup.machine.accounts.names(kind)
     for name in entry.value.split():
@@ -80,7 +80,7 @@ def _account_problem(entry: Entry, setup: Setup) -> str:
     return ""
 
 
-def _program_problem(program: str, setup: Setup) -> str:
+def _program_problem(program: str, setup: ProvisionedMachine) -> str:
     machine = setup.machine
     if "%" in program:
         return ""
@@ -112,7 +112,7 @@ def _program_problem(program: str, setup: Setup) -> str:
     return ""
 
 
-def interpreter_problem(script: str, setup: Setup) -> str:
+def interpreter_problem(script: str, setup: ProvisionedMachine) -> str:
     """Return why the kernel cannot run a `#!` script, or ""."""
     line = script[:256].partition("\n")[0]
     words = line[2:].split()
@@ -128,7 +128,7 @@ def interpreter_problem(script: str, setup: Setup) -> str:
     return ""
 
 
-def _second_start(file: OwnFile, setup: Setup) -> Iterator[Notice]:
+def _second_start(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     """A drop-in adds to the ExecStart= of the image's unit, unless it first empties the list."""
     starts = [entry.value for entry in file.entries if entry.key == "ExecStart"]
     main = setup.units.path(setup.units.real_name(file.unit))

@@ -10,7 +10,7 @@ from services.config import writable_paths
 from services.config.apply import quadlets
 from services.config.apply.reloads import EXTENSION_LISTS
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES
 
 _TIME = "systemd-timesyncd sets the time; use /etc/systemd/timesyncd.conf"
@@ -91,7 +91,7 @@ _DOCKER_BRIDGE = re.compile(r"(?<![\w.])(?:172\.17\.(?:0|42)\.1(?!\d)|docker0\b)
 _OWN_BRIDGE = re.compile(r"(?:Address=|[Ss]ubnet\W{1,4}|addr(?:ess)? add )172\.17\.|Kind=bridge")
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's files and links."""
     for path in setup.intent.paths:
         node = setup.machine.node(path)
@@ -107,7 +107,7 @@ def check(setup: Setup) -> Iterator[Notice]:
         yield from _docker(setup)
 
 
-def _why_unread(path: str, setup: Setup) -> str:
+def _why_unread(path: str, setup: ProvisionedMachine) -> str:
     machine = setup.machine
     places = [path, *map(str, PurePosixPath(path).parents)][:-2]
     for prefix, name in _DAEMON_USERS.items():
@@ -134,7 +134,7 @@ def _why_unread(path: str, setup: Setup) -> str:
     return ""
 
 
-def _link(path: str, setup: Setup) -> Iterator[Notice]:
+def _link(path: str, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name a symlink to something that the read-only image does not have."""
     machine = setup.machine
     real = machine.resolve(path)
@@ -146,7 +146,7 @@ def _link(path: str, setup: Setup) -> Iterator[Notice]:
         yield about_file(path, f"{path} links to {real}, which does not exist{advice}")
 
 
-def _homes(setup: Setup) -> Iterator[Notice]:
+def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name the directories in a user's home that belong to root, and so break its programs."""
     machine = setup.machine
     users = (user for user in machine.accounts.users.values() if 1000 <= user.uid != 65534)
@@ -172,7 +172,7 @@ def _homes(setup: Setup) -> Iterator[Notice]:
         yield about_file(path, text)
 
 
-def _extensions(setup: Setup) -> Iterator[Notice]:
+def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path in (path for path in EXTENSION_LISTS if path in setup.texts):
         for name in sorted(setup.extensions - {"docker"}):
             if name in setup.texts[path]:
@@ -187,7 +187,7 @@ def _extensions(setup: Setup) -> Iterator[Notice]:
             yield about_file(path, f"{path} has no effect: SERVER=disabled prevents the download")
 
 
-def _docker(setup: Setup) -> Iterator[Notice]:
+def _docker(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name what only a host with Docker Engine has."""
     has_bridge = _OWN_BRIDGE.search(setup.everything)
     for path, text in (*setup.texts.items(), ("", setup.scripts)):

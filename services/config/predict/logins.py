@@ -12,7 +12,7 @@ from services.config.desired import DEFAULT_USER, Level
 from services.config.predict import keys
 from services.config.predict.accounts import Account, is_number
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.sshd import allows
 from services.config.predict.sshd_config import SshdConfig, matches
 
@@ -25,7 +25,7 @@ _DAY_S = 86400
 _ADMINISTRATORS = ("admin", "admins", "sudoers", "sudoer")
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's users, and of the default user."""
     config = SshdConfig(setup.machine)
     users = setup.machine.accounts.users
@@ -47,7 +47,7 @@ def check(setup: Setup) -> Iterator[Notice]:
 
 @dataclass(frozen=True, slots=True)
 class _Login:
-    setup: Setup
+    setup: ProvisionedMachine
     config: SshdConfig
     user: Account
 
@@ -257,7 +257,7 @@ class _Login:
         return ""
 
 
-def _groups(setup: Setup) -> Iterator[Notice]:
+def _groups(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name the groups that exist only because a user is to join them."""
     machine = setup.machine
     files = (*machine.glob("/usr/lib/sysusers.d/*.conf"), *machine.glob("/etc/sysusers.d/*.conf"))

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from services.config.ignition.unsupported import escape_path
 from services.config.predict import units
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 
 FSTAB = "/etc/fstab"
 _NO_DRIVER = ("", "auto", "none", "bind", "swap")
 _NETWORK = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs")
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's mounts."""
     for file in units.own_files(setup):
         stem, _, kind = file.unit.rpartition(".")
@@ -41,7 +41,7 @@ def check(setup: Setup) -> Iterator[Notice]:
             yield about_file(FSTAB, f"{where} in {FSTAB} cannot be mounted: {reason}", where)
 
 
-def _type_problem(kind: str, what: str, setup: Setup) -> str:
+def _type_problem(kind: str, what: str, setup: ProvisionedMachine) -> str:
     if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
         kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}

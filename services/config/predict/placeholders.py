@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from services.config.addresses import NAMES
 from services.config.predict.notice import Notice, about_file
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.lib.systemd import unit_file
 
 _ALWAYS = re.compile(
@@ -45,7 +45,7 @@ _UNIT_DIRECTORIES = ("/etc/systemd/system/", "/run/systemd/system/")
 _FILLS_IN = re.compile(r"(?m)^.*\b(?:sed|envsubst)\b.*")
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the first placeholder of each file."""
     filled = "\n".join(_FILLS_IN.findall(setup.everything))[:100_000]
     defined = set(re.findall(r"\b(\w+)=", setup.everything))

@@ -16,7 +16,7 @@ from services.config.predict import (
     units,
 )
 from services.config.predict.notice import Notice
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 
 MAX_PER_CHECK = 50
 """A config with more problems of one kind is generated, and they have one cause."""
@@ -25,7 +25,7 @@ _ACCESS = (logins, sshd, sudoers)
 _EFFECT = (units, commands, mounts, files, placeholders, settings)
 
 
-def review(setup: Setup, *, access_only: bool = False) -> list[Notice]:
+def review(setup: ProvisionedMachine, *, access_only: bool = False) -> list[Notice]:
     """Return what will not work. `access_only` limits this to logins and sudo."""
     modules = _ACCESS if access_only else (*_ACCESS, *_EFFECT)
     found = chain.from_iterable(islice(module.check(setup), MAX_PER_CHECK) for module in modules)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
 from services.config.predict.notice import Notice
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.lib.gotext import parse_bool, parse_non_negative_duration
 
 FLEET_CONF = "/etc/fleet/fleet.conf"
@@ -128,7 +128,7 @@ RULES: Mapping[str, Callable[[str], object]] = {
 """The check for each variable. It raises ValueError."""
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the settings of etcd and fleet that keep them from starting or working."""
     for unit, prefix in (("etcd.service", "ETCD_"), ("fleet.service", "FLEET_")):
         if not setup.units.path(unit).startswith("/usr/"):
@@ -218,7 +218,7 @@ def _clues(variable: str) -> tuple[str, ...]:
     return variable, key, key.replace("_", "-")
 
 
-def _environment(unit: str, setup: Setup) -> dict[str, str]:
+def _environment(unit: str, setup: ProvisionedMachine) -> dict[str, str]:
     """Return the settings that the config gives to a unit, as variables."""
     values: dict[str, str] = {}
     if unit == "fleet.service":

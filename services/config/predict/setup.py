@@ -29,7 +29,7 @@ _BUILT_IN = frozenset({"podman", "python"})
 _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.*")
 
 
-class Setup:
+class ProvisionedMachine:
     """A machine after provisioning. `scripts` is the shell code that the config runs later."""
 
     def __init__(self, machine: Simulation, intent: Intent, scripts: str = "") -> None:

@@ -27,7 +27,7 @@ _NAME_MAX = 255
 _PATH_MAX = 4095
 
 
-class Base(Protocol):
+class LowerLayer(Protocol):
     """The lower layer. It is asked only about paths that contain no symlinks."""
 
     def node(self, path: str) -> Node | None:
@@ -54,7 +54,7 @@ def failure(code: int) -> OSError:
 class Simulation:
     """A `Machine` that can be changed without touching the system."""
 
-    def __init__(self, base: Base) -> None:
+    def __init__(self, base: LowerLayer) -> None:
         self._base = base
         self._nodes: dict[str, Node | None] = {}
         self._data: dict[str, bytes] = {}

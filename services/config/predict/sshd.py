@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from services.config.predict.accounts import is_number
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.sshd_config import Setting, SshdConfig, matches
 
 _FLAGS = """AllowAgentForwarding ChallengeResponseAuthentication DisableForwarding ExposeAuthInfo
@@ -73,7 +73,7 @@ _HOST_KEY = "/etc/ssh/ssh_host_ed25519_key"
 _NO_SSH = "nobody can log in over SSH"
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the SSH server that affect all users."""
     config = SshdConfig(setup.machine)
     for setting in config.settings:
@@ -104,7 +104,7 @@ def _syntax_problem(setting: Setting) -> str:
     return ""
 
 
-def _host_keys(setup: Setup, config: SshdConfig) -> Iterator[Notice]:
+def _host_keys(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
     machine = setup.machine
     named = config.all("hostkey")
     paths = [word for setting in named for word in setting.words[:1]] or [
@@ -135,7 +135,7 @@ def allows(algorithms: Setting, *names: str) -> bool:
     return any(matches([name], patterns) is not algorithms.value.startswith("-") for name in names)
 
 
-def _listener(setup: Setup, config: SshdConfig) -> Iterator[Notice]:
+def _listener(setup: ProvisionedMachine, config: SshdConfig) -> Iterator[Notice]:
     units = setup.units
     sockets = [name for name in ("ssh.socket", "sshd.socket") if _is_listening(name, setup)]
     standalone = not units.is_masked("ssh.service") and any(
@@ -176,7 +176,7 @@ def _listener(setup: Setup, config: SshdConfig) -> Iterator[Notice]:
             yield about_file(setting.path, text, setting.keyword)
 
 
-def _is_listening(name: str, setup: Setup) -> bool:
+def _is_listening(name: str, setup: ProvisionedMachine) -> bool:
     units, intent = setup.units, setup.intent
     if units.real_name(name) != name or not units.path(name) or units.is_masked(name):
         return False
@@ -185,12 +185,12 @@ def _is_listening(name: str, setup: Setup) -> bool:
     return units.is_enabled(name) or name in intent.started or name == "sshd.socket"
 
 
-def _stopped_now(setup: Setup) -> tuple[str, ...]:
+def _stopped_now(setup: ProvisionedMachine) -> tuple[str, ...]:
     """Return the units that are stopped on every boot, although they may be enabled."""
     return () if setup.intent.first_boot_only else setup.intent.stopped
 
 
-def _switches(setup: Setup) -> Iterator[Notice]:
+def _switches(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the files and masks that turn logins off."""
     for path, consequence in (
         ("/etc/ssh/sshd_not_to_be_run", _NO_SSH),

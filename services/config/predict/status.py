@@ -13,8 +13,8 @@ from services.config.desired import Level
 from services.config.predict import intent, units
 from services.config.predict.notice import Notice
 from services.config.predict.review import review
-from services.config.predict.setup import Setup
-from services.config.predict.simulation import Base, Simulation
+from services.config.predict.setup import ProvisionedMachine
+from services.config.predict.simulation import LowerLayer, Simulation
 from services.config.predict.unit_files import is_valid_name
 from services.config.redaction import redact
 
@@ -30,17 +30,17 @@ _SETTLED_S = 30
 _MAX_UNITS = 500
 
 
-def current(machine: Base, root: Path = Path("/")) -> Setup:
+def current(machine: LowerLayer, root: Path = Path("/")) -> ProvisionedMachine:
     """Return the machine with the configs that are in effect on it."""
-    return Setup(Simulation(machine), intent.load(root))
+    return ProvisionedMachine(Simulation(machine), intent.load(root))
 
 
-def warnings(setup: Setup) -> list[Notice]:
+def warnings(setup: ProvisionedMachine) -> list[Notice]:
     """Return the settings of the configs that do not work on the machine as it is now."""
     return review(setup) if setup.intent != intent.Intent() else []
 
 
-def lockouts(machine: Base, root: Path = Path("/")) -> list[str]:
+def lockouts(machine: LowerLayer, root: Path = Path("/")) -> list[str]:
     """Return what keeps users from logging in, for the console."""
     try:
         setup = current(machine, root)
@@ -51,7 +51,7 @@ def lockouts(machine: Base, root: Path = Path("/")) -> list[str]:
     return [str(notice) for notice in notices if notice.level is Level.WARNING]
 
 
-def failing_units(setup: Setup) -> dict[str, str]:
+def failing_units(setup: ProvisionedMachine) -> dict[str, str]:
     """Return a description of each unit of the configs that has failed, loops or was skipped."""
     names = _watched(setup)
     if not names:
@@ -91,7 +91,7 @@ def unit_problem(state: Mapping[str, str], now: float) -> str:
     return f"keeps restarting ({count})" if restarts and (is_starting or is_new) else ""
 
 
-def _watched(setup: Setup) -> list[str]:
+def _watched(setup: ProvisionedMachine) -> list[str]:
     def names() -> Iterator[str]:
         yield from (*setup.intent.enabled, *setup.intent.started)
         yield from (file.unit for file in units.own_files(setup))

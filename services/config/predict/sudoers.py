@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from services.config.desired import DEFAULT_USER
 from services.config.predict.accounts import Account
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 
 MAIN = "/etc/sudoers"
 DIRECTORY = "/etc/sudoers.d"
@@ -34,7 +34,7 @@ class _Line:
     text: str
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of sudo's configuration."""
     machine = setup.machine
     paths = [MAIN]
@@ -72,7 +72,7 @@ def is_valid(line: str) -> bool:
     return all(_COMMAND.fullmatch(command.strip()) for command in _COMMA.split(first_host))
 
 
-def _why_ignored(path: str, setup: Setup) -> str:
+def _why_ignored(path: str, setup: ProvisionedMachine) -> str:
     node, name = setup.machine.stat(path), path.rpartition("/")[2]
     if node is None or path not in setup.texts:
         return ""
@@ -96,7 +96,7 @@ def _names(text: str) -> list[str]:
     return [name.strip().strip('"') for name in text.split(",")]
 
 
-def _unknown_names(lines: list[_Line], setup: Setup) -> Iterator[Notice]:
+def _unknown_names(lines: list[_Line], setup: ProvisionedMachine) -> Iterator[Notice]:
     accounts = setup.machine.accounts
     for line in lines:
         rule = _RULE.fullmatch(line.text)
@@ -113,7 +113,7 @@ def _unknown_names(lines: list[_Line], setup: Setup) -> Iterator[Notice]:
                 yield about_file(line.path, text + did_you_mean(suggestion), name)
 
 
-def _why_denied(user: Account, lines: list[_Line], setup: Setup) -> str:
+def _why_denied(user: Account, lines: list[_Line], setup: ProvisionedMachine) -> str:
     """Return why a user has no usable rule, if the config means it to have one."""
     groups = setup.machine.accounts.groups_of(user)
     own = {user.name, f"#{user.uid}", "ALL", *(f"%{group}" for group in groups)}

@@ -64,7 +64,7 @@ def unit(name: str, text: str, **more: Any) -> dict[str, Any]:
     return {"name": name, "enabled": True, "contents": text + INSTALL, **more}
 
 
-def check(text: str) -> ctl.Checked:
+def check(text: str) -> ctl.CheckResult:
     """Check a config against the default image."""
     return ctl.check(text.encode(), image(), Context(addresses=addresses.UNSUBSTITUTED))
 

@@ -13,7 +13,7 @@ from services.config.cloudconfig import services
 from services.config.desired import Level
 from services.config.predict import directives, enable
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import Setup
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES, UnitFiles, is_valid_name
 from services.lib.systemd import unit_file
 
@@ -49,7 +49,7 @@ class OwnFile:
         return about_file(self.path, text, detail, level)
 
 
-def own_files(setup: Setup) -> Iterator[OwnFile]:
+def own_files(setup: ProvisionedMachine) -> Iterator[OwnFile]:
     """Yield the config's unit files and drop-ins for the system manager."""
     for path, text in setup.texts.items():
         if (match := _PATH.fullmatch(path)) and text:
@@ -57,7 +57,7 @@ def own_files(setup: Setup) -> Iterator[OwnFile]:
             yield OwnFile(path, match[1], bool(match[2]), entries)
 
 
-def check(setup: Setup) -> Iterator[Notice]:
+def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the problems of the config's units, apart from their commands and mounts."""
     own = list(own_files(setup))
     yield from _missing(setup, own)
@@ -73,7 +73,7 @@ def check(setup: Setup) -> Iterator[Notice]:
         yield from _preset(path, text, setup)
 
 
-def _is_absent(name: str, setup: Setup) -> bool:
+def _is_absent(name: str, setup: ProvisionedMachine) -> bool:
     is_pattern = "%" in name or re.search(r"-\.\w+$", name)
     return not (is_pattern or setup.units.exists(name) or setup.extension_may_have(name))
 
@@ -89,7 +89,7 @@ def _suggestion(name: str, units: UnitFiles) -> str:
     return f"{close}.{kind}" if close else ""
 
 
-def _missing(setup: Setup, own: list[OwnFile]) -> Iterator[Notice]:
+def _missing(setup: ProvisionedMachine, own: list[OwnFile]) -> Iterator[Notice]:
     intent = setup.intent
     configured = [file.unit for file in own if file.is_drop_in]
     for name in dict.fromkeys((*intent.enabled, *intent.started, *configured)):
@@ -153,7 +153,7 @@ def _syntax(file: OwnFile, known: dict[str, set[str]]) -> Iterator[Notice]:
             yield file.notice(text, entry.key)
 
 
-def _dependencies(file: OwnFile, setup: Setup) -> Iterator[Notice]:
+def _dependencies(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     for entry in file.entries:
         is_install = entry.section == "Install" and entry.key in enable.DEPENDENCIES
         if not (is_install or (entry.section == "Unit" and entry.key in (*_REQUIRED, *_OPTIONAL))):
@@ -179,7 +179,7 @@ def _dependencies(file: OwnFile, setup: Setup) -> Iterator[Notice]:
                 yield file.notice(text + advice, name)
 
 
-def _activation(file: OwnFile, setup: Setup) -> Iterator[Notice]:
+def _activation(file: OwnFile, setup: ProvisionedMachine) -> Iterator[Notice]:
     """Yield the reasons why a unit with its own unit file does not run anything."""
     name, units, intent = file.unit, setup.units, setup.intent
     stem, _, kind = name.rpartition(".")
@@ -218,7 +218,7 @@ def _activation(file: OwnFile, setup: Setup) -> Iterator[Notice]:
             yield file.notice(f"{name} is neither enabled nor started", level=Level.INFO)
 
 
-def _static(setup: Setup) -> Iterator[Notice]:
+def _static(setup: ProvisionedMachine) -> Iterator[Notice]:
     """Name the enabled units of the image that have no [Install] section."""
     units = setup.units
     for name in setup.intent.enabled:
@@ -242,7 +242,7 @@ def _quadlet(path: str, text: str) -> Iterator[Notice]:
         yield about_file(path, f"podman generates no unit from {path}: [Container] has no Image=")
 
 
-def _preset(path: str, text: str, setup: Setup) -> Iterator[Notice]:
+def _preset(path: str, text: str, setup: ProvisionedMachine) -> Iterator[Notice]:
     match = presets.PRESET.fullmatch(path)
     if not match or path == presets.FROM_IGNITION:
         return

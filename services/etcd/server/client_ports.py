@@ -111,7 +111,7 @@ class ClientPorts:
                 return await no_http(request)
             return await api.handle(request)
 
-        rules = http_access.Rules(v["cors"], v["host_whitelist"])
+        rules = http_access.AccessRules(v["cors"], v["host_whitelist"])
         cert_auth = gateway_enabled and node.settings.client_cert_auth
         canonical = redirecting(route, gateway_enabled)
         http = http_access.with_access_control(

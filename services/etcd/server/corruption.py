@@ -7,7 +7,7 @@
                       they cover the same revisions regardless of each member's progress
 
 A mismatch on the leader raises the CORRUPT alarm, after which the cluster rejects almost all
-requests. The `compare_*` functions decide which members are corrupt. `Checker` collects the hashes
+requests. The `compare_*` functions decide which members are corrupt. `CorruptionChecker` collects the hashes
 and raises the alarms.
 """
 
@@ -88,7 +88,7 @@ def compare_compaction(own: MemberHash, others: Collection[MemberHash], size: in
     return sorted(m for group in members.values() if group is not majority for m in group)
 
 
-class Checker:
+class CorruptionChecker:
     """The corruption checker, which compares this member's store with its peers' stores."""
 
     def __init__(

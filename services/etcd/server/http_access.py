@@ -39,7 +39,7 @@ _COMMON_NAME_REJECTED = (
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class AccessRules:
     """The allowed CORS origins and host names. An empty set or `*` allows all."""
 
     origins: frozenset[str] = frozenset()
@@ -63,7 +63,7 @@ class Rules:
 
 
 def with_access_control(
-    rules: Rules, cert_auth_enabled: Callable[[], bool], handler: HttpHandler
+    rules: AccessRules, cert_auth_enabled: Callable[[], bool], handler: HttpHandler
 ) -> HttpHandler:
     """Wrap `handler` with the access checks.
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pytest
 
 from services.etcd.client.testkit import cluster
-from services.etcd.server.http_access import Rules, host_name
+from services.etcd.server.http_access import AccessRules, host_name
 
 OURS = (sys.executable, "-m", "services.etcd.server")
 TIMEOUT = 30.0
@@ -142,5 +142,5 @@ def test_host_name(value: str, name: str) -> None:
 
 
 def test_empty_and_wildcard_rules_allow_all() -> None:
-    for rules in (Rules(), Rules(frozenset("*"), frozenset("*"))):
+    for rules in (AccessRules(), AccessRules(frozenset("*"), frozenset("*"))):
         assert rules.allows_host("any") and dict(rules.headers_for(""))

@@ -17,7 +17,7 @@ _LEARNER_READY_FRACTION = 0.9
 
 
 @dataclass(frozen=True, slots=True)
-class Context:
+class ConfChangeContext:
     """The etcd-specific payload in `ConfChange.context`."""
 
     member: Member
@@ -38,7 +38,7 @@ class Context:
         ).encode()
 
     @classmethod
-    def decode(cls, data: bytes) -> Context:
+    def decode(cls, data: bytes) -> ConfChangeContext:
         """Decode the output of `encode`."""
         raw = json.loads(data)
         member = Member(int(raw["id"], 16), tuple(raw["peerURLs"]), raw["isLearner"])
@@ -48,7 +48,9 @@ class Context:
 def addition(member: Member, max_learners: int = 1) -> ConfChange:
     """Return the change that adds a member."""
     kind = ChangeType.ADD_LEARNER_NODE if member.is_learner else ChangeType.ADD_NODE
-    return ConfChange(kind, member.member_id, Context(member, max_learners=max_learners).encode())
+    return ConfChange(
+        kind, member.member_id, ConfChangeContext(member, max_learners=max_learners).encode()
+    )
 
 
 def removal(member_id: int) -> ConfChange:
@@ -58,12 +60,12 @@ def removal(member_id: int) -> ConfChange:
 
 def update(member: Member) -> ConfChange:
     """Return the change that updates a member's peer URLs."""
-    return ConfChange(ChangeType.UPDATE_NODE, member.member_id, Context(member).encode())
+    return ConfChange(ChangeType.UPDATE_NODE, member.member_id, ConfChangeContext(member).encode())
 
 
 def promotion(member: Member) -> ConfChange:
     """Return the change that promotes a learner to a voter."""
-    context = Context(member, promote=True)
+    context = ConfChangeContext(member, promote=True)
     return ConfChange(ChangeType.ADD_NODE, member.member_id, context.encode())
 
 
@@ -80,7 +82,7 @@ def check(cluster: Cluster, change: ConfChange) -> None:
         return
     if not change.context:
         return
-    context = Context.decode(change.context)
+    context = ConfChangeContext.decode(change.context)
     if change.type is ChangeType.UPDATE_NODE:
         cluster.check_update(change.node, context.member.peer_urls)
     elif context.promote:
@@ -96,7 +98,7 @@ def apply(cluster: Cluster, change: ConfChange) -> None:
         return
     if not change.context:
         return
-    context = Context.decode(change.context)
+    context = ConfChangeContext.decode(change.context)
     if change.type is ChangeType.UPDATE_NODE:
         cluster.update(change.node, context.member.peer_urls)
     elif context.promote:

@@ -152,7 +152,9 @@ class Node:
         self.membership = Reconfiguration(
             config, self.replica, machine, self.hub, leader, self.next_id
         )
-        self.corruption = corruption.Checker(self.replica, machine, self.hub, self.periodic_tasks)
+        self.corruption = corruption.CorruptionChecker(
+            self.replica, machine, self.hub, self.periodic_tasks
+        )
         self._rpc_handlers = {
             "hash": self.corruption.handle_hash,
             "members": self._handle_members,

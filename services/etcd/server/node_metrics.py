@@ -22,7 +22,7 @@ from services.lib.metrics import (
     HISTOGRAM,
     Family,
     Labels,
-    Observed,
+    ObservedFamily,
     Registry,
     Sample,
     Samples,
@@ -109,7 +109,7 @@ def _node(node: Node, health: HealthCounts) -> Iterable[Family]:
 
 def _network(node: Node) -> Iterable[Family]:
     hub, own = node.hub, f"{node.member_id:x}"
-    trips = Observed(("To",), buckets(0.0001, 16))
+    trips = ObservedFamily(("To",), buckets(0.0001, 16))
 
     def per_peer(value: Callable[[PeerStats], float], label: str, **labels: str) -> Samples:
         """Return a sampler with one value per peer. The label `label` holds the peer's ID."""

@@ -101,7 +101,7 @@ class Record(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Scan:
+class SegmentScanResult:
     """The result of scanning a segment.
 
     Attributes:
@@ -144,7 +144,7 @@ def encode_batch(
     return b"".join(out), chain
 
 
-def scan(file: str, data: bytes, header: SegmentHeader) -> Scan:
+def scan(file: str, data: bytes, header: SegmentHeader) -> SegmentScanResult:
     """Find the valid records of a segment.
 
     The last valid record must be followed by zeros or by one torn batch. A batch counts as torn if
@@ -165,7 +165,7 @@ def scan(file: str, data: bytes, header: SegmentHeader) -> Scan:
         chain = crc32c(_CRC.pack(crc), chain)
         at += record_size(record.end - record.start)
     torn_end = _check_tail(file, data, salt, at)
-    return Scan(tuple(records), at, chain, torn_end)
+    return SegmentScanResult(tuple(records), at, chain, torn_end)
 
 
 def _record_crc(

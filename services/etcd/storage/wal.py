@@ -22,8 +22,8 @@ from services.etcd.storage.files import Files, Handle
 from services.etcd.storage.records import (
     HEADER_SIZE,
     RecordType,
-    Scan,
     SegmentHeader,
+    SegmentScanResult,
     encode_batch,
     record_size,
     scan,
@@ -101,7 +101,7 @@ class WalSummary:
     marks: tuple[SnapshotMark, ...]
     state: HardState
     last_index: int
-    tail: Scan
+    tail: SegmentScanResult
 
     def first_segment(self, index: int) -> int:
         """Return the position in `headers` of the segment from which to replay entry `index`.
@@ -148,7 +148,7 @@ def scan_wal(files: Files) -> WalSummary | None:
         return None
     heads: list[SegmentHeader] = []
     seen = _SurveyState()
-    found: Scan | None = None
+    found: SegmentScanResult | None = None
     for name in names:
         data = _load(files, name)
         header = SegmentHeader.decode(files.path(name), data)
@@ -167,7 +167,9 @@ def scan_wal(files: Files) -> WalSummary | None:
     return WalSummary(tuple(heads), tuple(seen.marks), seen.state, seen.last_index, found)
 
 
-def _check_link(files: Files, before: SegmentHeader, ended: Scan, header: SegmentHeader) -> None:
+def _check_link(
+    files: Files, before: SegmentHeader, ended: SegmentScanResult, header: SegmentHeader
+) -> None:
     if header.sequence != before.sequence + 1:
         reason = f"segment {header.sequence} follows segment {before.sequence}: a file is missing"
         raise CorruptError(files.path(header.name), 0, reason)

@@ -125,8 +125,8 @@ class _CheckResult:
     choice: ReleaseChoice
     next_boot_version: Version | None
     cancel_staged: bool
-    extensions: follow.Follower | None
-    held: follow.HeldError | None
+    extensions: follow.ExtensionUpdate | None
+    held: follow.UpdateHeldBackError | None
 
 
 @contextmanager
@@ -147,9 +147,9 @@ def _check_channel(
         now = repository.now or datetime.datetime.now(datetime.UTC)
         cache = repository.work / "trust"
         session = stack.enter_context(trust.session(cache, root, repository.source, now))
-        extensions = follow.Follower(survey, session, request.channel) if survey else None
+        extensions = follow.ExtensionUpdate(survey, session, request.channel) if survey else None
 
-        def obstacle(version: Version) -> follow.HeldError | None:
+        def obstacle(version: Version) -> follow.UpdateHeldBackError | None:
             return extensions.obstacle(version) if extensions else None
 
         offered = session.channel(request.channel, machine.version, requested or state.pin)
@@ -186,7 +186,7 @@ def roll_back(machine: Machine, extensions: Host | None = None) -> Outcome:
         NotOfferedError: the inactive slot does not contain a complete release.
         NotMarkedGoodError: the running release is not marked good yet. If its health checks fail,
             the machine rolls back automatically.
-        HeldError: that release's build of an enabled extension is not on this machine.
+        UpdateHeldBackError: that release's build of an enabled extension is not on this machine.
     """
     disk = machine.read_disk_state()
     entry = disk.entry(disk.inactive.partition)

@@ -30,7 +30,7 @@ from services.update.agent.settings import Settings, Strategy
 from services.update.agent.status import Operation, State
 from services.update.errors import UpdateError
 from services.update.locksmith import claim, departure, discovery, host, locks, notices
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.fleet_units import DRAIN_TIMEOUT_S
 from services.update.locksmith.release import RETRY
 
@@ -48,19 +48,21 @@ _WRITING = (Operation.DOWNLOADING, Operation.VERIFYING, Operation.FINALIZING)
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class RebootReason:
     """A reason to reboot: the staged `version`, which is empty for a requested reboot."""
 
     version: str
     since: datetime.datetime
 
 
-def need(state: State) -> Need | None:
+def need(state: State) -> RebootReason | None:
     """Return the reason to reboot, if there is one."""
     if version := status.resting_status(state, boot_id()).version:
-        return Need(version, state.history[-1].time)
+        return RebootReason(version, state.history[-1].time)
     with contextlib.suppress(FileNotFoundError):
-        return Need("", datetime.datetime.fromtimestamp(REQUESTED.stat().st_mtime, datetime.UTC))
+        return RebootReason(
+            "", datetime.datetime.fromtimestamp(REQUESTED.stat().st_mtime, datetime.UTC)
+        )
     return None
 
 
@@ -142,7 +144,7 @@ def perform_reboot(
     """
     has_hooks = any(hooks.hooks(hooks.DRAIN))
     if not has_hooks:  # A hook may be what ends an inhibitor.
-        departure.check_inhibitors(WaitError)
+        departure.check_inhibitors(RebootPostponedError)
     terminals = reboot_notice.logged_in()
     _check_notice_fits(config, terminals)
     _check_again(config, version)
@@ -199,18 +201,18 @@ def _attempt() -> int:
 
 
 def _check_again(before: Settings, version: str) -> None:
-    """Raise WaitError unless the reboot is still wanted, as it was planned."""
+    """Raise RebootPostponedError unless the reboot is still wanted, as it was planned."""
     config, now, pending = settings.load(), utc_now(), need(status.load())
     if config.strategy is Strategy.OFF:
-        raise WaitError(_off(config))
+        raise RebootPostponedError(_off(config))
     if pending is None or pending.version != version:
-        raise WaitError("the update was cancelled or replaced before the reboot")
+        raise RebootPostponedError("the update was cancelled or replaced before the reboot")
     if status.load_status().operation in _WRITING:
-        raise WaitError("another release is being installed")
+        raise RebootPostponedError("another release is being installed")
     if _lock_settings(config) != _lock_settings(before):
-        raise WaitError("the settings of the reboot lock changed before the reboot")
+        raise RebootPostponedError("the settings of the reboot lock changed before the reboot")
     if config.window and config.window.next_open(now) != now:
-        raise WaitError(
+        raise RebootPostponedError(
             "the reboot window closed before the machine was ready to reboot",
             "the window must have room for the notice to users, fleet's units and the drain hooks",
         )
@@ -218,7 +220,7 @@ def _check_again(before: Settings, version: str) -> None:
 
 def _check_notice_fits(config: Settings, terminals: list[str]) -> None:
     if terminals and _spare_time(config) < NOTICE:
-        raise WaitError(
+        raise RebootPostponedError(
             f"users are logged in on {', '.join(terminals)}, and the rest of the reboot window is"
             " too short to give them 5 minutes of notice",
             "log out, or make the window longer",

@@ -17,8 +17,8 @@ from services.update.agent.testkit import ONE, TWO
 from services.update.agent.windows import parse_window
 from services.update.locksmith import notices
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.discovery import EtcdSetup
+from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.release import RETRY
 from services.update.locksmith.testkit import NOW, fake_machine
 
@@ -57,7 +57,7 @@ def status_lines(machine):
     ids=["soon", "in the window", "never"],
 )
 def test_reboot_is_scheduled_with_a_systemd_timer(machine, settings, last):
-    machine.settings, machine.etcd = settings, Etcd(Connection())
+    machine.settings, machine.etcd = settings, EtcdSetup(Connection())
     reboot.schedule()
     assert machine.commands[-1] == last
 
@@ -141,7 +141,7 @@ def test_conditions_are_checked_again(machine, monkeypatch, during, field, value
 
     machine.terminals = ["pts/0"] if during == "notice" else []
     monkeypatch.setattr(hooks, "drain", change)
-    with pytest.raises(WaitError, match=reason):
+    with pytest.raises(RebootPostponedError, match=reason):
         reboot.perform_reboot(machine.settings, str(TWO), change)
     assert not machine.rebooted
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from services.update.extensions.follow import SELECT_UNIT
 from services.update.extensions.host import DOCKER, RUN, SYSEXT, ExtensionError, Host
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Survey
+from services.update.extensions.survey import ExtensionInventory
 
 _CHECK = "/usr/lib/strake/check-extensions"
 _SERVICE, _SOCKET = "docker.service", "docker.socket"
@@ -27,7 +27,7 @@ def activate(host: Host, *, replaced: bool = False) -> None:
     Raises:
         StrakeError: systemd failed, or did not load a downloaded extension.
     """
-    survey, store = Survey.take(host), Store(host)
+    survey, store = ExtensionInventory.take(host), Store(host)
     own = [image for image in survey.own if image.kind is SYSEXT]
     ready = {name for name in survey.managed if store.has(survey.running, name)}
     lacking = {name for name in ready if not host.is_loaded(name)}

@@ -16,10 +16,10 @@ from services.lib.version import Version
 from services.update.extensions import lists
 from services.update.extensions.images import Image
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Survey, copied_extension
+from services.update.extensions.survey import ExtensionInventory, copied_extension
 
 
-def adopt(survey: Survey, other: Version | None) -> Iterator[str]:
+def adopt(survey: ExtensionInventory, other: Version | None) -> Iterator[str]:
     """Adopt the survey's copies, and yield a message for each. Raises OSError.
 
     Args:
@@ -41,7 +41,7 @@ def adopt(survey: Survey, other: Version | None) -> Iterator[str]:
         store.link_fallbacks(survey.managed, running, other)
 
 
-def _releases(level: int, survey: Survey, other: Version | None) -> list[Version]:
+def _releases(level: int, survey: ExtensionInventory, other: Version | None) -> list[Version]:
     """Return the releases that load a build of a level, or else the first release of that level."""
     found = [other] if other is not None and other.build == level else []
     if str(level) == survey.system.get("SYSEXT_LEVEL"):

@@ -13,7 +13,7 @@ from services.update.extensions.adopt import adopt
 from services.update.extensions.host import RUN, SYSEXT, Host
 from services.update.extensions.matching import os_release_of
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Survey
+from services.update.extensions.survey import ExtensionInventory
 
 
 def prepare(host: Host) -> frozenset[str]:
@@ -27,11 +27,11 @@ def prepare(host: Host) -> frozenset[str]:
     """
     store, run = Store(host), host.path(RUN)
     run.mkdir(parents=True, exist_ok=True)
-    survey = Survey.take(host)
+    survey = ExtensionInventory.take(host)
     other = _other_release(host, survey.running)
     try:
         with store.locked():
-            survey = Survey.take(host)
+            survey = ExtensionInventory.take(host)
             store.note_selects(survey.running)
             for message in adopt(survey, other) if survey.copies else ():
                 print(message, file=sys.stderr)
@@ -46,7 +46,7 @@ def prepare(host: Host) -> frozenset[str]:
     return survey.managed
 
 
-def _lost(survey: Survey, previous: Version) -> Iterator[str]:
+def _lost(survey: ExtensionInventory, previous: Version) -> Iterator[str]:
     """Describe each of the owner's extensions that the update from `previous` has cost.
 
     If that release ignored extensions, an image that cannot be read may be its Docker Engine.

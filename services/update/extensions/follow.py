@@ -12,29 +12,33 @@ from services.update.extensions.fetch import Fetcher
 from services.update.extensions.host import ExtensionError, Host
 from services.update.extensions.matching import os_release_of
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Loss, Survey, copied_extension
+from services.update.extensions.survey import (
+    ExtensionInventory,
+    IncompatibleExtension,
+    copied_extension,
+)
 
 SELECT_UNIT = "strake-extensions-select.service"
 
 
-class HeldError(ExtensionError):
+class UpdateHeldBackError(ExtensionError):
     """A release is not installed, because an extension would stop loading."""
 
 
 @contextmanager
-def surveyed(host: Host, *, adopt: bool) -> Iterator[Survey]:
+def surveyed(host: Host, *, adopt: bool) -> Iterator[ExtensionInventory]:
     """Lock the store and yield a survey. With `adopt`, copied images are adopted first."""
-    if adopt and Survey.take(host).copies:
+    if adopt and ExtensionInventory.take(host).copies:
         with suppress(StrakeError):  # Copies count as enabled even if they stay where they are.
             host.run("systemctl", "restart", SELECT_UNIT)
     with Store(host).locked():
-        yield Survey.take(host)
+        yield ExtensionInventory.take(host)
 
 
-class Follower:
+class ExtensionUpdate:
     """The extensions' side of one update attempt. The caller holds the store's lock."""
 
-    def __init__(self, survey: Survey, session: trust.Session, channel: str) -> None:
+    def __init__(self, survey: ExtensionInventory, session: trust.Session, channel: str) -> None:
         self._survey = survey
         self._store = Store(survey.host)
         self._fetcher = Fetcher(self._store, session, channel)
@@ -44,7 +48,7 @@ class Follower:
         """The number of bytes downloaded so far."""
         return self._fetcher.fetched
 
-    def obstacle(self, version: Version) -> HeldError | None:
+    def obstacle(self, version: Version) -> UpdateHeldBackError | None:
         """Return the error that holds a release back, or None if it would load every extension."""
         dropped = [
             name
@@ -63,7 +67,7 @@ class Follower:
         ]
         if not reasons:
             return None
-        return HeldError(
+        return UpdateHeldBackError(
             f"{version} is held back: {'; '.join(reasons)}",
             f"{'; '.join(advice)}; then update again",
             command="sudo strakectl update",
@@ -123,21 +127,21 @@ def prepare_rollback(host: Host, version: Version) -> list[str]:
     command can provide stands in the way of a rollback.
 
     Raises:
-        HeldError: the release's build of an enabled extension is not on this machine.
+        UpdateHeldBackError: the release's build of an enabled extension is not on this machine.
     """
     try:
         with surveyed(host, adopt=True) as survey:
             store = Store(host)
             for name in _in_use(survey):
                 if not store.has(version, name):
-                    raise HeldError(
+                    raise UpdateHeldBackError(
                         f"{version} would lack the extension {name}: its build is not downloaded",
                         f"download it with `sudo strakectl extension enable {name}`, or give it up",
                         command=f"sudo strakectl extension disable {name}",
                     )
             store.link_fallbacks(survey.managed, survey.running, version)
             return [_describe(loss) for loss in _losses(survey, version)]
-    except HeldError:
+    except UpdateHeldBackError:
         raise
     except (StrakeError, OSError) as error:
         return [f"the extensions were not checked: {error}"]
@@ -152,7 +156,7 @@ def _logged(what: str) -> Iterator[None]:
         print(f"{what}: {error}", flush=True)
 
 
-def _in_use(survey: Survey) -> list[str]:
+def _in_use(survey: ExtensionInventory) -> list[str]:
     """Return the enabled extensions that the running release has, and could therefore lose."""
     host = survey.host
     copied = {copied_extension(host, image) for image in survey.copies}
@@ -163,9 +167,9 @@ def _in_use(survey: Survey) -> list[str]:
     ]
 
 
-def _losses(survey: Survey, version: Version) -> list[Loss]:
+def _losses(survey: ExtensionInventory, version: Version) -> list[IncompatibleExtension]:
     return list(survey.losses(survey.system, os_release_of(version, survey.system)))
 
 
-def _describe(loss: Loss) -> str:
+def _describe(loss: IncompatibleExtension) -> str:
     return f"the extension {loss.image.name} ({loss.image.path}) would stop loading: {loss.why}"

@@ -11,7 +11,7 @@ from services.lib import trust
 from services.update import space
 from services.update.errors import NoSpaceError
 from services.update.extensions import lists, manage
-from services.update.extensions.follow import HeldError
+from services.update.extensions.follow import UpdateHeldBackError
 from services.update.extensions.testkit import ONE, THREE, TWO, build
 
 
@@ -55,7 +55,7 @@ def test_a_rollback_without_the_build_is_refused(world):
     world.reboot()
     world.write(lists.OWN, "docker")
     manage.sync(world.host, world.connect)
-    with pytest.raises(HeldError, match=r"324\.0\.0 would lack the extension docker"):
+    with pytest.raises(UpdateHeldBackError, match=r"324\.0\.0 would lack the extension docker"):
         world.roll_back()
     assert world.disk.machine.next_boot_version is None
     world.update(TWO)  # Any check downloads it.
@@ -65,7 +65,9 @@ def test_a_rollback_without_the_build_is_refused(world):
 
 def test_a_release_that_drops_an_extension_is_held_back(world):
     world.enable("gpu-tools")
-    with pytest.raises(HeldError, match="does not publish the extension gpu-tools") as held:
+    with pytest.raises(
+        UpdateHeldBackError, match="does not publish the extension gpu-tools"
+    ) as held:
         world.update()
     assert "strakectl extension disable gpu-tools" in held.value.hint
     manage.disable(world.host, "gpu-tools")
@@ -83,7 +85,9 @@ def test_a_name_that_was_never_published_holds_nothing_back(world):
 def test_an_own_extension_holds_the_update_back(world, directory, tie):
     path = world.own(f"{directory}/tools", f"ID=acme\n{tie}\n")
     before = world.disk.partition(3).read_bytes()
-    with pytest.raises(HeldError, match=f"{path}. would stop loading: it has {tie}") as held:
+    with pytest.raises(
+        UpdateHeldBackError, match=f"{path}. would stop loading: it has {tie}"
+    ) as held:
         world.update()
     assert tie.replace("324", "326") in held.value.hint
     assert world.disk.partition(3).read_bytes() == before
@@ -98,7 +102,7 @@ def test_an_own_extension_holds_the_update_back(world, directory, tie):
 def test_an_own_disk_image_named_docker_is_not_replaced(world):
     image = build(world.directory, "docker", ONE, any_name=False)
     path = world.write("/var/lib/extensions/docker.raw", image)
-    with pytest.raises(HeldError, match="would stop loading"):
+    with pytest.raises(UpdateHeldBackError, match="would stop loading"):
         world.update()
     assert path.read_bytes() == image
 
@@ -106,7 +110,7 @@ def test_an_own_disk_image_named_docker_is_not_replaced(world):
 def test_a_build_for_the_new_release_ends_the_hold(world):
     world.own("/var/lib/extensions/tools", "ID=acme\nSYSEXT_LEVEL=324\n")
     world.own("/var/lib/extensions/other_326", "ID=acme\nSYSEXT_LEVEL=326\n")
-    with pytest.raises(HeldError):
+    with pytest.raises(UpdateHeldBackError):
         world.update()
     world.own("/var/lib/extensions/tools_326", "ID=acme\nSYSEXT_LEVEL=326\n")
     assert world.update().staged == THREE
@@ -130,14 +134,14 @@ def test_extensions_that_lose_nothing_hold_nothing_back(world):
 def test_a_merged_configuration_extension_holds_the_update_back(world):
     world.own("/var/lib/confexts/site", "ID=acme\nCONFEXT_LEVEL=1\nVERSION_ID=324.0.0\n")
     world.write("/etc/.systemd-confext/confexts", "site\n")
-    with pytest.raises(HeldError, match="site.*VERSION_ID=324"):
+    with pytest.raises(UpdateHeldBackError, match="site.*VERSION_ID=324"):
         world.update()
 
 
 def test_an_extension_added_later_cancels_the_staged_update(world):
     world.update()
     world.own("/var/lib/extensions/tools", "ID=acme\nSYSEXT_LEVEL=324\n")
-    with pytest.raises(HeldError):
+    with pytest.raises(UpdateHeldBackError):
         world.update()
     assert world.reboot() == ONE
 
@@ -217,7 +221,7 @@ def test_a_merged_extension_that_the_agent_cannot_see_holds_the_update_back(worl
     link = world.host.path("/etc/extensions/tools.raw")
     link.parent.mkdir()
     link.symlink_to(world.host.path("/home/core/tools.raw"))
-    with pytest.raises(HeldError, match="tools"):
+    with pytest.raises(UpdateHeldBackError, match="tools"):
         world.update()
     link.unlink()
     assert world.update().staged == THREE

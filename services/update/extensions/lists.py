@@ -30,7 +30,7 @@ _ALIASES = {"docker-flatcar": DOCKER, _CONTAINERD: DOCKER}
 
 
 @dataclass(frozen=True, slots=True)
-class Lists:
+class EnabledLists:
     """The merged content of the files.
 
     Attributes:
@@ -54,7 +54,7 @@ def canonical(name: str) -> str:
     return _ALIASES.get(name, name.removeprefix("flatcar-") or name)
 
 
-def merge(texts: Mapping[str, str]) -> Lists:
+def merge(texts: Mapping[str, str]) -> EnabledLists:
     """Merge the files' texts, which are given by path in order of increasing precedence."""
     enabled: dict[str, str] = {}
     disabled, notes = set(), []
@@ -71,10 +71,10 @@ def merge(texts: Mapping[str, str]) -> Lists:
             elif word != f"-{_CONTAINERD}":  # On Flatcar, that leaves Docker in place.
                 enabled.pop(name, None)
                 disabled.add(name)
-    return Lists(enabled, frozenset(disabled), tuple(notes))
+    return EnabledLists(enabled, frozenset(disabled), tuple(notes))
 
 
-def load(host: Host) -> Lists:
+def load(host: Host) -> EnabledLists:
     """Read and merge the files. Raises ExtensionError if one is unreadable or not text."""
     return merge({path: _read(host, path) for path in FILES})
 

@@ -16,7 +16,7 @@ from services.update.extensions.fetch import Fetcher
 from services.update.extensions.follow import surveyed
 from services.update.extensions.host import SYSEXT, ExtensionError, Host
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Survey, copied_extension
+from services.update.extensions.survey import ExtensionInventory, copied_extension
 
 Connect = Callable[[], AbstractContextManager[tuple[trust.Session, str]]]
 """Opens a session with the machine's repository, and yields it with the followed channel."""
@@ -136,7 +136,7 @@ def sync(host: Host, connect: Connect) -> None:
             raise failure
 
 
-def _refuse_own(survey: Survey, name: str, advice: str) -> None:
+def _refuse_own(survey: ExtensionInventory, name: str, advice: str) -> None:
     for image in survey.own:
         if image.kind is SYSEXT and image.name == name != copied_extension(survey.host, image):
             raise ExtensionError(f"{image.path} is not a published extension", advice)

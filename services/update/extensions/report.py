@@ -13,7 +13,7 @@ from services.update.extensions.host import RUN, SYSEXT, Host
 from services.update.extensions.images import Image
 from services.update.extensions.matching import mismatch
 from services.update.extensions.store import Store
-from services.update.extensions.survey import Survey
+from services.update.extensions.survey import ExtensionInventory
 
 _ERROR = f"{RUN}/error.json"
 
@@ -75,7 +75,7 @@ def read(host: Host | None = None, *, scan: bool = False) -> Report:
     """Describe the machine's extensions. A file that cannot be read becomes a note."""
     host = host or Host()
     try:
-        survey = Survey.take(host, scan=scan)
+        survey = ExtensionInventory.take(host, scan=scan)
         names = lists.published(host) | survey.managed | survey.lists.enabled.keys()
         overridden = {each.name for each in survey.own if each.kind is SYSEXT}
         entries = [_published(survey, name) for name in sorted(names - overridden)]
@@ -106,7 +106,7 @@ def last_error(host: Host) -> StrakeError | None:
     return StrakeError(*json.loads(text)) if text else None
 
 
-def _published(survey: Survey, name: str) -> Entry:
+def _published(survey: ExtensionInventory, name: str) -> Entry:
     host, store = survey.host, Store(survey.host)
     if name in lists.BUILT_IN - lists.published(host):
         return Entry(name, SYSEXT.name, "image", enabled=True, loaded=True)
@@ -120,7 +120,7 @@ def _published(survey: Survey, name: str) -> Entry:
     )
 
 
-def _why_not_loaded(survey: Survey, name: str) -> tuple[str, str]:
+def _why_not_loaded(survey: ExtensionInventory, name: str) -> tuple[str, str]:
     store, running = Store(survey.host), survey.running
     enable = f"sudo strakectl extension enable {name}"
     if store.has(running, name):
@@ -136,7 +136,7 @@ def _why_not_loaded(survey: Survey, name: str) -> tuple[str, str]:
     return f"its build for {running} is not downloaded yet", f"download it now: {enable}"
 
 
-def _own(survey: Survey, image: Image) -> Entry:
+def _own(survey: ExtensionInventory, image: Image) -> Entry:
     host, kind = survey.host, image.kind
     loaded = image.name in host.merged(kind)
     is_mask = image.is_directory and not any(image.content.glob("*"))
@@ -151,7 +151,7 @@ def _own(survey: Survey, image: Image) -> Entry:
     return Entry(image.name, kind.name, "local", enabled, loaded, (), path, problem, hint)
 
 
-def _has_loaded_sibling(survey: Survey, image: Image) -> bool:
+def _has_loaded_sibling(survey: ExtensionInventory, image: Image) -> bool:
     """Return whether the image is the build of a loaded extension for another release."""
     merged = survey.host.merged(image.kind)
     return any(each.name in merged and each.family == image.family for each in survey.own)

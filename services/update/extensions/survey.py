@@ -9,12 +9,12 @@ from services.lib.version import Version
 from services.update.extensions import images, lists
 from services.update.extensions.host import SYSEXT, Host
 from services.update.extensions.images import Image
-from services.update.extensions.lists import Lists
+from services.update.extensions.lists import EnabledLists
 from services.update.extensions.matching import Fields, deciding_key, mismatch
 
 
 @dataclass(frozen=True, slots=True)
-class Loss:
+class IncompatibleExtension:
     """One of the owner's extensions that a release does not load, and the field that it needs."""
 
     image: Image
@@ -23,7 +23,7 @@ class Loss:
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class ExtensionInventory:
     """The lists and the images of a machine.
 
     Attributes:
@@ -34,12 +34,12 @@ class Survey:
     host: Host
     running: Version
     system: Fields
-    lists: Lists
+    lists: EnabledLists
     copies: tuple[Image, ...]
     own: tuple[Image, ...]
 
     @classmethod
-    def take(cls, host: Host, *, scan: bool = True) -> Survey:
+    def take(cls, host: Host, *, scan: bool = True) -> ExtensionInventory:
         """Read the machine's files. See `images.find` for `scan`. Raises StrakeError."""
         listed, system = lists.load(host), host.os_release()
         adoptable = (lists.published(host) | listed.enabled.keys()) - listed.disabled
@@ -62,7 +62,7 @@ class Survey:
                 return f"{image.path} may be damaged, and one such image keeps all from loading"
         return "systemd has not merged it"
 
-    def losses(self, old: Fields, new: Fields) -> Iterator[Loss]:
+    def losses(self, old: Fields, new: Fields) -> Iterator[IncompatibleExtension]:
         """Yield the own extensions that `old` loads and `new` does not, and that have no successor.
 
         A successor is an image that only `new` loads, and whose name differs in its version alone.
@@ -82,7 +82,7 @@ class Survey:
             why = mismatch(fields, new, image.kind)
             if why and not mismatch(fields, old, image.kind) and image.family not in successors:
                 key = deciding_key(fields, new, image.kind)
-                yield Loss(image, why, f"{key}={new[key]}")
+                yield IncompatibleExtension(image, why, f"{key}={new[key]}")
 
 
 def copied_extension(host: Host, image: Image) -> str:

@@ -18,7 +18,7 @@ from typing import Any
 
 from services.lib import files
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update.locksmith.locks import Lock
@@ -29,7 +29,7 @@ MUTEX = Path("/run/strake/locksmith.lock")
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class RebootRecord:
     """One reboot.
 
     Attributes:
@@ -50,7 +50,7 @@ class Claim:
     lock: Lock | None = None
     member: bool = False
     cordoned: bool = False
-    earlier: Claim | None = None
+    earlier: RebootRecord | None = None
 
     def holder(self, state: str = "") -> Holder:
         """Return the machine as a holder of the lock."""
@@ -58,7 +58,7 @@ class Claim:
         return Holder(self.machine, socket.gethostname(), now, state, self.token, 0, self.version)
 
 
-def load() -> Claim | None:
+def load() -> RebootRecord | None:
     """Return the claim, if there is one. Raises LockError."""
     try:
         return _claim(json.loads(PATH.read_bytes()))
@@ -71,11 +71,11 @@ def load() -> Claim | None:
         ) from error
 
 
-def save(claim: Claim | None) -> None:
+def save(claim: RebootRecord | None) -> None:
     """Write the claim durably, or delete it. Only root can read it: it may contain a password.
 
     Raises:
-        WaitError: the file cannot be written, for example because the disk is full.
+        RebootPostponedError: the file cannot be written, for example because the disk is full.
     """
     try:
         if claim is not None:
@@ -86,7 +86,7 @@ def save(claim: Claim | None) -> None:
             PATH.unlink()
             files.sync_directory(PATH.parent)
     except OSError as error:
-        raise WaitError(
+        raise RebootPostponedError(
             f"{PATH} cannot be written: {error.strerror}", "check the free space", command="df /var"
         ) from error
 
@@ -110,10 +110,10 @@ def _known(kind: Any, document: Mapping[str, Any]) -> dict[str, Any]:
     return {each.name: document[each.name] for each in fields(kind) if each.name in document}
 
 
-def _claim(document: Mapping[str, Any]) -> Claim:
+def _claim(document: Mapping[str, Any]) -> RebootRecord:
     lock, earlier = document.get("lock"), document.get("earlier")
     nested = {"lock": lock and _lock(lock), "earlier": earlier and _claim(earlier)}
-    return Claim(**_known(Claim, document) | nested)
+    return RebootRecord(**_known(RebootRecord, document) | nested)
 
 
 def _lock(document: Mapping[str, Any]) -> Lock:

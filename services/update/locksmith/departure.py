@@ -29,18 +29,18 @@ from services.update.locksmith import (
     release,
     units,
 )
-from services.update.locksmith.claim import Claim
+from services.update.locksmith.claim import RebootRecord
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.discovery import EtcdSetup
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.locks import Lock
 
 
-class Departure:
+class RebootPreparation:
     """The steps before one reboot. All of them raise StrakeError."""
 
-    def __init__(self, planned: Claim, lock: Lock | None, etcd: Etcd) -> None:
+    def __init__(self, planned: RebootRecord, lock: Lock | None, etcd: EtcdSetup) -> None:
         self._claim, self._lock, self._etcd = planned, lock, etcd
 
     def acquire(self) -> None:
@@ -61,7 +61,7 @@ class Departure:
         state = f"updating to {version}" if version else "rebooting"
         try:
             self._lock.acquire(self._claim.holder(state), admit)
-        except WaitError:
+        except RebootPostponedError:
             if claim.load() != before:
                 claim.save(before)  # The lock was refused, so there is nothing to release.
             raise
@@ -110,7 +110,7 @@ class Departure:
             release.REBOOTING.unlink()
             raise
 
-    def _record(self, changed: Claim) -> None:
+    def _record(self, changed: RebootRecord) -> None:
         claim.save(changed)
         self._claim = changed
 
@@ -121,7 +121,7 @@ class Departure:
         except LockError as error:
             if self._lock is None:  # Without a lock, only a known danger postpones the reboot.
                 return None
-            raise WaitError(
+            raise RebootPostponedError(
                 f"etcd's quorum cannot be checked: {error.message}", error.hint
             ) from error
         if found is not None:
@@ -131,14 +131,14 @@ class Departure:
 
 @contextmanager
 def departing(
-    lock: Lock | None, etcd: Etcd, running: str, version: str, boot_id: str
-) -> Iterator[Departure]:
+    lock: Lock | None, etcd: EtcdSetup, running: str, version: str, boot_id: str
+) -> Iterator[RebootPreparation]:
     """Take the lock for a reboot into `version`, and undo everything if the block fails.
 
     The caller holds `claim.exclusive`.
     """
     planned = plan(claim.load(), lock, running, version, boot_id)
-    departure = Departure(planned, lock, etcd)
+    departure = RebootPreparation(planned, lock, etcd)
     try:
         departure.acquire()
         yield departure
@@ -162,11 +162,13 @@ def check_inhibitors(kind: type[UpdateError]) -> None:
 
 
 def plan(
-    existing: Claim | None, lock: Lock | None, running: str, version: str, boot_id: str
-) -> Claim:
+    existing: RebootRecord | None, lock: Lock | None, running: str, version: str, boot_id: str
+) -> RebootRecord:
     """Return the claim for a reboot. It takes over what an existing claim has not released."""
     if existing is None:
-        return Claim(host.machine_id(), secrets.token_hex(16), boot_id, running, version, lock)
+        return RebootRecord(
+            host.machine_id(), secrets.token_hex(16), boot_id, running, version, lock
+        )
     earlier = existing.earlier if existing.boot_id == boot_id else existing
     return replace(
         existing,

@@ -28,7 +28,7 @@ _CERTIFICATES = ("client-", "", "peer-client-", "peer-")
 
 
 @dataclass(frozen=True, slots=True)
-class Etcd:
+class EtcdSetup:
     """The machine's use of etcd.
 
     Attributes:
@@ -42,12 +42,12 @@ class Etcd:
     member_active: bool = False
 
 
-def discover(values: Mapping[str, str]) -> Etcd:
+def discover(values: Mapping[str, str]) -> EtcdSetup:
     """Inspect this machine. `values` are the keys of update.conf. Raises ProgramError."""
     return from_units(values, *units.load("etcd.service", "fleet.service", "fleet.socket"))
 
 
-def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit) -> Etcd:
+def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit) -> EtcdSetup:
     """Combine locksmith's settings with the configuration of etcd's and fleet's units."""
     given = _connection(values, "LOCKSMITHD_", "ENDPOINT")
     fleet = _fleet(fleetd, socket)
@@ -75,7 +75,7 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
         cluster = overridden(_member(options), given)
     elif given != Connection(()):
         cluster = overridden(Connection(), given)
-    return Etcd(cluster, member, etcd.active)
+    return EtcdSetup(cluster, member, etcd.active)
 
 
 def overridden(base: Connection, given: Connection) -> Connection:

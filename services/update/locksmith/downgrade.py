@@ -12,8 +12,8 @@ from pathlib import Path
 
 from services.lib import files
 from services.update.locksmith import claim, downgrade_script
-from services.update.locksmith.claim import Claim
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.claim import RebootRecord
+from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.semaphore import holder_key, semaphore_key
 
@@ -33,8 +33,8 @@ RestartSec=15s
 """
 
 
-def install(current: Claim) -> None:
-    """Install and enable the service. Raises WaitError."""
+def install(current: RebootRecord) -> None:
+    """Install and enable the service. Raises RebootPostponedError."""
     link, unit, script, plan = _paths()
     try:
         files.write(script, Path(downgrade_script.__file__).read_bytes())
@@ -45,7 +45,7 @@ def install(current: Claim) -> None:
         link.symlink_to(unit)
         files.sync_directory(link.parent)
     except OSError as error:
-        raise WaitError(
+        raise RebootPostponedError(
             f"{error.filename} cannot be written: {error.strerror}", command="df /var"
         ) from error
 
@@ -63,7 +63,7 @@ def _paths() -> tuple[Path, Path, Path, Path]:
     return link, UNITS / _NAME, state / "release-once.py", state / "release-once.json"
 
 
-def _plan(current: Claim) -> dict[str, object]:
+def _plan(current: RebootRecord) -> dict[str, object]:
     lock = current.lock
     plan: dict[str, object] = {
         "machine": current.machine,

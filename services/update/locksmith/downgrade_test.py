@@ -10,7 +10,7 @@ import pytest
 
 from services.etcd.client.testkit import cluster, python_env
 from services.update.locksmith import claim, downgrade
-from services.update.locksmith.claim import Claim
+from services.update.locksmith.claim import RebootRecord
 from services.update.locksmith.connection import Connection
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.semaphore import Semaphore
@@ -43,7 +43,7 @@ def run_script(tmp_path, monkeypatch):
 def test_script_releases_only_its_own_slot_once_healthy(tmp_path, run_script):
     with cluster(tmp_path) as running:
         lock = EtcdLock(Connection(running.endpoints), "a b")
-        current = Claim(MACHINE, "token", "boot", "2.0.0", "1.0.0", lock, cordoned=True)
+        current = RebootRecord(MACHINE, "token", "boot", "2.0.0", "1.0.0", lock, cordoned=True)
         lock.set_maximum(2)
         lock.lock(holder("other"))
         lock.acquire(current.holder(), lambda _: 0)

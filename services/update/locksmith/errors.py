@@ -11,7 +11,7 @@ class LockError(UpdateError):
     """The lock, etcd or fleet cannot be reached, or refused a request."""
 
 
-class WaitError(LockError):
+class RebootPostponedError(LockError):
     """The machine may not reboot yet, and the attempt changed nothing. It is retried soon.
 
     Attributes:

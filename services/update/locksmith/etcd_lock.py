@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.semaphore import (
     PREFIX,
     Holder,
@@ -39,7 +39,7 @@ _ATTEMPTS = 20
 Admit = Callable[[frozenset[int]], int]
 """Called with the other holders' etcd members just before the lock is taken.
 
-It returns the ID of the local member or 0, and raises WaitError if the machine has to stay.
+It returns the ID of the local member or 0, and raises RebootPostponedError if the machine has to stay.
 """
 
 
@@ -63,7 +63,7 @@ class EtcdLock:
         return self._read()[0]
 
     def acquire(self, me: Holder, admit: Admit) -> None:
-        """Take the lock for a reboot, unless `me` has it already. Raises WaitError."""
+        """Take the lock for a reboot, unless `me` has it already. Raises RebootPostponedError."""
 
         def decide(snapshot: Snapshot) -> _Change:
             semaphore, mine = snapshot.semaphore(self.group), self._find(snapshot, me)
@@ -82,7 +82,9 @@ class EtcdLock:
         """Check that `me` still holds the lock, and return the other holders' etcd members."""
         snapshot = self.read()
         if self._find(snapshot, me) is None:
-            raise WaitError("the reboot lock was released by somebody else before the reboot")
+            raise RebootPostponedError(
+                "the reboot lock was released by somebody else before the reboot"
+            )
         self._check_release(snapshot, me)
         return snapshot.leaving_members(me.token)
 
@@ -168,7 +170,7 @@ class EtcdLock:
         """Refuse a release that another machine had to roll back."""
         for failure in snapshot.failures():
             if me.version and failure.version == me.version and failure.machine != me.machine:
-                raise WaitError(
+                raise RebootPostponedError(
                     f"release {me.version} failed on {failure.hostname} ({failure.machine}), which"
                     " rolled back and stopped the rollout with the reboot lock",
                     "publish a newer release, or let the rollout continue",
@@ -176,12 +178,12 @@ class EtcdLock:
                     holders=[holder.as_json(_now()) for holder in snapshot.holders(self.group)],
                 )
 
-    def _taken(self, snapshot: Snapshot, me: Holder) -> WaitError:
+    def _taken(self, snapshot: Snapshot, me: Holder) -> RebootPostponedError:
         holders, now = snapshot.holders(self.group), _now()
         lock = f"the reboot lock of group {self.group}" if self.group else "the reboot lock"
         if not holders:
             maximum = snapshot.semaphore(self.group).maximum
-            return WaitError(
+            return RebootPostponedError(
                 f"{lock} has no free slot: its maximum is {maximum}",
                 "to allow reboots, raise the maximum",
                 command=self.command("set-max", str(max(maximum, 0) + 1)),
@@ -193,7 +195,7 @@ class EtcdLock:
                 "the lock was taken by hand, or by another machine with the same machine ID;"
                 " if it is no longer needed, release it"
             )
-        return WaitError(
+        return RebootPostponedError(
             f"{lock} is held by {' and '.join(holder.describe(now) for holder in holders)}",
             hint,
             command=self.command("unlock", (twin or holders[0]).machine),

@@ -9,7 +9,7 @@ import pytest
 
 from services.etcd.client.testkit import cluster
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.semaphore import (
     PREFIX,
@@ -42,7 +42,7 @@ def lock(connection):
 def test_second_machine_waits_until_the_first_has_released(lock):
     lock.acquire(A, anyone)
     lock.acquire(A, anyone)
-    with pytest.raises(WaitError, match=r"held by a \(id-a, for ") as raised:
+    with pytest.raises(RebootPostponedError, match=r"held by a \(id-a, for ") as raised:
         lock.acquire(B, anyone)
     assert raised.value.command == "locksmithctl unlock id-a"
     lock.release(B)
@@ -56,7 +56,7 @@ def test_racing_machines_get_no_more_than_the_maximum(lock):
     def attempt(name):
         try:
             lock.acquire(holder(name), anyone)
-        except WaitError:
+        except RebootPostponedError:
             return False
         return True
 
@@ -83,7 +83,7 @@ def test_clone_neither_shares_nor_releases_the_lock(lock):
     clone = replace(A, token="another")
     lock.set_maximum(2)
     lock.acquire(A, anyone)
-    with pytest.raises(WaitError) as raised:
+    with pytest.raises(RebootPostponedError) as raised:
         lock.acquire(clone, anyone)
     assert "the same machine ID" in raised.value.hint
     lock.release(clone)
@@ -93,7 +93,7 @@ def test_clone_neither_shares_nor_releases_the_lock(lock):
 def test_document_of_real_locksmith_is_obeyed(lock):
     value = '{"semaphore":0,"max":1,"holders":["abc"]}'
     lock.connection.run(lambda etcd: etcd.kv.put(semaphore_key(""), value))
-    with pytest.raises(WaitError, match="held by abc$"):
+    with pytest.raises(RebootPostponedError, match="held by abc$"):
         lock.acquire(A, anyone)
     lock.unlock("abc")
     lock.acquire(A, anyone)
@@ -101,7 +101,7 @@ def test_document_of_real_locksmith_is_obeyed(lock):
 
 def test_maximum_of_zero_pauses_reboots(lock):
     assert lock.set_maximum(0) == 1
-    with pytest.raises(WaitError, match="its maximum is 0"):
+    with pytest.raises(RebootPostponedError, match="its maximum is 0"):
         lock.acquire(A, anyone)
 
 
@@ -109,7 +109,7 @@ def test_unlock_by_an_operator_is_noticed(lock):
     lock.acquire(A, anyone)
     assert lock.confirm(A) == set()
     lock.unlock("a")
-    with pytest.raises(WaitError, match="released by somebody else"):
+    with pytest.raises(RebootPostponedError, match="released by somebody else"):
         lock.confirm(A)
     assert not lock.keep(A, failed=True)
     assert lock.read().failures() == ()
@@ -119,7 +119,7 @@ def test_failed_release_is_blocked_in_every_group_until_unlock(lock):
     other = EtcdLock(lock.connection, "other")
     lock.acquire(A, anyone)
     assert lock.keep(replace(A, state="rolled back"), failed=True)
-    with pytest.raises(WaitError, match=r"release 2\.0\.0 failed on a"):
+    with pytest.raises(RebootPostponedError, match=r"release 2\.0\.0 failed on a"):
         other.acquire(B, anyone)
     lock.unlock("id-a")
     other.acquire(B, anyone)
@@ -131,7 +131,7 @@ def test_failed_release_stays_blocked_for_a_while_after_a_newer_one_succeeded(lo
     lock.acquire(A, anyone)
     lock.keep(A, failed=True)
     lock.release(replace(A, version="3.0.0"))
-    with pytest.raises(WaitError, match="failed on a"):
+    with pytest.raises(RebootPostponedError, match="failed on a"):
         lock.acquire(B, anyone)
     assert lock.connection.run(lambda etcd: etcd.kv.get(failure_key("id-a", "2.0.0"))).first.lease
     lock.acquire(replace(B, version="3.0.0"), anyone)

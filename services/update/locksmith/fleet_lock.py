@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from urllib.parse import unquote, urlsplit, urlunsplit
 from uuid import UUID
 
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import Admit
 from services.update.locksmith.semaphore import Holder
 
@@ -43,7 +43,7 @@ class FleetLock:
     group: str = DEFAULT_GROUP
 
     def acquire(self, me: Holder, admit: Admit) -> None:
-        """Reserve a reboot slot. Raises WaitError if refused, LockError if that is not known."""
+        """Reserve a reboot slot. Raises RebootPostponedError if refused, LockError if that is not known."""
         admit(frozenset())
         self.pre_reboot()
 
@@ -73,16 +73,18 @@ class FleetLock:
         self._post("steady-state", _RELEASE_TIMEOUT_S)
 
     def endpoint(self, operation: str) -> str:
-        """Return the URL of an operation. Raises WaitError if the settings are invalid."""
+        """Return the URL of an operation. Raises RebootPostponedError if the settings are invalid."""
         try:
             parts = urlsplit(self.url)
             valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
         except ValueError:
             valid = False
         if not valid:
-            raise WaitError("the FleetLock URL is invalid", "use http://HOST/… or https://HOST/…")
+            raise RebootPostponedError(
+                "the FleetLock URL is invalid", "use http://HOST/… or https://HOST/…"
+            )
         if not _GROUP.fullmatch(self.group):
-            raise WaitError(
+            raise RebootPostponedError(
                 f"{self.group!r} is not a valid FleetLock group",
                 "use only letters, digits, dots and hyphens",
             )
@@ -114,7 +116,7 @@ class FleetLock:
         try:
             connection.connect()
         except (OSError, ValueError) as error:
-            raise WaitError(f"{server} is unreachable: {error}") from error
+            raise RebootPostponedError(f"{server} is unreachable: {error}") from error
         try:
             connection.sock.settimeout(timeout)
             target = urlunsplit(("", "", parts.path, parts.query, ""))
@@ -127,7 +129,7 @@ class FleetLock:
             connection.close()
         if response.status != 200:
             # Behind a gateway that gave up, the server may still have reserved the slot.
-            kind = LockError if response.status in _GATEWAY_ERRORS else WaitError
+            kind = LockError if response.status in _GATEWAY_ERRORS else RebootPostponedError
             raise kind(
                 f"{server} refused {operation} for group {self.group}:"
                 f" {_reason(body) or response.reason} (HTTP {response.status})"

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from services.lib.testkit_tls import private_server
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.fleet_lock import FleetLock, node_id
 from services.update.locksmith.testkit import MACHINE, fleet_lock_server
 
@@ -20,7 +20,9 @@ def test_slot_is_recursive_and_exclusive(server, suffix):
     first.pre_reboot()
     first.pre_reboot()
     assert server.holders == {("workers", "a")}
-    with pytest.raises(WaitError, match=r"all slots are taken \[lock_held\] \(HTTP 423\)"):
+    with pytest.raises(
+        RebootPostponedError, match=r"all slots are taken \[lock_held\] \(HTTP 423\)"
+    ):
         second.pre_reboot()
     first.steady_state()
     second.pre_reboot()
@@ -29,10 +31,10 @@ def test_slot_is_recursive_and_exclusive(server, suffix):
 @pytest.mark.parametrize(
     ("status", "body", "kind"),
     [
-        (204, b"", WaitError),
-        (302, b"", WaitError),
-        (500, b"<html>", WaitError),
-        (500, b"[1]", WaitError),
+        (204, b"", RebootPostponedError),
+        (302, b"", RebootPostponedError),
+        (500, b"<html>", RebootPostponedError),
+        (500, b"[1]", RebootPostponedError),
         (504, b"", LockError),
     ],
 )
@@ -45,7 +47,7 @@ def test_only_200_grants_a_slot(server, status, body, kind):
 
 def test_password_is_sent_but_not_shown(server):
     server.reply = 401, b""
-    with pytest.raises(WaitError) as raised:
+    with pytest.raises(RebootPostponedError) as raised:
         FleetLock(server.url.replace("//", "//me:s%40cret@"), "a").pre_reboot()
     assert server.authorization == "Basic bWU6c0BjcmV0"
     assert "cret" not in raised.value.render()
@@ -53,14 +55,14 @@ def test_password_is_sent_but_not_shown(server):
 
 def test_server_certificate_is_verified(tmp_path, monkeypatch):
     with private_server(tmp_path) as server:
-        with pytest.raises(WaitError, match="CERTIFICATE_VERIFY_FAILED"):
+        with pytest.raises(RebootPostponedError, match="CERTIFICATE_VERIFY_FAILED"):
             FleetLock(server.url, "a").pre_reboot()
         monkeypatch.setenv("SSL_CERT_FILE", str(server.ca_file))
         FleetLock(server.url, "a").pre_reboot()
 
 
 def test_invalid_group_is_not_sent(server):
-    with pytest.raises(WaitError, match="not a valid FleetLock group"):
+    with pytest.raises(RebootPostponedError, match="not a valid FleetLock group"):
         FleetLock(server.url, "a", "web_1").pre_reboot()
     assert server.requests == []
 

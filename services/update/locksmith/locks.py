@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from services.update.agent.settings import Settings, Strategy
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.discovery import EtcdSetup
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.fleet_lock import DEFAULT_GROUP, FleetLock, node_id
 from services.update.locksmith.host import machine_id
@@ -12,7 +12,7 @@ from services.update.locksmith.host import machine_id
 Lock = EtcdLock | FleetLock
 
 
-def choose(config: Settings, etcd: Etcd) -> Lock | None:
+def choose(config: Settings, etcd: EtcdSetup) -> Lock | None:
     """Return the lock to take before an automatic reboot, or None if there is none."""
     if config.strategy in (Strategy.ETCD_LOCK, Strategy.FLEET_LOCK):
         return configured(config, etcd)
@@ -21,7 +21,7 @@ def choose(config: Settings, etcd: Etcd) -> Lock | None:
     return None
 
 
-def configured(config: Settings, etcd: Etcd) -> Lock:
+def configured(config: Settings, etcd: EtcdSetup) -> Lock:
     """Return the machine's lock, whether or not its strategy takes it."""
     group = config.values.get("LOCKSMITHD_GROUP", "").strip()
     if config.fleet_lock_url and config.strategy is not Strategy.ETCD_LOCK:

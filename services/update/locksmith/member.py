@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from services.lib.errors import StrakeError
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.discovery import EtcdSetup
 from services.update.locksmith.errors import LockError
 from services.update.locksmith.quorum import Cluster, Member
 
@@ -23,7 +23,7 @@ _CATCH_UP_S = 2.0
 _POLL_S = 0.2
 
 
-def find_local(etcd: Etcd, lock: Connection | None) -> tuple[Connection, Cluster] | None:
+def find_local(etcd: EtcdSetup, lock: Connection | None) -> tuple[Connection, Cluster] | None:
     """Return the cluster of the member on this machine, or None if no member is running here.
 
     `lock` leads to the cluster that keeps the reboot lock, if that is an etcd cluster.

@@ -11,8 +11,8 @@ from services.etcd.client.testkit import Node, cluster
 from services.lib.transport.testkit_certs import write_pem
 from services.update.locksmith import member, quorum
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd, from_units
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.discovery import EtcdSetup, from_units
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.semaphore import PREFIX
 from services.update.locksmith.testkit import SERVERS, holder
@@ -40,13 +40,13 @@ def test_leader_hands_over_and_then_stays_for_a_member_that_is_down(tmp_path, se
 
         (port,) = reserve(1)
         local.run(lambda etcd: etcd.cluster.add([f"http://127.0.0.1:{port}"]))
-        with pytest.raises(WaitError, match="was added but has not started"):
+        with pytest.raises(RebootPostponedError, match="was added but has not started"):
             quorum.check(member.survey(local), NOBODY)
         unstarted = next(m for m in member.survey(local).members if m.problem)
         local.run(lambda etcd: etcd.cluster.remove(unstarted.id))
 
         next(node for node in running.nodes if node.name == rebooting.name).stop()
-        with pytest.raises(WaitError, match=f"member {rebooting.name} is down"):
+        with pytest.raises(RebootPostponedError, match=f"member {rebooting.name} is down"):
             quorum.check(member.survey(local), NOBODY)
 
 
@@ -106,16 +106,16 @@ def test_learner_may_leave_and_takes_the_lock_through_a_voter(tmp_path):
 
 def test_member_outside_etcd_service_is_found_by_its_address(tmp_path):
     with cluster(tmp_path) as running:
-        _, found = member.find_local(Etcd(), Connection(running.endpoints))
+        _, found = member.find_local(EtcdSetup(), Connection(running.endpoints))
     assert found.local_member.name == "node0"
 
 
 def test_running_member_that_cannot_be_asked_is_not_taken_for_down(monkeypatch):
     monkeypatch.setattr("services.update.locksmith.connection.TIMEOUT_S", 0.3)
     closed = Connection((f"127.0.0.1:{reserve(1)[0]}",))
-    assert member.find_local(Etcd(closed, closed, member_active=False), None) is None
+    assert member.find_local(EtcdSetup(closed, closed, member_active=False), None) is None
     with pytest.raises(LockError, match="unreachable"):
-        member.find_local(Etcd(closed, closed, member_active=True), None)
+        member.find_local(EtcdSetup(closed, closed, member_active=True), None)
 
 
 @pytest.mark.parametrize(

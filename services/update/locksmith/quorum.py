@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.errors import RebootPostponedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Cluster:
 
 
 def check(cluster: Cluster, leaving: frozenset[int]) -> None:
-    """Raise WaitError if the quorum depends on the local member.
+    """Raise RebootPostponedError if the quorum depends on the local member.
 
     `leaving` are the members that hold a reboot lock. A cluster of one or two members loses its
     quorum with any reboot, so there the member only waits until the other one is healthy.
@@ -60,7 +60,7 @@ def check(cluster: Cluster, leaving: frozenset[int]) -> None:
         for member in voters
         if member.id != cluster.local and member not in staying
     )
-    raise WaitError(
+    raise RebootPostponedError(
         f"etcd would lose its quorum without this machine: {reasons}",
         "repair that member, or remove it from the cluster",
         command="etcdctl member list",

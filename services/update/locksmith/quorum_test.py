@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.quorum import Cluster, Member, check
 
 
@@ -18,7 +18,7 @@ def may_leave(members: str) -> bool:
     )
     try:
         check(cluster, frozenset(index for index, kind in enumerate(members) if kind == "r"))
-    except WaitError:
+    except RebootPostponedError:
         return False
     return True
 
@@ -37,5 +37,7 @@ def test_member_has_to_stay(members):
 
 def test_reason_names_the_members():
     members = (Member(1, "a"), Member(2, "b", "is 9 entries behind"), Member(3, "c"))
-    with pytest.raises(WaitError, match="b is 9 entries behind, and member c holds a reboot lock"):
+    with pytest.raises(
+        RebootPostponedError, match="b is 9 entries behind, and member c holds a reboot lock"
+    ):
         check(Cluster(1, 1, members), frozenset({3}))

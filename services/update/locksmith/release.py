@@ -32,8 +32,8 @@ from services.update.locksmith import (
     notices,
     units,
 )
-from services.update.locksmith.claim import Claim
-from services.update.locksmith.errors import LockError, WaitError
+from services.update.locksmith.claim import RebootRecord
+from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.locks import Lock
 
@@ -62,7 +62,7 @@ def cancel(boot: str) -> None:
     claim.save(earlier and replace(earlier, cordoned=False))
 
 
-def finish(current: Claim) -> None:
+def finish(current: RebootRecord) -> None:
     """Complete a reboot. Raises StrakeError with the reason if that is not possible yet."""
     downgrade.remove()
     obstacle: StrakeError | None = None
@@ -92,19 +92,21 @@ def finish(current: Claim) -> None:
     claim.save(None)
 
 
-def _uncordon(current: Claim) -> Claim:
+def _uncordon(current: RebootRecord) -> RebootRecord:
     if not current.cordoned:
         return current
     if units.load("fleet.service")[0].loaded:
         fleet_units.Fleet(current.machine).uncordon()
         print("the machine takes fleet's units again", flush=True)
     current = replace(current, cordoned=False)
-    with contextlib.suppress(WaitError):  # A full disk must not keep the lock from being released.
+    with contextlib.suppress(
+        RebootPostponedError
+    ):  # A full disk must not keep the lock from being released.
         claim.save(current)
     return current
 
 
-def _rolled_back(current: Claim) -> bool:
+def _rolled_back(current: RebootRecord) -> bool:
     """Return whether the machine is back on the release that it left, after trying the new one."""
     if current.version in ("", current.running) or host.running() != current.running:
         return False
@@ -116,7 +118,7 @@ def _rolled_back(current: Claim) -> bool:
     return Result.FAILED in results or results[-1:] != [Result.DROPPED]
 
 
-def _block_abandoned(current: Claim) -> None:
+def _block_abandoned(current: RebootRecord) -> None:
     """Block a release that was left for another one before the machine became healthy with it."""
     earlier = current.earlier
     if earlier and earlier.version == current.running != current.version:
@@ -124,7 +126,7 @@ def _block_abandoned(current: Claim) -> None:
         _keep(replace(current, version=earlier.version), reason, failed=True)
 
 
-def _failure(current: Claim, lock: Lock) -> LockError:
+def _failure(current: RebootRecord, lock: Lock) -> LockError:
     return LockError(
         f"release {current.version} failed and was rolled back",
         "the other machines wait for a newer release; to let them go on, release the lock",
@@ -132,7 +134,7 @@ def _failure(current: Claim, lock: Lock) -> LockError:
     )
 
 
-def _unhealthy(current: Claim) -> LockError | None:
+def _unhealthy(current: RebootRecord) -> LockError | None:
     health = run(["systemctl", "show", "--property=LoadState,ActiveState", "strake-health"]).text
     if "ActiveState=failed" in health:
         return LockError(
@@ -145,7 +147,7 @@ def _unhealthy(current: Claim) -> LockError | None:
     return _member_problem(current) if current.member else None
 
 
-def _member_problem(current: Claim) -> LockError | None:
+def _member_problem(current: RebootRecord) -> LockError | None:
     connection = current.lock.connection if isinstance(current.lock, EtcdLock) else None
     try:
         found = member.find_local(discovery.discover(settings.load().values), connection)
@@ -157,7 +159,7 @@ def _member_problem(current: Claim) -> LockError | None:
     )
 
 
-def _keep(current: Claim, reason: str, *, failed: bool) -> bool:
+def _keep(current: RebootRecord, reason: str, *, failed: bool) -> bool:
     """Publish why the lock is kept. Return False if an operator has released it."""
     try:
         return _with_lock(current, lambda lock: lock.keep(current.holder(reason), failed=failed))
@@ -165,7 +167,7 @@ def _keep(current: Claim, reason: str, *, failed: bool) -> bool:
         return True
 
 
-def _release(current: Claim) -> None:
+def _release(current: RebootRecord) -> None:
     if current.lock is None:
         return
     try:
@@ -177,7 +179,7 @@ def _release(current: Claim) -> None:
     print("the reboot lock is released", flush=True)
 
 
-def _with_lock(current: Claim, action: Callable[[Lock], T]) -> T:
+def _with_lock(current: RebootRecord, action: Callable[[Lock], T]) -> T:
     """Use the lock as it was taken or, if that fails, with the machine's current settings."""
     taken = current.lock
     assert taken is not None

@@ -17,8 +17,8 @@ from services.update.agent.settings import Settings, Strategy
 from services.update.agent.status import Result
 from services.update.locksmith import claim, fleet_units, notices, release
 from services.update.locksmith.connection import Connection
-from services.update.locksmith.discovery import Etcd
-from services.update.locksmith.errors import WaitError
+from services.update.locksmith.discovery import EtcdSetup
+from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.release import RETRY
 from services.update.locksmith.semaphore import PREFIX
@@ -43,7 +43,7 @@ def lock(connection):
 def machine(tmp_path, monkeypatch, lock):
     """A member of a cluster of one, with 2.0.0 staged."""
     machine = fake_machine(tmp_path, monkeypatch)
-    machine.etcd = Etcd(lock.connection, lock.connection, member_active=True)
+    machine.etcd = EtcdSetup(lock.connection, lock.connection, member_active=True)
     stage(machine, "2.0.0")
     return machine
 
@@ -97,7 +97,7 @@ def test_lock_is_held_until_the_member_is_back(machine, lock, closed, monkeypatc
     reboot.main()
     machine.start("2.0.0")
     monkeypatch.setattr("services.update.locksmith.member.survey_by_address", lambda _: None)
-    healthy, machine.etcd = machine.etcd, Etcd(lock.connection, closed)
+    healthy, machine.etcd = machine.etcd, EtcdSetup(lock.connection, closed)
     assert release.main() == RETRY
     assert "its etcd member is not running" in reason(notices.HOLDING)
     machine.etcd = healthy
@@ -106,7 +106,7 @@ def test_lock_is_held_until_the_member_is_back(machine, lock, closed, monkeypatc
 
 @pytest.mark.parametrize("strategy", [Strategy.ETCD_LOCK, Strategy.BEST_EFFORT])
 def test_no_reboot_while_etcd_is_unreachable(machine, closed, strategy):
-    machine.settings, machine.etcd = Settings(strategy=strategy), Etcd(closed)
+    machine.settings, machine.etcd = Settings(strategy=strategy), EtcdSetup(closed)
     assert (reboot.main(), machine.rebooted, claim.load()) == (RETRY, False, None)
     assert "is unreachable" in reason(notices.POSTPONED)
 
@@ -192,7 +192,7 @@ def test_lock_that_is_lost_during_the_notice_stops_the_reboot(machine, lock):
             lock.unlock(MACHINE)
 
     machine.terminals = ["pts/0"]
-    with pytest.raises(WaitError, match="released by somebody else"):
+    with pytest.raises(RebootPostponedError, match="released by somebody else"):
         reboot.perform_reboot(machine.settings, "2.0.0", sleep)
     assert not machine.rebooted
 

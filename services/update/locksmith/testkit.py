@@ -28,7 +28,7 @@ from services.update.locksmith import (
     release,
     units,
 )
-from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.discovery import EtcdSetup
 from services.update.locksmith.semaphore import Holder
 
 SERVERS = {"ours": (sys.executable, "-m", "services.etcd.server"), "upstream": ()}
@@ -108,7 +108,7 @@ class Machine:
     settings: Settings = field(default_factory=Settings)
     state: State = field(default_factory=State)
     status: Status = field(default_factory=Status)
-    etcd: Etcd = field(default_factory=Etcd)
+    etcd: EtcdSetup = field(default_factory=EtcdSetup)
     fleetd: units.Unit = field(default_factory=units.Unit)
     running: str = "1.0.0"
     boot: int = 1

@@ -15,7 +15,7 @@ from services.update.locksmith import release
 from services.update.locksmith.connection import Connection
 from services.update.locksmith.ctl import commands, flags
 from services.update.locksmith.ctl.__main__ import main
-from services.update.locksmith.discovery import Etcd
+from services.update.locksmith.discovery import EtcdSetup
 from services.update.locksmith.semaphore import PREFIX
 from services.update.locksmith.testkit import MACHINE, SERVERS, fake_machine, fleet_lock_server
 
@@ -30,7 +30,7 @@ def connection(tmp_path_factory):
 def machine(tmp_path, monkeypatch, connection):
     connection.run(lambda etcd: etcd.kv.delete(PREFIX, prefix=True))
     machine = fake_machine(tmp_path, monkeypatch)
-    machine.etcd = Etcd(connection)
+    machine.etcd = EtcdSetup(connection)
     monkeypatch.setattr(commands, "_RELEASE_UNIT", tmp_path)
     monkeypatch.setattr(commands, "run", machine.run)
     monkeypatch.setattr(commands, "boot_id", lambda: f"boot-{machine.boot}")
@@ -123,7 +123,7 @@ def test_reboot_under_a_lock_taken_by_hand_leaves_it_held(ctl, machine):
 
 
 def test_reboot_without_etcd_takes_no_lock(ctl, machine, monkeypatch):
-    machine.etcd = Etcd()
+    machine.etcd = EtcdSetup()
     monkeypatch.setattr(Connection, "is_listening", lambda _: False)
     assert ("no lock is taken" in ctl("reboot")[2], machine.rebooted) == (True, True)
 
