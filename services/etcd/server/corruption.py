@@ -7,8 +7,8 @@
                       they cover the same revisions regardless of each member's progress
 
 A mismatch on the leader raises the CORRUPT alarm, after which the cluster rejects almost all
-requests. The `compare_*` functions decide which members are corrupt. `CorruptionChecker` collects the hashes
-and raises the alarms.
+requests. The `compare_*` functions decide which members are corrupt. `CorruptionChecker` collects
+the hashes and raises the alarms.
 """
 
 from __future__ import annotations

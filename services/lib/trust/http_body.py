@@ -23,7 +23,7 @@ _NEVER_COMPRESSED = (".json", ".efi", ".root", ".difference")
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class ByteRange:
     """The offsets that a response covers, and the size of the whole file, where they are known."""
 
     first: int
@@ -31,20 +31,20 @@ class Span:
     total: int | None = None
 
 
-def span(response: http.client.HTTPResponse, asked_from: int) -> Span | None:
+def span(response: http.client.HTTPResponse, asked_from: int) -> ByteRange | None:
     """Return the part of the file in a response, or None if the part cannot be determined."""
     if response.status != HTTPStatus.PARTIAL_CONTENT:
-        return Span(0)
+        return ByteRange(0)
     # The offsets of an encoded response count encoded bytes.
     if encoding(response) or response.headers.get_content_maintype() == "multipart":
         return None
     header = response.getheader("Content-Range")
     if header is None:
-        return Span(asked_from)
+        return ByteRange(asked_from)
     match = _CONTENT_RANGE.fullmatch(header.strip())
     if match is None:
         return None
-    return Span(int(match[1]), int(match[2]) + 1, int(match[3]) if match[3] else None)
+    return ByteRange(int(match[1]), int(match[2]) + 1, int(match[3]) if match[3] else None)
 
 
 def encoding(response: http.client.HTTPResponse) -> str:

@@ -143,7 +143,7 @@ class _Download:
             raise FetchError(f"{url}: the response ended early", "try again", transient=True)
         return False
 
-    def _is_usable(self, span: http_body.Span, is_whole: bool) -> bool:
+    def _is_usable(self, span: http_body.ByteRange, is_whole: bool) -> bool:
         """Return whether a response leads on from the current offset, without too much waste."""
         lead = self._at - span.first
         self._repeats += lead > 0
@@ -152,7 +152,7 @@ class _Download:
         has_news = span.end is None or span.end > self._at
         return has_news and 0 <= lead <= _MAX_RANGE_LEAD and self._repeats <= _MAX_REPEATS
 
-    def _new_bytes(self, span: http_body.Span, chunks: Iterator[bytes]) -> Iterator[bytes]:
+    def _new_bytes(self, span: http_body.ByteRange, chunks: Iterator[bytes]) -> Iterator[bytes]:
         # Without a declared end, excess data is passed on, for the caller to report.
         stop = None if span.end is None else min(span.end, self._end or span.end)
         position = span.first

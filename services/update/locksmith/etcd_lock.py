@@ -39,7 +39,8 @@ _ATTEMPTS = 20
 Admit = Callable[[frozenset[int]], int]
 """Called with the other holders' etcd members just before the lock is taken.
 
-It returns the ID of the local member or 0, and raises RebootPostponedError if the machine has to stay.
+It returns the ID of the local member or 0, and raises RebootPostponedError if the machine has to
+stay.
 """
 
 

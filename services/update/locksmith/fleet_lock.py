@@ -43,7 +43,12 @@ class FleetLock:
     group: str = DEFAULT_GROUP
 
     def acquire(self, me: Holder, admit: Admit) -> None:
-        """Reserve a reboot slot. Raises RebootPostponedError if refused, LockError if that is not known."""
+        """Reserve a reboot slot.
+
+        Raises:
+            RebootPostponedError: the server refused.
+            LockError: the server's decision is not known.
+        """
         admit(frozenset())
         self.pre_reboot()
 
@@ -73,7 +78,7 @@ class FleetLock:
         self._post("steady-state", _RELEASE_TIMEOUT_S)
 
     def endpoint(self, operation: str) -> str:
-        """Return the URL of an operation. Raises RebootPostponedError if the settings are invalid."""
+        """Return the URL of an operation. Raises RebootPostponedError for invalid settings."""
         try:
             parts = urlsplit(self.url)
             valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0

@@ -1,8 +1,9 @@
 """The update settings, in every form that users of CoreOS, Flatcar and Fedora CoreOS write.
 
 A setting that limits updates or reboots is never dropped silently. It is obeyed, or else it becomes
-a `Limit`, which turns automatic reboots off and appears in `strakectl status`. Everything is read
-from the running system at each `load`, so it does not matter how a file got there.
+a `RebootRestriction`, which turns automatic reboots off and appears in `strakectl status`.
+Everything is read from the running system at each `load`, so it does not matter how a file got
+there.
 
     merge        combines the sources below into the `Settings` of `model`
     update_conf  the syntax and the keys of update.conf

@@ -19,7 +19,12 @@ from zoneinfo import ZoneInfo
 from services.lib.errors import StrakeError
 from services.update.agent.settings import model, units, update_conf, zincati
 from services.update.agent.settings.host import Host
-from services.update.agent.settings.model import Limit, Settings, SettingsError, Strategy
+from services.update.agent.settings.model import (
+    RebootRestriction,
+    Settings,
+    SettingsError,
+    Strategy,
+)
 from services.update.agent.settings.update_conf import CHANNEL_SERVER, WINDOW_KEYS, Source
 from services.update.agent.settings.zincati import Zincati
 from services.update.agent.windows import Window, WindowError, Windows, parse_window
@@ -52,7 +57,7 @@ def load(host: Host = _THIS_HOST) -> Settings:
     limits += (limit for source in (*ordered, *unordered) for limit in source.limits)
     owner = _merged(ordered, unordered, limits)
     limits += (
-        Limit(
+        RebootRestriction(
             f"{key}={owner[key]} is taken as a wish to stay on this release",
             "remove it, and use: sudo strakectl pin VERSION",
             stops_updates=True,
@@ -62,7 +67,7 @@ def load(host: Host = _THIS_HOST) -> Settings:
     )
     if host.has(_CONFIG_FAILED):
         cause = "the user data was not applied, and it may limit updates"
-        limits.append(Limit(cause, "to see why, run: sudo strakectl config status"))
+        limits.append(RebootRestriction(cause, "to see why, run: sudo strakectl config status"))
     settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments)
     notes = (*settings.notes, *from_units.notes, *fragments.notes)
     return replace(settings, channel_is_explicit="GROUP" in owner, notes=notes)
@@ -76,9 +81,9 @@ def _files(host: Host) -> Iterator[Source]:
         if host.can_read_oem() and host.has(_OEM_HOOK):
             cause = f"{_OEM_HOOK} could veto an update, but is not run"
             remedy = "turn it into a drain hook in /etc/strake/drain.d, and remove it"
-            yield Source(_OEM_HOOK, {}, (Limit(cause, remedy),))
+            yield Source(_OEM_HOOK, {}, (RebootRestriction(cause, remedy),))
     except SettingsError as error:
-        yield Source(_OEM_FILE, {}, (Limit.of(error, stops_updates=True),))
+        yield Source(_OEM_FILE, {}, (RebootRestriction.of(error, stops_updates=True),))
     names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}
     for name in reversed(names.values()):
         if (text := host.read(name)) is not None:
@@ -96,7 +101,7 @@ def _zincati_keys(fragments: Zincati) -> Iterator[Source]:
 
 
 def _merged(
-    ordered: Sequence[Source], unordered: Sequence[Source], limits: list[Limit]
+    ordered: Sequence[Source], unordered: Sequence[Source], limits: list[RebootRestriction]
 ) -> dict[str, str]:
     """Merge the owner's keys. A key that both kinds of source set differently adds a limit."""
     first, second = (
@@ -111,14 +116,14 @@ def _merged(
         elif other and value != other:
             cause = f"{name} and {other_name} set {key} differently"
             downloads = key in ("GROUP", "SERVER", update_conf.RATE_LIMIT)
-            limits.append(Limit(cause, "remove one of the two", downloads))
+            limits.append(RebootRestriction(cause, "remove one of the two", downloads))
     return values
 
 
 def from_values(
     values: Mapping[str, str],
     zone: Path = _LOCAL_ZONE,
-    limits: Sequence[Limit] = (),
+    limits: Sequence[RebootRestriction] = (),
     fragments: Zincati | None = None,
 ) -> Settings:
     """Build the settings from merged keys. `zone` is the local time zone file."""
@@ -151,19 +156,19 @@ def from_values(
         rate = update_conf.parse_rate(values.get(update_conf.RATE_LIMIT, ""))
         settings = replace(settings, rate_limit=rate)
     except SettingsError as error:
-        found.append(Limit.of(error, stops_updates=True))
+        found.append(RebootRestriction.of(error, stops_updates=True))
     try:
         settings = replace(settings, window=_window(values, fragments, zone))
     except StrakeError as error:
-        found.append(Limit.of(error))
+        found.append(RebootRestriction.of(error))
     try:
         settings = _with_strategy(settings, fragments)
     except SettingsError as error:
-        found.append(Limit.of(error))
+        found.append(RebootRestriction.of(error))
     return _limited(settings, list(dict.fromkeys(found)))
 
 
-def _limited(settings: Settings, limits: Sequence[Limit]) -> Settings:
+def _limited(settings: Settings, limits: Sequence[RebootRestriction]) -> Settings:
     causes = [limit.cause for limit in limits]
     if settings.requested_strategy is Strategy.OFF:
         causes.insert(0, "REBOOT_STRATEGY=off")
@@ -185,17 +190,17 @@ def _split_login(server: str) -> tuple[str, str, str]:
     return plain, unquote(parts.username or ""), unquote(parts.password or "")
 
 
-def _server_limits(settings: Settings) -> Iterator[Limit]:
+def _server_limits(settings: Settings) -> Iterator[RebootRestriction]:
     """Flatcar's manual disables updates with any invalid SERVER, so that also stops a reboot."""
     try:
         if settings.disabled:
-            yield Limit(f"SERVER={settings.server}", stops_updates=True)
+            yield RebootRestriction(f"SERVER={settings.server}", stops_updates=True)
         elif settings.server:
             model.checked_server(settings.server)
         if settings.channel:
             model.check_channel(settings.channel)
     except SettingsError as error:
-        yield Limit.of(error)
+        yield RebootRestriction.of(error)
 
 
 def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:

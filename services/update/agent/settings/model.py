@@ -35,7 +35,7 @@ class Strategy(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Limit:
+class RebootRestriction:
     """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well."""
 
     cause: str
@@ -43,7 +43,7 @@ class Limit:
     stops_updates: bool = False
 
     @classmethod
-    def of(cls, error: StrakeError, *, stops_updates: bool = False) -> Limit:
+    def of(cls, error: StrakeError, *, stops_updates: bool = False) -> RebootRestriction:
         """Return the limit for a setting that is not understood."""
         return cls(error.message, error.hint, stops_updates)
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from services.lib.systemd import unit_file
 from services.update.agent.settings import update_conf
 from services.update.agent.settings.host import Host, is_set_aside
-from services.update.agent.settings.model import Limit
+from services.update.agent.settings.model import RebootRestriction
 
 _DIRECTORIES = (
     "/etc/systemd/system.control",
@@ -34,7 +34,7 @@ _MENTIONS_KEY = re.compile(r"\b(?:LOCKSMITHD_|REBOOT_)\w+ *=|^(?:SERVER|GROUP) *
 
 
 @dataclass(slots=True)
-class Changes:
+class UnitOverrides:
     """What the owner's files say about a unit. Each list holds pairs of a file and a value."""
 
     replaced: bool = False
@@ -44,7 +44,7 @@ class Changes:
         default_factory=lambda: {key: [] for key in _LISTS}
     )
     """The assignments of Environment=, EnvironmentFile= and ExecStart= that are in force."""
-    limits: list[Limit] = field(default_factory=list)
+    limits: list[RebootRestriction] = field(default_factory=list)
 
 
 def mask(host: Host, unit: str) -> str | None:
@@ -67,9 +67,9 @@ def disabling_preset(host: Host, unit: str) -> str | None:
     return None
 
 
-def changes(host: Host, unit: str) -> Changes:
+def changes(host: Host, unit: str) -> UnitOverrides:
     """Read the owner's unit file and drop-ins. Raises SettingsError."""
-    found = Changes()
+    found = UnitOverrides()
     own = next((path for path in _unit_paths(unit) if host.has(path)), None)
     if own is not None:
         found.replaced = True
@@ -79,7 +79,7 @@ def changes(host: Host, unit: str) -> Changes:
         if path.endswith(".conf"):
             _add(found, path, host.read(path) or "")
         elif not is_set_aside(path.rpartition("/")[2]):
-            found.limits.append(Limit(f"{path} is not read", "end its name with .conf"))
+            found.limits.append(RebootRestriction(f"{path} is not read", "end its name with .conf"))
     return found
 
 
@@ -102,23 +102,29 @@ def environment(path: str, assignment: str) -> update_conf.Source:
     try:
         words = shlex.split(assignment)
     except ValueError:
-        return update_conf.Source(path, {}, (Limit(f"{path}: Environment= lacks a closing quote"),))
+        return update_conf.Source(
+            path, {}, (RebootRestriction(f"{path}: Environment= lacks a closing quote"),)
+        )
     pairs = [word.partition("=") for word in words]
     values = {key.upper(): value.replace("%%", "%") for key, equals, value in pairs if equals}
     source = update_conf.checked(path, values, shared=True)
     limits = list(source.limits)
     if update_conf.is_about_updates(assignment) and not all(equals for _, equals, _ in pairs):
         cause = f"{path}: Environment= has a word that is not KEY=VALUE"
-        limits.append(Limit(cause, 'quote a value with spaces: Environment="KEY=two words"'))
+        limits.append(
+            RebootRestriction(cause, 'quote a value with spaces: Environment="KEY=two words"')
+        )
     limits += (
-        Limit(f"{path}: {key} has a % specifier, which is not expanded", "write the value itself")
+        RebootRestriction(
+            f"{path}: {key} has a % specifier, which is not expanded", "write the value itself"
+        )
         for key, _, value in pairs
         if key.upper() in source.values and re.search(r"%[A-Za-z]", value.replace("%%", ""))
     )
     return update_conf.Source(path, source.values, tuple(limits))
 
 
-def _add(found: Changes, path: str, text: str) -> None:
+def _add(found: UnitOverrides, path: str, text: str) -> None:
     for entry in unit_file.entries(text):
         if entry.key in _LISTS:
             values = found.lists[entry.key]
@@ -128,7 +134,7 @@ def _add(found: Changes, path: str, text: str) -> None:
             found.conditions = [*found.conditions, (path, line)] if entry.value else []
         elif _MENTIONS_KEY.search(entry.line) and entry.key != "Description":
             cause = f"{path}: line {entry.line_number} is not understood"
-            found.limits.append(Limit(cause, "write it as Environment=KEY=VALUE"))
+            found.limits.append(RebootRestriction(cause, "write it as Environment=KEY=VALUE"))
 
 
 def _unit_paths(unit: str) -> Iterator[str]:

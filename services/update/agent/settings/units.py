@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from services.lib.errors import StrakeError
 from services.update.agent.settings import unit_files, update_conf
 from services.update.agent.settings.host import Host
-from services.update.agent.settings.model import Limit
+from services.update.agent.settings.model import RebootRestriction
 from services.update.agent.settings.update_conf import Source
 
 TIMER = "update-engine.timer"
@@ -44,8 +44,8 @@ class _Unit:
     is_switch: bool = False
     misspelling: str = ""
 
-    def limit(self, cause: str, remedy: str) -> Limit:
-        return Limit(cause, remedy, self.stops_updates)
+    def limit(self, cause: str, remedy: str) -> RebootRestriction:
+        return RebootRestriction(cause, remedy, self.stops_updates)
 
 
 _UNITS = (
@@ -69,7 +69,7 @@ class UnitSettings:
 
     variables: list[Source] = field(default_factory=list)
     overrides: list[Source] = field(default_factory=list)
-    limits: list[Limit] = field(default_factory=list)
+    limits: list[RebootRestriction] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
 
@@ -79,18 +79,20 @@ def read(host: Host) -> UnitSettings:
     try:
         found.variables += unit_files.default_environment(host)
     except StrakeError as error:
-        found.limits.append(Limit.of(error))
+        found.limits.append(RebootRestriction.of(error))
     expected_active = []
     for unit in _UNITS:
         try:
             if _read_unit(host, unit, found):
                 expected_active.append(unit)
         except StrakeError as error:
-            found.limits.append(Limit.of(error, stops_updates=unit.stops_updates))
+            found.limits.append(RebootRestriction.of(error, stops_updates=unit.stops_updates))
     try:
         stopped = host.stopped([unit.name for unit in expected_active])
     except StrakeError as error:
-        found.limits.append(Limit(f"the state of the units is unknown: {error.message}"))
+        found.limits.append(
+            RebootRestriction(f"the state of the units is unknown: {error.message}")
+        )
         return found
     for unit in (unit for unit in expected_active if unit.name in stopped):
         remedy = f"to resume, run: sudo systemctl start {unit.name}"
@@ -103,7 +105,7 @@ def read(host: Host) -> UnitSettings:
 
 def _read_unit(host: Host, unit: _Unit, found: UnitSettings) -> bool:
     """Add a unit's settings to `found`. Return whether its files say that it should be active."""
-    off: list[Limit] = []
+    off: list[RebootRestriction] = []
     replaced = False
     for name in filter(None, (unit.name, unit.misspelling)):
         if path := unit_files.mask(host, name):
@@ -144,7 +146,9 @@ def _enable_hint(unit: _Unit) -> str:
     return f"to undo that, run: sudo systemctl enable --now {unit.link.rpartition('/')[2]}"
 
 
-def _failed_conditions(host: Host, unit: _Unit, changes: unit_files.Changes) -> Iterator[Limit]:
+def _failed_conditions(
+    host: Host, unit: _Unit, changes: unit_files.UnitOverrides
+) -> Iterator[RebootRestriction]:
     lines = [line for _, line in changes.conditions]
     if lines and not host.conditions_hold(lines):
         files = ", ".join(dict.fromkeys(path for path, _ in changes.conditions))
@@ -153,7 +157,7 @@ def _failed_conditions(host: Host, unit: _Unit, changes: unit_files.Changes) -> 
 
 
 def _read_environment(
-    host: Host, unit: _Unit, changes: unit_files.Changes, found: UnitSettings
+    host: Host, unit: _Unit, changes: unit_files.UnitOverrides, found: UnitSettings
 ) -> None:
     def own(source: Source) -> Source:
         """A unit that only reboots has its proxy for the lock, and not for downloads."""
@@ -166,14 +170,16 @@ def _read_environment(
             continue
         if "%" in name or not name.startswith("/"):
             cause = f"{path}: EnvironmentFile={value} is not understood"
-            found.limits.append(Limit(cause, "write an absolute path without specifiers"))
+            found.limits.append(
+                RebootRestriction(cause, "write an absolute path without specifiers")
+            )
             continue
         matches = sorted(host.root.glob(name.lstrip("/"))) if re.search(r"[*?[]", name) else []
         for each in [f"/{match.relative_to(host.root)}" for match in matches] or [name]:
             if (text := host.read(each)) is not None:
                 found.overrides.append(own(update_conf.read(each, text, shared=True)))
             elif name == value:
-                found.limits.append(Limit(f"{each} is missing", f"{path} requires it"))
+                found.limits.append(RebootRestriction(f"{each} is missing", f"{path} requires it"))
     for path, command in changes.lists["ExecStart"] if unit.is_switch else ():
         flags = _locksmithd_flags(command)
         if flags is None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from services.lib import textfile
-from services.update.agent.settings.model import Limit, SettingsError
+from services.update.agent.settings.model import RebootRestriction, SettingsError
 
 CHANNEL_SERVER = "SERVER_"
 """The prefix of the keys that give each channel its default server."""
@@ -62,7 +62,7 @@ class Source:
 
     name: str
     values: Mapping[str, str]
-    limits: tuple[Limit, ...] = ()
+    limits: tuple[RebootRestriction, ...] = ()
 
     def without_proxies(self) -> Source:
         """Return the source without its proxy variables."""
@@ -80,7 +80,9 @@ def read(name: str, text: str, *, shared: bool = False) -> Source:
     """Parse a file that the owner wrote. For `shared`, see `checked`."""
     source = checked(name, parse(text), shared=shared)
     malformed = (
-        Limit(f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}", "correct or remove it")
+        RebootRestriction(
+            f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}", "correct or remove it"
+        )
         for number, line in _lines(text)
         if not _ASSIGNMENT.fullmatch(line) and (not shared or is_about_updates(line))
     )
@@ -130,9 +132,9 @@ def parse_rate(text: str) -> int:
     return int(rate)
 
 
-def _unknown_key(name: str, key: str) -> Limit:
+def _unknown_key(name: str, key: str) -> RebootRestriction:
     nearest = next(iter(difflib.get_close_matches(key, sorted(KEYS), 1, 0.6)), "")
-    return Limit(
+    return RebootRestriction(
         f"{name}: the key {key} is unknown",
         f"did you mean {nearest}?" if nearest else "correct or remove it",
         stops_updates=nearest in _DOWNLOAD_KEYS,

@@ -14,7 +14,7 @@ from typing import Any
 from services.lib import toml
 from services.lib.errors import StrakeError
 from services.update.agent.settings.host import Host, is_set_aside
-from services.update.agent.settings.model import Limit, SettingsError
+from services.update.agent.settings.model import RebootRestriction, SettingsError
 
 _DIRECTORIES = tuple(f"{top}/zincati/config.d" for top in ("/usr/lib", "/run", "/etc"))
 """In order of increasing precedence, for fragments of the same name."""
@@ -38,7 +38,7 @@ class Zincati:
     values: dict[str, Any] = field(default_factory=dict)
     files: dict[str, str] = field(default_factory=dict)
     windows: list[tuple[str, str]] = field(default_factory=list)
-    limits: list[Limit] = field(default_factory=list)
+    limits: list[RebootRestriction] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -58,7 +58,7 @@ def read(host: Host) -> Zincati:
             found.files |= dict.fromkeys([*values, *(["window"] if windows else [])], path)
             found.windows += windows
     except StrakeError as error:
-        found.limits.append(Limit.of(error, stops_updates=True))
+        found.limits.append(RebootRestriction.of(error, stops_updates=True))
     else:
         found.limits += _limits(found)
         found.notes += _notes(found)
@@ -113,19 +113,23 @@ def _wariness(identity: toml.Table, document: Mapping[str, Any]) -> float | str:
     return float(value)
 
 
-def _limits(found: Zincati) -> Iterator[Limit]:
+def _limits(found: Zincati) -> Iterator[RebootRestriction]:
     values, files = found.values, found.files
     if values.get("enabled") is False:
-        yield Limit(f"{files['enabled']} sets enabled = false", stops_updates=True)
+        yield RebootRestriction(f"{files['enabled']} sets enabled = false", stops_updates=True)
     if values.get("cincinnati", _FEDORA_SERVER).rstrip("/") != _FEDORA_SERVER:
         cause = f"{files['cincinnati']} names a Cincinnati server, which is not supported"
-        yield Limit(cause, "remove base_url, and set SERVER in update.conf", stops_updates=True)
+        yield RebootRestriction(
+            cause, "remove base_url, and set SERVER in update.conf", stops_updates=True
+        )
     for strategy, key, what in _PARAMETERS:
         if found.strategy == strategy and key not in files:
-            yield Limit(f'{files["strategy"]} sets strategy = "{strategy}" without {what}')
+            yield RebootRestriction(
+                f'{files["strategy"]} sets strategy = "{strategy}" without {what}'
+            )
         elif key in files and not found.strategy:
             cause = f"{files[key]} has {what}, but no fragment sets a strategy"
-            yield Limit(cause, f'add strategy = "{strategy}" under [updates]')
+            yield RebootRestriction(cause, f'add strategy = "{strategy}" under [updates]')
 
 
 _PARAMETERS = (("periodic", "window", "a window"), ("fleet_lock", "fleet_lock", "a base_url"))
