@@ -91,7 +91,12 @@ class Containers:
         failure = ""
         for engine in {container.engine for container in found}:
             ids = [container.id for container in found if container.engine == engine]
+            labeled = [c.id for c in found if c.engine == engine and c.unit]
             try:
+                if engine.program == "docker" and labeled:
+                    # Docker Engine would otherwise start a stopped container again at boot.
+                    update = "update", "--restart=no", *labeled
+                    await self._call(engine, _LIST_TIMEOUT_S, *update, check=False)
                 await self._call(engine, _STOP_TIMEOUT_S, "stop", *flags, *ids)
             except ContainerError as error:  # A container may have ended in the meantime.
                 failure = f": {error.message}"

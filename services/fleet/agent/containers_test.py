@@ -32,7 +32,8 @@ def machine(directory, on_stop):
     for name, rows in (("podman", PODMAN), ("docker", DOCKER)):
         (directory / f"{name}.json").write_text(json.dumps(rows))
         (directory / name).write_text(
-            f'#!/bin/sh\ncase "$*" in stop*) echo "$*" >$0.log; {on_stop};;\n'
+            '#!/bin/sh\ncase "$*" in update*) echo "$*" >>$0.log;;\n'
+            f'stop*) echo "$*" >>$0.log; {on_stop};;\n'
             '"ps --quiet") echo d1 d2;;\n*) cat $0.json;;\nesac\n'
         )
         (directory / name).chmod(0o755)
@@ -42,7 +43,7 @@ def machine(directory, on_stop):
 def test_only_the_units_own_containers_are_stopped(tmp_path):
     asyncio.run(machine(tmp_path, "echo [] >$0.json").stop(WEB))
     assert (tmp_path / "podman.log").read_text() == "stop p1 p2\n"
-    assert (tmp_path / "docker.log").read_text() == "stop d1\n"
+    assert (tmp_path / "docker.log").read_text() == "update --restart=no d1\nstop d1\n"
 
 
 def test_surviving_container_is_an_error(tmp_path):

@@ -157,8 +157,8 @@ class UnitManager:
         await asyncio.gather(*map(tear_down, names))
 
     async def _install(self, unit: Unit, options: tuple[Option, ...]) -> None:
-        name, is_new = unit.name, not self._files.has(unit.name)
-        changed = is_new or self._entries[name].unit.contents != unit.contents
+        name, before = unit.name, self._entries.get(unit.name)
+        changed = before is None or bool(before.refusal) or before.unit.contents != unit.contents
         self._files.write(name, unit.contents)
         self._files.write_drop_in(name, container_support.drop_in(unit, options))
         # systemd may already have loaded the units that `[Install]` adds dependencies to.

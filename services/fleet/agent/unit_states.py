@@ -45,6 +45,8 @@ class Entry:
     status: UnitStatus = _NOT_LOADED
     unchecked: bool = False
     """Whether a job has ended since the unit was last checked for an override."""
+    published: int = 0
+    """The sequence number of the status that the unit's state is based on."""
     saved: dict[str, Any] = field(default_factory=dict)
 
 
@@ -63,6 +65,7 @@ class UnitStates:
         self._machine_id, self._files = machine_id, files
         self._systemd, self._ownership = systemd, ownership
         self._dirty: set[str] = set()
+        self._readings = 0
         self._wakeup, self._refreshed = asyncio.Event(), asyncio.Event()
 
     def restore(self, entry: Entry) -> None:
@@ -102,13 +105,16 @@ class UnitStates:
         entries = [self.entries[name] for name in names if name in self.entries]
         installed = [entry.unit.name for entry in entries if not entry.refusal]
         found = await self._systemd.status(installed) if installed else {}
+        self._readings = reading = self._readings + 1
         for entry in entries:
-            entry.status = found.get(entry.unit.name) or replace(_NOT_LOADED)
+            entry.status = found.get(entry.unit.name, _NOT_LOADED)
         for entry, status, since in [(entry, entry.status, entry.since) for entry in entries]:
             displaced = entry.refusal or await self._diagnose(entry, status)
-            is_latest = entry.status is status and entry.since == since
-            if is_latest and self.entries.get(entry.unit.name) is entry:
-                self._publish(entry, displaced)
+            # A concurrent refresh may have published a later reading during the diagnosis.
+            is_current = entry.published < reading and entry.since == since
+            if is_current and self.entries.get(entry.unit.name) is entry:
+                entry.published = reading
+                self._publish(entry, _NOT_LOADED if displaced else status, displaced)
         refreshed, self._refreshed = self._refreshed, asyncio.Event()
         refreshed.set()
 
@@ -135,9 +141,8 @@ class UnitStates:
             entry.override = await self._ownership.overridden(name)
         return ""
 
-    def _publish(self, entry: Entry, displaced: str) -> None:
+    def _publish(self, entry: Entry, status: UnitStatus, displaced: str) -> None:
         unit, run = entry.unit, entry.run
-        status = _NOT_LOADED if displaced else entry.status
         run.was_up |= status.active == "active"
         run.settle(status, now())
         outcome, cause = run.verdict(status, bool(entry.since), entry.ends)

@@ -175,8 +175,9 @@ class GatewayClient:
                 self._fail(url)
             raise
         except _FAILURES as error:
-            if transport is None or transport in self._streams:
-                self._fail(url)
+            if transport is not None and transport not in self._streams:
+                raise StoreError(f"{url} has failed: switching to {self._url}") from error
+            self._fail(url)
             raise StoreError(f"{url}: {_reason(error)}") from error
         finally:
             if transport is not None:
