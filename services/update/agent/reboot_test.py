@@ -79,6 +79,13 @@ def test_machines_are_spread_over_the_window():
     assert {(start - OPENING) // MINUTE // 5 for start in starts} == set(range(9))
 
 
+@pytest.mark.parametrize(("length", "hook_minutes"), [("10m", 0), ("15m", 1), ("30m", 15)])
+def test_last_machine_still_has_time_to_warn_its_users(length, hook_minutes):
+    timing, short = Timing(hook_minutes * MINUTE, NOW, 0.999), window("23:00", length)
+    start = timing.start(short, NOW)
+    assert OPENING + MINUTE < start < timing.latest_start(short.period(NOW)) - reboot_notice.NOTICE
+
+
 def test_update_that_arrives_in_an_open_window_does_not_wait():
     now = OPENING + MINUTE
     assert Timing(0 * MINUTE, now, 0.9).start(NIGHT, now) == now

@@ -6,10 +6,14 @@ import datetime
 import hashlib
 from dataclasses import dataclass
 
+from services.update.agent.reboot_notice import NOTICE
 from services.update.agent.windows import Period, Window, Windows
 
 _SPREAD = 0.75
 """The part of a window over which reboots are spread. The rest is left for retries."""
+
+_RESERVE = NOTICE + datetime.timedelta(seconds=30)
+"""What the last machine needs of a window if users are logged in."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +40,8 @@ class Timing:
         start = period.start
         # Updates that arrive in an open window are already spread by the update check's timer.
         if self.waiting_since is not None and self.waiting_since <= start:
-            span = (self.latest_start(period) - start).total_seconds()
-            start += datetime.timedelta(seconds=int(span * _SPREAD * self.position))
+            span = _spread(self.latest_start(period) - start).total_seconds()
+            start += datetime.timedelta(seconds=int(span * self.position))
         return max(start, now)
 
     def latest_start(self, period: Period) -> datetime.datetime:
@@ -47,6 +51,17 @@ class Timing:
         again after the hooks.
         """
         return period.end - min(self.hooks, (period.end - period.start) / 2)
+
+
+def _spread(usable: datetime.timedelta) -> datetime.timedelta:
+    """Return the part of a window in which machines begin their reboots.
+
+    A machine's place is fixed, so one that is too late for the notice would be so in every window.
+    A very short window is needed for spreading, and reserves nothing.
+    """
+    if usable < 1.5 * NOTICE:
+        return usable * _SPREAD
+    return min(usable * _SPREAD, usable - _RESERVE)
 
 
 def position(*identity: str) -> float:
