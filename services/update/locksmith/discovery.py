@@ -72,7 +72,10 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     elif fleet is not None:
         cluster = overridden(fleet, given)
     elif etcd.customized:
-        cluster = overridden(_member(options), given)
+        # A worker that shares the members' config never runs etcd, but the config names them.
+        local = _member(options)
+        endpoints = tuple(dict.fromkeys((*local.endpoints, *_peer_endpoints(options))))
+        cluster = overridden(replace(local, endpoints=endpoints), given)
     elif given != Connection(()):
         cluster = overridden(Connection(), given)
     return EtcdSetup(cluster, member, etcd.active)

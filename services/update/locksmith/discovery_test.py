@@ -54,6 +54,16 @@ def test_worker_uses_fleets_servers_although_it_shares_the_members_config(tmp_pa
     assert worker.member is None
 
 
+def test_worker_without_fleet_uses_the_members_that_the_shared_config_names(tmp_path):
+    worker = found(
+        f"{IDLE}{DROP_IN}UnitFileState=enabled\nConditionResult=no\nConditionTimestampMonotonic=5\n"
+        f"Environment=ETCD_DATA_DIR={tmp_path} ETCD_ADVERTISE_CLIENT_URLS=http://w:2379"
+        " ETCD_INITIAL_CLUSTER=a=http://a:2380,b=http://b:2380\n"
+    )
+    assert worker.cluster.endpoints[-2:] == ("http://a:2379", "http://b:2379")
+    assert worker.member is None
+
+
 def test_fleet_conf_is_read():
     discovery.FLEET_CONF.write_bytes(
         b'\xef\xbb\xbfetcd_servers = ["http://a:2379", "http://[fd00::1]:2379"]\r\n'
