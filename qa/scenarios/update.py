@@ -67,6 +67,8 @@ class UpdateSetup:
     memory: int = 1024
     cpus: int = 2
     accel: str = "auto"
+    disk_size: int | None = None
+    """The size of the disk in MiB, if it should be larger than the image."""
     qemu_args: tuple[str, ...] = ()
     """Extra arguments for QEMU."""
     files: tuple[File, ...] = ()
@@ -95,6 +97,7 @@ class UpdateSetup:
             memory=self.memory,
             cpus=self.cpus,
             accel=self.accel,
+            disk_size=self.disk_size,
             keep=not fresh,
             server=server,
             extra=self.qemu_args,

@@ -18,6 +18,8 @@ from qa.scenarios.used_machine import DATA_DISK_SERIAL, FEATURES, Feature, Gener
 from services.lib.version import Version
 from tools.vm import Machine
 
+_SYSTEM_DISK_MIB = 4096
+"""The image's own STATE partition is too small for two builds of the Docker extension."""
 _DATA_DISK_BYTES = 64 << 20
 _RETRY = """
 script=$(cat)
@@ -44,7 +46,8 @@ def run_upgrade(
         ScenarioError: a step failed, or a feature no longer worked after it.
     """
     first = Generation.EARLIER if copied_extension else Generation.THIS
-    with _with_data_disk(replace(setup, automatic_reboots=True)).machine(fresh=True) as machine:
+    setup = replace(setup, automatic_reboots=True, disk_size=_SYSTEM_DISK_MIB)
+    with _with_data_disk(setup).machine(fresh=True) as machine:
         start = update.wait_booted(machine)
         if copied_extension:
             machine.ssh("cat >/var/tmp/docker.raw", stdin=copied_extension.read_bytes())
