@@ -23,6 +23,6 @@ def require_space(directory: Path, size: int, what: str) -> None:
         raise NoSpaceError(
             f"{what} needs {needed} bytes ({size} plus a reserve of {RESERVED_BYTES >> 20} MiB),"
             f" {directory} has {free}",
-            "check what uses the space",
+            "enlarge the disk and reboot, or check what uses the space",
             command="sudo du -xh /var | sort -h | tail",
         )

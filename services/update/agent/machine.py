@@ -15,6 +15,7 @@ from services.lib.files import sync_directory
 from services.lib.version import Version, VersionError, parse_version
 from services.update.agent import slots, system_disk
 from services.update.agent.write_behind import open_slot
+from services.update.cmdline import booted_version
 from services.update.delta import ReleaseFiles, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, UnsupportedError
@@ -24,7 +25,6 @@ UKI_DIR = Path("EFI/Linux")
 ROOT = Path("/run/strake/root")
 """Where update-engine.service bind-mounts the root file system, without its submounts."""
 _SLOT = "ROOT-"
-_VERSION = "strake.version="
 _PART = "next.part"
 """Temporary name of a UKI. It is fixed, so leftovers of power failures cannot fill the ESP."""
 _CHUNK = 1 << 20
@@ -187,8 +187,7 @@ def _rename(old: Path, new: Path) -> None:
 
 def version_of(command_line: str) -> Version:
     """Parse the release version from a kernel command line. Raises VersionError."""
-    words = [word for word in command_line.split() if word.startswith(_VERSION)]
-    return parse_version(words[-1].removeprefix(_VERSION) if words else "")
+    return parse_version(booted_version(command_line))
 
 
 def read_entries(esp: Path) -> Iterator[slots.Entry]:

@@ -9,13 +9,12 @@ from pathlib import Path
 
 from services.lib import proc, textfile
 from services.lib.version import Version, parse_version
+from services.update.cmdline import booted_version
 from services.update.errors import UpdateError
 
 RUN = "/run/strake/extensions"
 """The flags of this boot, which the shell scripts in /usr/lib/strake read."""
 DOCKER = "docker"
-
-_VERSION = "strake.version="
 
 
 class ExtensionError(UpdateError):
@@ -79,9 +78,8 @@ class Host:
 
     def running(self) -> Version:
         """Return the version on the kernel command line or, in a container, in os-release."""
-        words = [word for word in self.text("/proc/cmdline").split() if word.startswith(_VERSION)]
         own = assignments(self.text("/usr/lib/os-release")).get("VERSION_ID", "")
-        return parse_version(words[-1].removeprefix(_VERSION) if words else own)
+        return parse_version(booted_version(self.text("/proc/cmdline")) or own)
 
     def merged(self, kind: Kind = SYSEXT) -> frozenset[str]:
         """Return the names of the images that systemd has merged."""

@@ -9,13 +9,13 @@ from pathlib import Path
 from services.lib import textfile
 from services.lib.proc import run
 from services.update.agent import settings
+from services.update.cmdline import booted_version
 from services.update.locksmith.errors import LockError
 
 MACHINE_ID = Path("/etc/machine-id")
 
 _COMMAND_LINE = Path("/proc/cmdline")
 _OS_RELEASE = Path("/usr/lib/os-release")
-_VERSION = "strake.version="
 _LOGIND = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
 
 
@@ -32,9 +32,8 @@ def machine_id() -> str:
 
 def running() -> str:
     """Return the version from the kernel command line or, in a container, from os-release."""
-    words = textfile.read(_COMMAND_LINE).split()
-    files = settings.parse(textfile.read(_OS_RELEASE)).get("VERSION_ID", "")
-    return next((word[len(_VERSION) :] for word in words if word.startswith(_VERSION)), files)
+    own = settings.parse(textfile.read(_OS_RELEASE)).get("VERSION_ID", "")
+    return booted_version(textfile.read(_COMMAND_LINE)) or own
 
 
 def inhibitors() -> list[str]:
