@@ -7,6 +7,7 @@ is exceeded ends the parsing, so the user sees a single error.
 
 from __future__ import annotations
 
+import re
 from typing import BinaryIO
 
 from services.config.errors import ConfigError
@@ -20,6 +21,11 @@ MAX_UNKNOWN_KEYS = 1000
 MAX_REFERENCES = 200
 MAX_DOWNLOAD_BYTES = 1 << 30
 """The size of all remote files together, after decompression."""
+
+_FOUR_BYTE_LEADS = range(0xF0, 0xF5)
+_ESCAPE = re.compile(rb"\\(?:u(?!00)|U0000)")
+_WIDE_ESCAPE = re.compile(rb"\\(?:u[dD][89abAB]|U00(?!00))")
+"""A character beyond U+FFFF, as JSON and YAML escape it."""
 
 
 class LimitError(ConfigError):
@@ -74,8 +80,31 @@ class Budget:
     def spend_text(self, data: bytes, line: int = 1) -> None:
         """Count a document's bytes and lines, including escaped line breaks. Raises LimitError."""
         self.text.spend(len(data), line)
+        if (width := _character_width(data)) > 1:
+            self.text.remaining -= (width - 1) * len(data)
+            if self.text.remaining < 0:
+                kind = "an emoji or a similar character" if width == 4 else "non-ASCII characters"
+                size = (MAX_BYTES // width) >> 20
+                raise LimitError(
+                    f"the config is longer than {size} MiB in total, the limit for text with "
+                    f"{kind}: download large files from a URL",
+                    line,
+                )
         self.lines.spend(data.count(b"\n" if b"\n" in data else b"\r"), line)
         self.lines.spend(data.count(b"\\n") if b"\\" in data else 0, line)
+
+
+def _character_width(data: bytes) -> int:
+    """Return how many bytes of memory each character of a text may need.
+
+    Python stores all characters of a string in the width of the widest one.
+    """
+    has_escapes = b"\\" in data
+    if has_escapes and _WIDE_ESCAPE.search(data):
+        return 4
+    if data.isascii():
+        return 2 if has_escapes and _ESCAPE.search(data) else 1
+    return 4 if any(lead in data for lead in _FOUR_BYTE_LEADS) else 2
 
 
 def read_bounded(file: BinaryIO) -> bytes:

@@ -33,7 +33,7 @@ def test_a_total_beyond_a_limit_is_refused_in_one_line(make, cause):
 
 
 @pytest.mark.parametrize(
-    "name", [name for name in BOMBS if "gzip files" in name or "alias" in name]
+    "name", [name for name in BOMBS if any(w in name for w in ("gzip files", "alias", "text with"))]
 )
 def test_a_refusal_needs_little_memory(name):
     data = BOMBS[name][0]()

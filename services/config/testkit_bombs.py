@@ -43,6 +43,10 @@ def _ignition_files(count: int, mebibytes: int) -> str:
     return _IGNITION % json.dumps({"files": files})
 
 
+def _long_text(character: str) -> bytes:
+    return gzip.compress(f'{CLOUD}hostname: "{character}'.encode()) + packed(60, b"x")
+
+
 def merging(sources: Sequence[str], **more: str) -> str:
     """Return an Ignition config that merges other configs."""
     references = [{"source": source, **more} for source in sources]
@@ -97,6 +101,10 @@ BOMBS: dict[str, tuple[Callable[[], str | bytes], str]] = {
         ),
         "64 MiB in total",
     ),
+    "text with an emoji": (lambda: _long_text("\U0001f600"), "16 MiB in total"),
+    "text with an escaped emoji": (lambda: _long_text("\\U0001F600"), "16 MiB in total"),
+    "text with a curly quote": (lambda: _long_text("\u201c"), "32 MiB in total"),
+    "text with an escaped quote": (lambda: _long_text("\\u201c"), "32 MiB in total"),
     "gzip members": (lambda: gzip.compress(b"") * 150_000, "members"),
     "blank lines": (lambda: packed(60, b"\n"), "lines in total"),
     "deep JSON": (lambda: _IGNITION % ("[" * 1500 + "]" * 1500), "nested deeper"),

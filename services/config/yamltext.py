@@ -312,9 +312,12 @@ def _convert_error(error: yaml.MarkedYAMLError, text: str) -> YamlError:
     mark = error.problem_mark or error.context_mark
     if error.context == "while scanning a simple key":
         mark = error.context_mark
-    lines = text.split("\n")
-    line = min(mark.line + 1 if mark else 1, len(lines))
-    return YamlError(line, problem, _cause(lines[line - 1][:_PLACEHOLDER_RANGE]))
+    line = min(mark.line if mark else 0, text.count("\n")) + 1
+    start = 0
+    for _ in range(line - 1):  # splitting the text would copy all of it
+        start = text.index("\n", start) + 1
+    excerpt = text[start : start + _PLACEHOLDER_RANGE].partition("\n")[0]
+    return YamlError(line, problem, _cause(excerpt))
 
 
 def _cause(line: str) -> str:
