@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from urllib.parse import unquote, urlsplit
 
 from services.config.apply.plan import plan
@@ -21,7 +22,16 @@ from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.simulation import LowerLayer, Simulation
 
 _FIRST_DISK = re.compile(r"/dev/(?:(?:s|v|xv)da|nvme0n1p?|mmcblk0p?)\d*")
-_ADDS_ACCOUNT = re.compile(r"\b(user|group)add\b[^;&|\n]{0,200}\s([A-Za-z_][\w.-]*)")
+_ADDS_ACCOUNT = re.compile(r"\b(user|group)add\b['\"]?([^;&|\n]{0,400})")
+_WORD = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
+_ACCOUNT_NAME = re.compile(r"[A-Za-z_][\w.-]*")
+_TAKES_VALUE = re.compile(r"-[A-Za-z]*[cgGKp]|--(?:comment|gid|groups|key|password)")
+"""The options of useradd and groupadd whose value can look like a name."""
+_GROUP_RIGHTS = {
+    "docker": "the Docker socket",
+    "fleet": "fleetctl",
+    "systemd-journal": "the system journal",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +46,7 @@ class Prediction:
 def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
     """Predict the result of a config on a machine or an image. Nothing is downloaded or changed."""
     machine = Simulation(base)
-    for kind, name in _ADDS_ACCOUNT.findall(_scripts(desired, early_only=True)):
+    for kind, name in _created_accounts(_scripts(desired, early_only=True)):
         shadow.add_system_account(name, machine, user=kind == "user")
     lost = list(_existing_users(desired, machine))
     failures = [*_local_sources(desired, machine), *_apply(_without_downloads(desired), machine)]
@@ -105,10 +115,7 @@ def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Noti
         if desired.first_boot_only:
             lost = [n for n, gid in groups.items() if n not in user.groups and gid != account.gid]
             if user.groups and lost and user.name == DEFAULT_USER:
-                text = (
-                    f"`groups` replaces the groups of {user.name}, so it leaves {', '.join(lost)}"
-                )
-                yield Notice(text, (user.name, "groups"), Level.INFO)
+                yield _lost_groups(user.name, lost)
             continue
         shell = machine.resolve(user.shell or account.shell) != machine.resolve(account.shell)
         differences = {
@@ -123,6 +130,26 @@ def _existing_users(desired: DesiredState, machine: Simulation) -> Iterator[Noti
                 f"`{key}` has no effect on {user.name}: a cloud-config sets it only for a new user"
             )
             yield Notice(text, (user.name, key))
+
+
+def _lost_groups(name: str, lost: list[str]) -> Notice:
+    """Warn if leaving groups takes away rights. sudoers names `core` itself, so sudo stays."""
+    text = f"`groups` replaces the groups of {name}, so it leaves {', '.join(lost)}"
+    rights = {group: _GROUP_RIGHTS[group] for group in lost if group in _GROUP_RIGHTS}
+    if not rights:
+        return Notice(text, (name, "groups"), Level.INFO)
+    text += f" and needs sudo for {', '.join(rights.values())}: add {', '.join(rights)} to the list"
+    return Notice(text, (name, "groups"))
+
+
+def _created_accounts(script: str) -> Iterator[tuple[str, str]]:
+    """Yield the kind ("user" or "group") and the name of each account that shell code creates."""
+    for kind, arguments in _ADDS_ACCOUNT.findall(script):
+        words = _WORD.findall(arguments)
+        for previous, word in pairwise(["", *(word.strip("'\"") for word in words)]):
+            if _ACCOUNT_NAME.fullmatch(word) and not _TAKES_VALUE.fullmatch(previous):
+                yield kind, word
+                break
 
 
 def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:

@@ -98,10 +98,31 @@ def test_a_failing_step_of_a_config_that_is_still_applied(expected):
     assert result.exit_status == 1 and result.as_json()["valid"]
 
 
-def test_bootcmd_can_create_an_owner():
-    assert not messages(
-        cloud(bootcmd=["useradd -r app"], write_files=[{"path": "/etc/a", "owner": "app"}])
-    )
+@pytest.mark.parametrize(
+    "command",
+    [
+        "useradd -r app",
+        "id app || /usr/sbin/useradd app -G docker",
+        "useradd -c 'An application' -mg users app",
+        ["useradd", "-m", "app"],
+        ["sh", "-c", "useradd app"],
+    ],
+)
+def test_bootcmd_can_create_an_owner(command):
+    assert not messages(cloud(bootcmd=[command], write_files=[{"path": "/etc/a", "owner": "app"}]))
+
+
+@pytest.mark.parametrize(
+    ("groups", "level", "ending"),
+    [
+        (["sudo"], Level.WARNING, "add systemd-journal, docker, fleet to the list"),
+        (["docker"], Level.WARNING, "add systemd-journal, fleet to the list"),
+        (["docker", "fleet", "systemd-journal"], Level.INFO, "leaves adm, sudo, wheel"),
+    ],
+)
+def test_the_rights_that_core_loses_with_its_groups_are_named(groups, level, ending):
+    (finding,) = check(butane(users=[user("core", groups=groups)])).findings
+    assert finding.level is level and finding.text.endswith(ending)
 
 
 def test_a_finding_has_the_line_of_its_entry():
