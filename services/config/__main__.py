@@ -66,8 +66,10 @@ def main() -> int:
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
     if online:
-        # With `progress`, a config URL is awaited without end. It must not hold up local user data.
-        progress = provisioner.show_progress if metadata.user_data is None else None
+        # With `progress`, a config URL is awaited without end. It must not hold up local user data,
+        # and its server is often gone once a first-boot config has been applied.
+        is_needed = metadata.user_data is None and machine.node(str(record.APPLIED)) is None
+        progress = provisioner.show_progress if is_needed else None
         client = Client(current.metadata_urls)
         metadata = metadata.merge(sources.network(current, system, client, progress))
     elif not metadata.addresses or not applied:

@@ -15,6 +15,7 @@ TEXT = b"#cloud-config\nwrite_files: [{path: /etc/a, content: %s}]"
 IGNITION = b"""{"ignition": {"version": "3.3.0"},
 "storage": {"files": [{"path": "/etc/a", "contents": {"source": "%s"}}]}}"""
 INTERFACE, SERVICE = "10.0.0.9", "10.1.2.3"
+PROVISIONED = "no local user data, but a first-boot config was applied"
 
 # (local user data, has a metadata service, /etc/a at READY=1, /etc/a at the end)
 CASES = {
@@ -33,6 +34,7 @@ CASES = {
     "local user data wins": (TEXT % b"a", True, "a", "a"),
     "bootcmd waits for the network": (TEXT % b"a" + b"\nbootcmd: []", False, None, "a"),
     "all from the service": (None, True, None, "served"),
+    "after a first-boot config": (PROVISIONED, True, None, "served"),
 }
 
 
@@ -41,9 +43,21 @@ def test_user_data_is_applied_before_or_after_the_network(
     monkeypatch, tmp_path, text, service, early, late
 ):
     file, seen = tmp_path / "etc/a", []
+    if provisioned := text == PROVISIONED:
+        marker, text = tmp_path / str(record.APPLIED).lstrip("/"), None
+        marker.parent.mkdir(parents=True)
+        marker.write_text("{}")
     system = SimpleNamespace(
         value=lambda _: "", interfaces=["eth0"], addresses=lambda: {"private_ipv4": INTERFACE}
     )
+
+    def network(_platform, _system, _client, progress):
+        if text is None and not provisioned:
+            assert progress, "a config URL is awaited without end"
+        else:
+            assert progress is None
+        return Metadata("test", TEXT % b"served", addresses={"private_ipv4": SERVICE})
+
     sources = SimpleNamespace(
         System=lambda: system,
         platform=lambda _: SimpleNamespace(
@@ -52,7 +66,7 @@ def test_user_data_is_applied_before_or_after_the_network(
         local=lambda *_: Metadata("test", text),
         erase_applied_config=lambda *_: [],
         is_online=lambda *_: service,
-        network=lambda *_: Metadata("test", TEXT % b"served", addresses={"private_ipv4": SERVICE}),
+        network=network,
     )
     for name, value in {
         "sources": sources,

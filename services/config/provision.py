@@ -149,7 +149,7 @@ class Provisioner:
         results = {item.data: self._finish(item, recurring, first) for item in inputs}
         outcomes = [results.get(data, Outcome.APPLIED_EARLIER) for data in provided]
         if not (metadata.complete or metadata.user_data):  # a datasource that failed may have some
-            outcomes.append(Outcome.FAILED)
+            outcomes.append(Outcome.APPLIED_EARLIER if was_applied else Outcome.FAILED)
         is_rejected = Outcome.REFUSED in outcomes or Outcome.FAILED in outcomes
         if is_rejected:
             self._install_keys([item.parsed for item in inputs], keys)

@@ -461,3 +461,10 @@ def test_a_manual_run_adds_to_the_report_of_the_boot() -> None:
     boot = Report("ec2", Outcome.REFUSED, problems=("a",))
     expected = Report("ec2", Outcome.PARTLY_APPLIED, problems=("a",), notes=("b",))
     assert boot.followed_by(manual) == expected
+
+
+def test_a_config_server_that_is_gone_does_not_undo_a_first_boot(machine: FakeMachine) -> None:
+    _boot(machine, '{"ignition": {"version": "3.4.0"}}')
+    report = _boot(machine, "", complete=False, notes=("cannot fetch the config",))
+    assert (report.outcome, report.problems) == ("earlier", ("cannot fetch the config",))
+    assert machine.text(str(record.FAILED).lstrip("/")) is None
