@@ -813,3 +813,18 @@ def test_invalid_quadlet_file_is_reported(tmp_path: Path) -> None:
     result = run_script(tmp_path, "left-out")
     assert result.text.startswith("<3>Not started: bad.container is not a valid Quadlet file: ")
     assert result.text.count("\n") == 1
+
+
+@pytest.mark.parametrize("frequency", ["once", "instance"])
+@pytest.mark.parametrize(("adopted", "output"), [(False, "ran\n"), (True, "")])
+def test_cloud_init_per_runs_once_and_not_on_a_machine_in_use(
+    tmp_path: Path, frequency: str, adopted: bool, output: str
+) -> None:
+    text = (SCRIPTS.parents[1] / "bin/cloud-init-per").read_text()
+    script = tmp_path / "cloud-init-per"
+    script.write_text(text.replace("/var/lib/strake/config", str(tmp_path)))
+    if adopted:
+        (tmp_path / "adopted").touch()
+    assert run(["sh", script, frequency, "format", "echo", "ran"]).text == output
+    (tmp_path / "adopted").unlink(missing_ok=True)
+    assert run(["sh", script, frequency, "format", "echo", "ran"]).text == ""

@@ -39,7 +39,7 @@ MANUAL = KeyStore("manual")
 
 
 def steps(
-    desired: DesiredState, machine: Machine, refusals: list[str], store: KeyStore
+    desired: DesiredState, machine: Machine, refusals: list[str], notes: list[str], store: KeyStore
 ) -> Iterator[Step]:
     """Yield the steps for groups, users, memberships, passwords, sudo rules and keys."""
     users = _folded(desired.users)
@@ -77,7 +77,7 @@ def steps(
             else:
                 refusals.append(f"{member} is not added to {group.name}: no such user")
     users = [user for user in users if user.exists and exists(user.name)]
-    yield from privileges.password_steps(desired, machine, exists, refusals)
+    yield from privileges.password_steps(desired, machine, exists, refusals, notes)
     yield from privileges.sudo_steps(users, machine, store.name, prune=store.prune)
     yield from _key_steps(users, machine, refusals, store)
 

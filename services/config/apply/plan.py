@@ -42,12 +42,13 @@ class Plan:
 def plan(desired: DesiredState, machine: Machine, keys: KeyStore | None = None) -> Plan:
     """Compare a desired state with a machine. Remote content must already be fetched."""
     refusals: list[str] = []
+    notes: list[str] = []
     steps: list[Step] = []
     if desired.hostname and not _has_content(machine, HOSTNAME, f"{desired.hostname}\n".encode()):
         steps.append(SetHostname(desired.hostname))
     keys = keys or (FIRST_BOOT if desired.first_boot_only else EVERY_BOOT)
     disk_plan = disks.plan(desired, machine, refusals)
-    account_steps = list(accounts.steps(desired, machine, refusals, keys))
+    account_steps = list(accounts.steps(desired, machine, refusals, notes, keys))
     # A home on an additional disk must be created while the disk is mounted. Otherwise the accounts
     # come first, because they can be rolled back and a wiped disk cannot.
     if any(
@@ -68,7 +69,7 @@ def plan(desired: DesiredState, machine: Machine, keys: KeyStore | None = None) 
         (*steps, *unit_plan.steps),
         commands,
         tuple(dict.fromkeys(refusals)),
-        unit_plan.notes,
+        (*notes, *unit_plan.notes),
         early=tuple(scripts.plan(desired, machine, early=True).steps),
         scripts=tuple(scripts.plan(desired, machine, early=False).steps),
     )

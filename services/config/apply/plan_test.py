@@ -17,6 +17,7 @@ from services.config.desired import (
     File,
     Filesystem,
     Group,
+    Instance,
     Link,
     Partition,
     Password,
@@ -407,6 +408,17 @@ def test_a_password_is_set_once_and_is_in_no_argument() -> None:
     assert (change.stdin, expiry.argv[0]) == ("core:secret\n", "passwd")
     assert "core:secret" not in f"{change} {change!r}"
     assert _commands(desired, {change.marker.path: change.marker.content.decode()}) == []
+
+
+@pytest.mark.parametrize("password", [Password("core", "secret"), Password("core", locked=True)])
+def test_an_update_keeps_the_password_of_a_machine_in_use(password: Password) -> None:
+    found = plan(
+        DesiredState(passwords=(password,), instance=Instance(adopted=True)), FakeMachine({})
+    )
+    (step,) = found.steps
+    assert not isinstance(step, Run) and "was not changed" in found.notes[0]
+    later = DesiredState(passwords=(password,))
+    assert _commands(later, {step.marker.path: step.marker.content.decode()}) == []
 
 
 @pytest.mark.parametrize(("target", "content"), [("/usr/share/a", b"ab"), ("/run/a", None)])

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from services.config.apply import once
 from services.config.apply.machine import Machine
-from services.config.apply.steps import Remove, Run, Step, Write
+from services.config.apply.steps import Remove, Run, Step, Write, WriteMarker
 from services.config.desired import DesiredState, Instance, Password, User
 
 SUDOERS = "/etc/sudoers.d"
@@ -42,8 +42,12 @@ def sudo_steps(
 
 
 def password_steps(
-    desired: DesiredState, machine: Machine, exists: Callable[[str], bool], refusals: list[str]
-) -> Iterator[Run]:
+    desired: DesiredState,
+    machine: Machine,
+    exists: Callable[[str], bool],
+    refusals: list[str],
+    notes: list[str],
+) -> Iterator[Step]:
     """Yield the changes of passwords. They are made once, so that users can choose their own."""
     changes: dict[str, list[Password]] = {}
     for password in desired.passwords:
@@ -54,6 +58,12 @@ def password_steps(
         entry = once.Entry(desired.instance.id, once.fingerprint([name, text], Instance()))
         if not exists(name):
             refusals.append(f"the password of {name} is not set: the user does not exist")
+        elif desired.instance.adopted and machine.uid(name) is not None and not machine.node(path):
+            notes.append(
+                f"the password of {name} was not changed, because the machine was in use before: "
+                f"to change it, remove {path}, then reboot or apply the config again"
+            )
+            yield WriteMarker(once.marker(path, [entry]))
         elif machine.uid(name) is None or not once.is_done(machine, path, entry):
             runs = [run for item in group for run in _commands(item, desired.instance)]
             # The marker goes with the step that matters most, so that a failure is retried.
