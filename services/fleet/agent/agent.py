@@ -16,7 +16,7 @@ from typing import Protocol
 
 from services.fleet.agent.assignments import Assignments
 from services.fleet.agent.containers import ContainerError
-from services.fleet.agent.continuity import Continuity, Memory
+from services.fleet.agent.continuity import PersistentStorage, RegistryLossGuard
 from services.fleet.agent.reconcile import (
     STOP_FRACTION,
     Load,
@@ -74,7 +74,7 @@ class LocalUnits(Protocol):
         """Remove a unit file and unload it from systemd."""
 
 
-class LeaseRecord(Memory, Protocol):
+class LeaseRecord(PersistentStorage, Protocol):
     """Storage for the lease's expiry time that survives a restart of the agent."""
 
     lease: float
@@ -107,7 +107,7 @@ class Agent:
         self._lease = 0
         self._current = False
         machine_id = self._registered.id
-        self._continuity = Continuity(self._store, machine_id, record, self._wakeup.set)
+        self._continuity = RegistryLossGuard(self._store, machine_id, record, self._wakeup.set)
         self._assignments = Assignments(
             self._store, machine_id, self._on_assignment, self._wakeup.set
         )

@@ -31,17 +31,17 @@ _ADVANCE_DELAY_S = 0.2
 """The minimum interval between writes of the marker."""
 
 
-class Memory(Protocol):
+class PersistentStorage(Protocol):
     """Storage that survives a restart of the agent."""
 
     registry: dict[str, Any]
 
 
-class Continuity:
+class RegistryLossGuard:
     """One machine's marker and kept units. Methods raise StoreError."""
 
     def __init__(
-        self, store: Store, machine_id: str, memory: Memory, changed: Callable[[], None]
+        self, store: Store, machine_id: str, memory: PersistentStorage, changed: Callable[[], None]
     ) -> None:
         self._store, self._machine_id, self._memory = store, machine_id, memory
         self._changed, self._key = changed, f"seen/{machine_id}"

@@ -1,7 +1,7 @@
 """What became of a started unit, and why.
 
 systemd shows `inactive (dead)` for a unit that ended well, for one that was stopped and for one
-that never ran, and it soon forgets the difference. `Run` therefore follows systemd's signals.
+that never ran, and it soon forgets the difference. `RunHistory` therefore follows systemd's signals.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _CLD_EXITED = 1
 
 
 @dataclass(slots=True)
-class Run:
+class RunHistory:
     """The history of a unit since fleet last loaded or started it."""
 
     outcome: Outcome = Outcome.NONE
@@ -67,7 +67,7 @@ class Run:
     _early: list[JobEnded] = field(default_factory=list)
 
     @classmethod
-    def starting(cls, active: str) -> Run:
+    def starting(cls, active: str) -> RunHistory:
         """Begin a run whose start job is about to be queued."""
         return cls(_active=active, _job=None)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from services.fleet.agent.outcomes import STABLE_S, Run, failed_command, failure
+from services.fleet.agent.outcomes import STABLE_S, RunHistory, failed_command, failure
 from services.fleet.model import Outcome
 from services.lib.systemd.manager import JobEnded, UnitChanged, UnitStatus
 
@@ -39,7 +39,7 @@ CASES = {
 
 @pytest.mark.parametrize(("signals", "expected"), CASES.values(), ids=CASES)
 def test_dead_unit(signals, expected):
-    run = Run.starting("inactive")
+    run = RunHistory.starting("inactive")
     run.queued("ours")
     for signal in signals:
         run.observe(signal, 0.0)
@@ -49,7 +49,7 @@ def test_dead_unit(signals, expected):
 
 
 def test_job_may_end_before_its_path_is_known():
-    run = Run.starting("inactive")
+    run = RunHistory.starting("inactive")
     run.observe(job("canceled", "earlier"), 0.0)
     run.observe(job("assert"), 0.0)
     run.queued("ours")
@@ -60,7 +60,7 @@ def test_job_may_end_before_its_path_is_known():
 
 
 def test_crash_loop_lasts_until_the_unit_is_stable():
-    run = Run(failure="it broke")
+    run = RunHistory(failure="it broke")
     for signal in (
         [state("activating", "auto-restart")] * 2 + RAN[:1] + [state("activating", "auto-restart")]
     ):

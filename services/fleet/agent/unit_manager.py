@@ -12,7 +12,7 @@ from functools import partial
 from services.fleet import unit as units
 from services.fleet.agent import containers as container_support
 from services.fleet.agent.containers import ContainerError, Containers
-from services.fleet.agent.outcomes import Run
+from services.fleet.agent.outcomes import RunHistory
 from services.fleet.agent.ownership import Ownership
 from services.fleet.agent.reconcile import RUNNING, LocalUnit
 from services.fleet.agent.stopping import REFUSED_BY_UNIT, Stopper
@@ -135,7 +135,7 @@ class UnitManager:
             if entry.status.active == "failed":
                 await self._reset_failed(name)
         self._files.record_stop(name)
-        entry.stopping, entry.stop_error, entry.run = False, "", Run()
+        entry.stopping, entry.stop_error, entry.run = False, "", RunHistory()
         await self._states.refresh([name])
 
     async def unload(self, name: str) -> None:
@@ -203,7 +203,7 @@ class UnitManager:
 
     async def _queue(self, entry: Entry) -> None:
         begin = self._systemd.restart if entry.since else self._systemd.start
-        entry.run = Run.starting(entry.status.active)
+        entry.run = RunHistory.starting(entry.status.active)
         entry.run.queued(await begin(entry.unit.name))
 
     async def _reset_failed(self, name: str) -> None:

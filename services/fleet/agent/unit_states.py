@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from services.fleet.agent import diagnosis
-from services.fleet.agent.outcomes import DEPENDENCY_FAILED, Run
+from services.fleet.agent.outcomes import DEPENDENCY_FAILED, RunHistory
 from services.fleet.agent.ownership import Ownership
 from services.fleet.agent.reconcile import RUNNING, LocalUnit
 from services.fleet.agent.unit_files import UnitFiles, now
@@ -35,7 +35,7 @@ class Entry:
     """The units whose failure or stop keeps this unit from running."""
     since: float = 0.0
     stop_request: float = 0.0
-    run: Run = field(default_factory=Run)
+    run: RunHistory = field(default_factory=RunHistory)
     refusal: str = ""
     """Why the unit file is not installed, or an empty string if it is."""
     override: str = ""
@@ -75,7 +75,7 @@ class UnitStates:
         entry.since, entry.stopping = self._files.started(name), self._files.stopping(name)
         entry.stop_request = saved.get("stop_request", 0.0)
         with suppress(ValueError):
-            entry.run = Run(Outcome(saved.get("outcome", "")), saved.get("cause", ""))
+            entry.run = RunHistory(Outcome(saved.get("outcome", "")), saved.get("cause", ""))
         self.entries[name] = entry
 
     def forget(self, name: str) -> None:

@@ -20,7 +20,7 @@ from services.fleet.ctl.units import (
     is_pattern,
     matches,
 )
-from services.fleet.ctl.verdicts import Goal
+from services.fleet.ctl.verdicts import ExpectedState
 from services.fleet.unit import from_argument
 
 
@@ -138,7 +138,7 @@ def restart_one(client: Client, flags: Namespace, unit: Json, rolling: bool = Fa
         _print_triggered(local, "restart")
         return
     client.cache.subscribe()
-    goal = Goal(
+    goal = ExpectedState(
         is_global=is_global(unit),
         before=waiting.start_times(before),
         restarted=True,
@@ -230,7 +230,12 @@ def _activate(client: Client, flags: Namespace, command: str) -> int:
     units = [unit for unit in units if outcomes.get(unit["name"]) is not Outcome.REPLACED]
     # Units that were just submitted have no earlier state.
     before = client.cache.states([unit["name"] for unit in units if unit["name"] not in outcomes])
-    goals, triggered, changing, dead = dict[str, Goal](), list[Json](), list[Json](), list[str]()
+    goals, triggered, changing, dead = (
+        dict[str, ExpectedState](),
+        list[Json](),
+        list[Json](),
+        list[str](),
+    )
     for unit in units:
         name, states = unit["name"], before.get(unit["name"], ())
         if outcomes.get(name) is Outcome.ACTIVATED:
@@ -248,7 +253,9 @@ def _activate(client: Client, flags: Namespace, command: str) -> int:
             continue
         else:
             states = ()  # It is on its way, or in trouble: watch the current run.
-        goals[name] = Goal(state == "launched", is_global(unit), waiting.start_times(states))
+        goals[name] = ExpectedState(
+            state == "launched", is_global(unit), waiting.start_times(states)
+        )
     _set_desired(client, changing, state)
     for name in dead:
         if not (client.act(name, "start") or client.act(name, "restart")):
@@ -267,4 +274,4 @@ def _activate(client: Client, flags: Namespace, command: str) -> int:
 def await_started(client: Client, flags: Namespace, name: str, is_global: bool) -> None:
     """Wait until a new unit is launched and up. Raises CommandError."""
     waiting.for_current_streaming(client, flags, [name], "launched")
-    waiting.for_goals(client, flags, {name: Goal(is_global=is_global)})
+    waiting.for_goals(client, flags, {name: ExpectedState(is_global=is_global)})

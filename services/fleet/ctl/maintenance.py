@@ -14,7 +14,7 @@ from services.fleet.ctl.errors import CommandError, UsageError
 from services.fleet.ctl.lifecycle import restart_one
 from services.fleet.ctl.remote import find_machine
 from services.fleet.ctl.units import find, machine_label_for, matches, requirements_of
-from services.fleet.ctl.verdicts import Goal, is_up
+from services.fleet.ctl.verdicts import ExpectedState, is_up
 from services.fleet.model import CutOff
 from services.fleet.unit import from_argument
 
@@ -98,7 +98,7 @@ def _await_moved(
                 print(f"Unit {name} moved to {machine_label_for(client, where)}", flush=True)
                 names.remove(name)
                 if unit.get("desiredState") == "launched" and were_up[name]:
-                    goals[name] = Goal()
+                    goals[name] = ExpectedState()
             elif not unit or unit.get("desiredState") == "inactive":
                 names.remove(name)
             elif flags.force and not where and deadline.attempts >= 1:

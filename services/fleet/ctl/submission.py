@@ -135,7 +135,7 @@ def _replace(client: Client, flags: Namespace, unit: unit_sources.Submission, st
     if flags.no_block:
         return
     client.cache.subscribe()
-    goal = verdicts.Goal(
+    goal = verdicts.ExpectedState(
         launched=state == "launched",
         is_global=is_global(new),
         before=waiting.start_times([s for s in before if s.get("hash") != _digest(new)]),
@@ -160,7 +160,7 @@ def _roll_back(client: Client, flags: Namespace, old: Json, was_up: bool) -> str
     desired = "loaded" if old.get("finished") else old.get("desiredState", "inactive")
     client.set_unit(name, options=options_json(options(old)), desiredState=desired)
     if was_up:
-        goal = verdicts.Goal(is_global=is_global(old), digest=_digest(old))
+        goal = verdicts.ExpectedState(is_global=is_global(old), digest=_digest(old))
         limit = Namespace(block_attempts=max(flags.block_attempts, 0) or _ROLLBACK_ATTEMPTS)
         try:
             waiting.for_goals(client, limit, {name: goal})

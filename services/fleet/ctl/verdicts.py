@@ -39,7 +39,7 @@ class Verdict(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Goal:
+class ExpectedState:
     """What a command expects of a unit."""
 
     launched: bool = True
@@ -56,7 +56,7 @@ class Goal:
     """Whether even a successful exit is a failure."""
 
 
-def judge(state: Json, goal: Goal, waited_s: float) -> Verdict:
+def judge(state: Json, goal: ExpectedState, waited_s: float) -> Verdict:
     """Return what one machine's state means, `waited_s` seconds after the command's request."""
     active, since = state.get("systemdActiveState"), state.get("since")
     outcome, restarts = state.get("outcome", ""), state.get("restarts", 0)

@@ -11,7 +11,7 @@ from urllib.parse import quote
 from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import ApiError, CommandError
 from services.fleet.ctl.units import machine_label_for, requirements_of
-from services.fleet.ctl.verdicts import Goal, Verdict, is_running, judge
+from services.fleet.ctl.verdicts import ExpectedState, Verdict, is_running, judge
 from services.fleet.model import MIN_HEALTHY_S, NEVER_RAN, CutOff, Outcome
 
 ATTEMPT_S = 2.0
@@ -157,7 +157,7 @@ def start_times(states: Sequence[Json]) -> dict[str, float]:
     return {state.get("machineID", ""): state.get("since", 0) for state in states}
 
 
-def for_goals(client: Client, flags: Namespace, goals: Mapping[str, Goal]) -> None:
+def for_goals(client: Client, flags: Namespace, goals: Mapping[str, ExpectedState]) -> None:
     """Wait until units are loaded, have ended successfully, or have been up for `MIN_HEALTHY_S`.
 
     systemd reports a `Type=simple` service as active right after the fork, even if it then crashes.
@@ -195,7 +195,7 @@ def for_goals(client: Client, flags: Namespace, goals: Mapping[str, Goal]) -> No
 class _Watch:
     """The progress of one unit towards its goal."""
 
-    def __init__(self, client: Client, name: str, goal: Goal) -> None:
+    def __init__(self, client: Client, name: str, goal: ExpectedState) -> None:
         self.up_since: float | None = None
         self._client, self._name, self._goal = client, name, goal
         self._run: object = None
