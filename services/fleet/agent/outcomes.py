@@ -1,7 +1,8 @@
 """What became of a started unit, and why.
 
 systemd shows `inactive (dead)` for a unit that ended well, for one that was stopped and for one
-that never ran, and it soon forgets the difference. `RunHistory` therefore follows systemd's signals.
+that never ran, and it soon forgets the difference. `RunHistory` therefore follows systemd's
+signals.
 """
 
 from __future__ import annotations
