@@ -46,6 +46,11 @@ def test_only_the_units_own_containers_are_stopped(tmp_path):
     assert (tmp_path / "docker.log").read_text() == "update --restart=no d1\nstop d1\n"
 
 
+def test_container_that_a_unit_only_restarts_is_not_its_own(tmp_path):
+    job = units.unit("job.service", "[Service]\nType=oneshot\nExecStart=docker restart c\n")
+    assert asyncio.run(machine(tmp_path, "true").of(job)) == []
+
+
 def test_surviving_container_is_an_error(tmp_path):
     with pytest.raises(ContainerError, match="container a is still running: .* stop failed: busy"):
         asyncio.run(machine(tmp_path, "echo busy >&2; exit 1").stop(WEB))

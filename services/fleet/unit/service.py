@@ -14,7 +14,7 @@ _DETACHED = re.compile(
     rf"{_CLIENT}(?:run\b.*\s(?:--detach(?!=false)|-[it]*d[it]*)\b|start\b(?!.*\s(?:-i?a|--attach)))"
     r"|\bcompose\b.*\sup\b.*\s(?:-d|--detach)\b"
 )
-_START = re.compile(rf"{_CLIENT}(?:re)?start((?:\s+[\w%@.=-]+)+)")
+_START = re.compile(rf"{_CLIENT}start((?:\s+[\w%@.=-]+)+)")
 _RESTART_POLICY = re.compile(
     rf"{_CLIENT}(?:run|create)\b.*\s--restart[= ](?:always|unless-stopped)"
 )
