@@ -107,7 +107,9 @@ class RunHistory:
         if self._job is None:
             self._early.append(ended)
         elif ended.job != self._job:
-            if self.was_up and self._active == "inactive":
+            # A stop leaves a unit failed if its program then exits with an error, as containers do.
+            failed_to_stop = self._active == "failed" and ended.result == "done"
+            if self.was_up and (self._active == "inactive" or failed_to_stop):
                 self.outcome, self.cause = Outcome.STOPPED, _STOPPED
         elif ended.result in _JOB_RESULTS:
             self.outcome, self.cause = _JOB_RESULTS[ended.result]
@@ -135,6 +137,8 @@ class RunHistory:
         restarts = f"systemd has restarted it {self.restarts} times"
         if status.active == "failed":
             failure = self.failure or "it failed"
+            if started and self.outcome is Outcome.STOPPED:
+                return self.outcome, f"{failure}: {self.cause}"
             return Outcome.NONE, f"{failure}, and {restarts}" if self.restarts > 1 else failure
         if running and self.restarts > 1:
             return Outcome.CRASH_LOOP, f"{self.failure or 'its program exits'}, and {restarts}"

@@ -82,7 +82,7 @@ class UnitManager:
     async def load(self, unit: Unit, stop_request: float = 0.0) -> None:
         """Install a unit file and load it into systemd, unless the name belongs to the machine."""
         name, options = unit.name, units.parse(unit.contents)
-        entry = _entry(unit, options)
+        entry, before = _entry(unit, options), self._entries.get(name)
         entry.stop_request, entry.saved = stop_request, self._files.run(name)
         entry.refusal = await self._ownership.conflict(unit)
         if not entry.refusal:
@@ -98,6 +98,8 @@ class UnitManager:
         for other in self._dependents(name):
             if f"Unit {name} " in other.run.cause:  # systemd could not find or load this unit.
                 self._revive(other)
+        if before and before.was_pulled_in and before.unit.contents != unit.contents:
+            self._revive_dependents(name)  # Only they would start the new version.
 
     async def start(self, name: str, not_before: float = 0.0, *, finished: bool = False) -> None:
         """Start or restart a unit, and record a start time of at least `not_before`.
@@ -120,6 +122,8 @@ class UnitManager:
     async def stop(self, name: str, deadline: float | None = None) -> None:
         """Stop a unit and its containers. Kill them before `deadline`, on the clock of `now`."""
         entry = self._entries[name]
+        if not entry.stopping:
+            entry.was_pulled_in = not entry.since and entry.status.active in RUNNING
         entry.since = 0.0
         if not (entry.refusal or await self._ownership.displaced(name)):
             entry.stopping = True
@@ -227,12 +231,15 @@ class UnitManager:
             self._to_revive.discard(name)
             self._revive(entry)
         if _is_up(state) and before and not _is_up(before):
-            for other in self._dependents(name):
-                if other.status.active == "deactivating":
-                    self._to_revive.add(other.unit.name)
-                else:
-                    self._revive(other)
+            self._revive_dependents(name)
         self.changed()
+
+    def _revive_dependents(self, name: str) -> None:
+        for other in self._dependents(name):
+            if other.status.active == "deactivating":
+                self._to_revive.add(other.unit.name)
+            else:
+                self._revive(other)
 
     def _dependents(self, name: str) -> list[Entry]:
         return [entry for entry in self._entries.values() if name in entry.required]

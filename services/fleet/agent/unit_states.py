@@ -42,6 +42,8 @@ class Entry:
     """Why the running unit is not the one that the unit file describes."""
     stopping: bool = False
     stop_error: str = ""
+    was_pulled_in: bool = False
+    """Whether fleet's last stop ended a run that fleet had not started."""
     status: UnitStatus = _NOT_LOADED
     unchecked: bool = False
     """Whether a job has ended since the unit was last checked for an override."""
