@@ -1,5 +1,6 @@
-# Tests are not type-checked, but the code that they test is.
-__defaults__({python_tests: dict(skip_mypy=True)})
+# Tests are not type-checked, but the code that they test is. Starting pytest takes longer than most
+# test files run, so neighbouring files share a process.
+__defaults__({python_tests: dict(skip_mypy=True, batch_compatibility_tag="unit")})
 
 # For tests that run Pants in a temporary source tree.
 files(name="build-tool", sources=["pants", "pants.toml"])

@@ -1,8 +1,8 @@
 """Summarise the JUnit reports of a test run: `python -m tools.testing.report [DIRECTORY]`.
 
-Pants writes one report per file. This prints the slowest files, the VM tests that were retried (see
-tests/machines.py), and finally the numbers of passed, failed and skipped tests. The exit status is
-1 if a test failed or none ran.
+Pants writes one report per batch of files. This prints the slowest batches, the VM tests that were
+retried (see tests/machines.py), and finally the numbers of passed, failed and skipped tests. The
+exit status is 1 if a test failed or none ran.
 """
 
 from __future__ import annotations
