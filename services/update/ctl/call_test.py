@@ -67,7 +67,8 @@ def test_call_is_retried_during_shutdown() -> None:
         (
             ("org.freedesktop.systemd1.UnitMasked", "Unit is masked."),
             "the update service is unavailable: Unit is masked.",
-            "check whether it is masked: systemctl status update-engine",
+            "check whether it is masked, or has a condition that is not met:"
+            " systemctl status update-engine",
         ),
     ],
     ids=["refused", "not root", "masked"],
