@@ -13,7 +13,7 @@ import json
 import os
 import pwd
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -103,16 +103,23 @@ class Containers:
         if found and (left := await self.of(unit)):
             raise ContainerError(f"container {left[0].name} is still running{failure}")
 
+    def find_processes(self, unit: Unit) -> dict[int, str]:
+        """Return the first process of each of a unit's containers, with its cgroup.
+
+        This does not wait for a container engine. It searches /proc, and adds the containers that
+        an engine has listed earlier.
+        """
+        found = {pid: _cgroup(pid) for pid in _monitored_processes(unit.name)}
+        return found | self.listed_processes(unit)
+
+    def listed_processes(self, unit: Unit) -> dict[int, str]:
+        """Like `find_processes`, but without the search."""
+        cgroups = ((container, _cgroup(container.pid)) for container in _owned(unit, self._known))
+        return {container.pid: cgroup for container, cgroup in cgroups if container.id in cgroup}
+
     def kill(self, unit: Unit) -> None:
-        """Kill the known containers of a unit now, without waiting for a container engine."""
-        pids = set(_monitored_processes(unit.name))
-        for container in _owned(unit, self._known):
-            with suppress(OSError):  # The cgroup shows that the PID has not been reused.
-                if container.id in Path(f"/proc/{container.pid}/cgroup").read_text():
-                    pids.add(container.pid)
-        for pid in pids:
-            with suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        """Kill the containers of a unit now, without waiting for a container engine."""
+        kill_processes(self.find_processes(unit))
 
     def _engines(self) -> Iterator[Engine]:
         """Yield the engines that may have running containers. This starts none of them."""
@@ -174,6 +181,21 @@ class Containers:
             reason = errors.decode(errors="replace").strip().rpartition("\n")[2]
             raise ContainerError(f"{engine.program} {args[0]} failed: {reason}")
         return output.decode(errors="replace")
+
+
+def kill_processes(processes: Mapping[int, str]) -> None:
+    """Kill each process that is still in its cgroup, which shows that its PID was not reused."""
+    for pid, cgroup in processes.items():
+        if cgroup and _cgroup(pid) == cgroup:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
+def _cgroup(pid: int) -> str:
+    try:
+        return Path(f"/proc/{pid}/cgroup").read_text()
+    except OSError:
+        return ""
 
 
 def _label(fields: dict[str, dict[str, str] | None]) -> str:

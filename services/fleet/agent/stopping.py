@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from services.fleet import unit as units
-from services.fleet.agent.containers import ContainerError, Containers
+from services.fleet.agent.containers import ContainerError, Containers, kill_processes
 from services.fleet.agent.reconcile import RUNNING
 from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.model import CutOff, Unit
@@ -99,10 +99,15 @@ class Stopper:
         def time_left() -> float:
             return (self._files.lease if deadline is None else deadline) - self._margin - now()
 
-        with suppress(ContainerError, TimeoutError):  # Learn the containers' processes in advance.
+        # On an overloaded machine, finding the processes takes longer than the margin. So they
+        # are found in advance, and those of all units are killed before anything else is done.
+        processes = self._containers.find_processes(unit)
+        with suppress(ContainerError, TimeoutError):
             await asyncio.wait_for(self._containers.of(unit), max(0.0, time_left()))
         while (left := time_left()) > 0:
             await asyncio.sleep(min(left, _POLL_S))
+        kill_processes(processes | self._containers.listed_processes(unit))
+        await asyncio.sleep(self._margin / 10)
         log.warning("killing %s, because the machine's lease is about to expire", unit.name)
         while True:
             # Kill the containers first, so that their clients can still clean up after them.
