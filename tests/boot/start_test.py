@@ -57,7 +57,7 @@ def tiny(machine: Machine) -> str:
 
 def permitted(machine: Machine, setting: str, statement: str) -> bool:
     """Return whether a Python statement succeeds in a transient unit with the given setting."""
-    unit = f"systemd-run --quiet --pipe --wait -p {setting}"
+    unit = f"systemd-run --quiet --pipe --wait --collect -p {setting}"
     result = machine.ssh(f'sudo {unit} python3 -c "from socket import *; {statement}"', check=False)
     assert result.returncode == 0 or b"PermissionError" in result.stderr
     return result.returncode == 0
