@@ -91,6 +91,8 @@ class Host:
         if not units or self.root != Path("/") or not self.has("/run/systemd/system"):
             return frozenset()
         shown = run(["systemctl", "show", "-p", "ActiveState,Job", *units], timeout=_TIMEOUT_S)
+        if not shown.text.strip():  # In a chroot, systemctl ignores the command.
+            return frozenset()
         states = (set(block.splitlines()) for block in shown.text.strip().split("\n\n"))
         return frozenset(
             unit

@@ -1,8 +1,11 @@
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from services.update.agent.settings import Strategy, load
+from services.update.agent.settings import host as real_host
 from services.update.agent.settings.testkit import ENABLED, FakeHost
 
 CONF = "/etc/coreos/update.conf"
@@ -162,3 +165,10 @@ def test_the_environment_of_all_units(host: FakeHost) -> None:
     found = host.with_files({"/etc/systemd/system.conf.d/10-default-env.conf": text})
     assert (found.strategy, found.channel, found.notes) == (Strategy.OFF, "alpha", ())
     assert found.proxies == {"https": "http://a"}
+
+
+def test_nothing_counts_as_stopped_in_a_chroot(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first update of a machine without an agent runs there, and systemctl prints nothing."""
+    monkeypatch.setattr(real_host, "run", lambda *_, **__: SimpleNamespace(text=""))
+    monkeypatch.setattr(real_host.Host, "has", lambda *_: True)
+    assert real_host.Host().stopped(["locksmithd.service", "zincati.service"]) == frozenset()
