@@ -37,7 +37,7 @@ _OWNER_DATA = (
 """Commands that print what the used machine's owner has stored or started."""
 
 _TRUSTS_ALL_CAS = (
-    "openssl verify -no-CApath -no-CAstore -no_check_time"
+    "openssl verify -no-CApath -no-CAstore -no_check_time -partial_chain"
     " -CAfile /etc/ssl/certs/ca-certificates.crt"
     " /etc/ssl/certs/own.pem /usr/share/ca-certificates/mozilla/ISRG_Root_X1.crt"
 )
