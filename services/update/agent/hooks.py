@@ -98,7 +98,7 @@ def _entries(directory: Path) -> list[Path]:
 
 
 def _is_executable(path: Path) -> bool:
-    """Return whether root can execute a file, whoever asks."""
+    """Return whether root can execute a file, regardless of the calling user."""
     try:
         mode = path.stat().st_mode
     except OSError:

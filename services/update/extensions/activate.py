@@ -69,7 +69,7 @@ def _merge(host: Host) -> None:
 
 @contextmanager
 def _switching_to_engine(host: Host) -> Iterator[None]:
-    """Stop podman's stand-ins for Docker's units, and afterwards start the real ones."""
+    """Stop the podman-based Docker units, and afterwards start Docker Engine's units."""
     waiting = _left_out(host)
     stopped = _stop(host, _SERVICE, _SOCKET, "docker-socket.service")
     yield

@@ -13,7 +13,7 @@ TRIAL = "sys/firmware/efi/efivars/LoaderBootCountPath-4a67"
 
 
 class Root:
-    """A root directory with stand-ins for Python and systemctl, which log their arguments."""
+    """A root directory with fakes of Python and systemctl, which log their arguments."""
 
     def __init__(self, top):
         self.top = top
