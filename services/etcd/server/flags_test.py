@@ -91,7 +91,15 @@ def test_a_file_may_hold_settings_of_other_versions(tmp_path: Path) -> None:
 
 def test_ignored_settings_are_reported() -> None:
     parsed = parse(["--enable-v2", "--max-wals=5", "--raft-read-timeout=1s", "--name=n"], {})
-    assert parsed.ignored_settings() == ("raft-read-timeout", "enable-v2")
+    assert parsed.ignored_settings() == ("raft-read-timeout",)
+
+
+def test_only_enable_v2_decides_whether_v2_is_served() -> None:
+    others = ["--v2-deprecation=write-only", "--experimental-enable-v2v3=/v2"]
+    assert not configure(parse(others, {})).extra["enable_v2"]
+    parsed = parse(["--enable-v2", *others], {})
+    assert configure(parsed).extra["enable_v2"]
+    assert parsed.ignored_settings() == ("v2-deprecation", "experimental-enable-v2v3")
 
 
 def test_config_file_accepts_upstream_key_names(tmp_path: Path) -> None:
