@@ -1,0 +1,6 @@
+"""Proxies that give clients one stable address for a cluster.
+
+    http  `etcd --proxy on|readonly`, which follows the membership and forwards requests
+    grpc  `etcd grpc-proxy`, which coalesces watches and lease renewals
+    tcp   `etcd gateway`, which forwards connections
+"""
