@@ -111,3 +111,8 @@ def install(directory: Path) -> CompiledFinder:
     finder = CompiledFinder(dict.fromkeys((*index.modules, index.library), file))
     sys.meta_path.insert(0, finder)
     return finder
+
+
+def is_active() -> bool:
+    """Return whether imports use compiled modules."""
+    return any(isinstance(finder, CompiledFinder) for finder in sys.meta_path)
