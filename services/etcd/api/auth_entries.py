@@ -85,7 +85,7 @@ def _role_get(context: AuthContext, request: rpc_pb2.AuthRoleGetRequest) -> byte
 
 
 AUTH_HANDLERS: dict[int, AuthHandler] = {
-    1000: AuthHandler(lambda o, r: o.auth.enable()),
+    1000: AuthHandler(lambda o, r: o.auth.enable(r.v2_guests)),
     1011: AuthHandler(lambda o, r: o.auth.disable()),
     1012: AuthHandler(_authenticate, admin=False),
     1013: AuthHandler(_status),

@@ -9,6 +9,9 @@ from services.etcd.api import auth_pb2
 ROOT = "root"
 """The name of the superuser, and of the role that has all permissions."""
 
+GUEST = "guest"
+"""The role of v2 requests without credentials, if authentication was enabled through v2."""
+
 READ = auth_pb2.Permission.READ
 WRITE = auth_pb2.Permission.WRITE
 READWRITE = auth_pb2.Permission.READWRITE

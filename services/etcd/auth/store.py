@@ -23,30 +23,39 @@ class AuthStore:
 
     def __init__(self) -> None:
         self.enabled = False
+        self.v2_guests = False
+        """Whether v2 requests without credentials have the role `guest`.
+
+        Applying an entry never depends on this, because older members do not know it.
+        """
         self.revision = 1
         self._users: dict[str, User] = {}
         self._roles: dict[str, Role] = {}
-        self._key_set_cache: dict[tuple[str, int], KeySet] = {}
+        self._key_set_cache: dict[tuple[tuple[str, ...], int], KeySet] = {}
         self.on_invalidate: Callable[[str | None], None] = lambda user: None
         """Called with the user whose tokens must be invalidated, or with None for all users."""
 
     # --- enabling and disabling
 
-    def enable(self) -> None:
-        """Enable authentication. The root user must exist and have the root role."""
+    def enable(self, v2_guests: bool = False) -> None:
+        """Enable authentication. The root user must exist and have the root role.
+
+        Enabling it again can end the access of v2 guests, but never begins it.
+        """
         if self.enabled:
+            self.v2_guests = self.v2_guests and v2_guests
             return
         root = self._users.get(ROOT)
         if root is None:
             raise EtcdError(ErrorCode.ROOT_USER_NOT_EXIST)
         if not root.is_root:
             raise EtcdError(ErrorCode.ROOT_ROLE_NOT_EXIST)
-        self.enabled = True
+        self.enabled, self.v2_guests = True, v2_guests
 
     def disable(self) -> None:
         """Disable authentication and invalidate all tokens."""
         if self.enabled:
-            self.enabled = False
+            self.enabled = self.v2_guests = False
             self._changed()
             self.on_invalidate(None)
 
@@ -117,6 +126,10 @@ class AuthStore:
         return user
 
     # --- roles
+
+    def role(self, name: str) -> Role | None:
+        """Return the named role, or None."""
+        return self._roles.get(name)
 
     @property
     def roles(self) -> tuple[Role, ...]:
@@ -227,20 +240,20 @@ class AuthStore:
         user = self._users.get(info.username)
         if user is None:
             raise EtcdError(ErrorCode.PERMISSION_DENIED)
-        if not user.is_root and not self._keys(user, kind).covers(key, range_end):
+        if not user.is_root and not self.keys(user.roles, kind).covers(key, range_end):
             raise EtcdError(ErrorCode.PERMISSION_DENIED)
 
-    def _keys(self, user: User, kind: int) -> KeySet:
-        """Return the keys that the user may read or write, cached until the store changes."""
-        cached = self._key_set_cache.get((user.name, kind))
+    def keys(self, roles: tuple[str, ...], kind: int) -> KeySet:
+        """Return the keys that the roles may read or write, cached until the store changes."""
+        cached = self._key_set_cache.get((roles, kind))
         if cached is None:
             granted = (
                 permission
-                for name in user.roles
+                for name in roles
                 if name in self._roles
                 for permission in self._roles[name].permissions
             )
-            cached = self._key_set_cache[user.name, kind] = KeySet(
+            cached = self._key_set_cache[roles, kind] = KeySet(
                 interval(p.key, p.range_end) for p in granted if p.kind in (kind, READWRITE)
             )
         return cached
@@ -251,6 +264,7 @@ class AuthStore:
         """Return the complete state, for a snapshot."""
         return snapshot_pb2.AuthState(
             enabled=self.enabled,
+            v2_guests=self.v2_guests,
             revision=self.revision,
             users=[user.to_proto() for user in self.users],
             roles=[role.to_proto() for role in self.roles],
@@ -260,7 +274,7 @@ class AuthStore:
     def load(cls, state: snapshot_pb2.AuthState) -> AuthStore:
         """Create a store from the output of `dump`."""
         store = cls()
-        store.enabled = state.enabled
+        store.enabled, store.v2_guests = state.enabled, state.v2_guests
         store.revision = state.revision
         for user in map(User.from_proto, state.users):
             store._users[user.name] = user

@@ -101,6 +101,8 @@ def write_steps(writer: BoltWriter, machine: StateMachine, conf_state: ConfState
             (b"authEnabled", bytes((auth.enabled,))),
             (b"authRevision", _U64.pack(auth.revision)),
         ]
+        if auth.v2_guests:
+            small[b"auth"].append((b"v2GuestsAtRevision", _U64.pack(auth.revision)))
         small[b"authRoles"] = sorted((r.name, r.SerializeToString()) for r in auth.roles)
         small[b"authUsers"] = sorted((u.name, u.SerializeToString()) for u in auth.users)
         for name in sorted({*small, b"key"}):
@@ -197,6 +199,8 @@ def _read_auth(reader: BoltReader, machine: StateMachine) -> None:
     state = machine.auth.dump()
     state.enabled = bucket.get(b"authEnabled") == b"\x01"
     state.revision = _read_u64(bucket, b"authRevision") or state.revision
+    # Upstream keeps this unknown key. If it disabled authentication since, the revision differs.
+    state.v2_guests = _read_u64(bucket, b"v2GuestsAtRevision") == state.revision
     del state.users[:], state.roles[:]
     for _, raw in reader.items(b"authUsers"):
         state.users.add().ParseFromString(raw)

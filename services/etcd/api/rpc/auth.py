@@ -24,6 +24,8 @@ class AuthService:
 
         async def propose(request: Message, call: Caller) -> bytes:
             self._base.admit(call)
+            # The entry's message may have fields that clients must not set.
+            request.DiscardUnknownFields()
             return await self._base.propose_and_respond(
                 call, field_number, request.SerializeToString()
             )

@@ -1,0 +1,18 @@
+"""The v2 API apart from keys, and the permission checks for keys.
+
+    api          the router of the endpoints below
+    members      /v2/members and /v2/machines
+    stats        /v2/stats/self, /v2/stats/leader and /v2/stats/store
+    auth_switch  /v2/auth/enable
+    users        /v2/auth/users
+    roles        /v2/auth/roles
+    changes      a series of auth entries that is undone if one of them is refused
+    patterns     the conversion between v2's key patterns and v3's permissions
+    documents    JSON request bodies, decoded as Go does
+    errors       the error that becomes a `{"message": ...}` response
+    credentials  who sent a request: Basic authentication and client certificates
+    access       what that caller may do with keys
+
+There is one set of users and roles, that of `services.etcd.auth`. docs/etcd-v2-admin.md describes
+the behaviour, and where it is stricter than upstream's.
+"""

@@ -1,0 +1,98 @@
+"""Identifies the sender of a v2 request by Basic authentication or a client certificate.
+
+v2 has no tokens, so every request carries the password. bcrypt runs in a thread, and only the first
+time: a password that matched is remembered as a keyed digest, together with the bcrypt hash that it
+matched. A new password has a new hash, so the old entry stops matching at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import logging
+import secrets
+
+from services.etcd.api.backend import Backend
+from services.etcd.api.raw_text import decode_raw
+from services.etcd.auth.model import User
+from services.etcd.auth.passwords import check_password
+from services.etcd.v2.admin.access import Caller
+from services.lib.transport.http import HttpRequest
+
+log = logging.getLogger("strake.etcd.v2")
+
+_MAX_REMEMBERED = 4096
+_MAX_THREADS = 2
+"""Wrong passwords must not occupy the threads that snapshots and v3 logins also use."""
+
+_Attempt = tuple[bytes, bytes]
+"""A user's bcrypt hash, and the digest of a password that was sent for that user."""
+
+
+class Authenticator:
+    """Finds the `Caller` of each request."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._machine = backend.machine
+        self._certificates = backend.settings.client_cert_auth
+        self._guest = Caller(self._machine, None, guest=True)
+        self._rejected = Caller(self._machine, None)
+        self._secret = secrets.token_bytes(32)
+        self._matched: dict[_Attempt, None] = {}
+        """The attempts that succeeded, oldest first."""
+        self._threads = asyncio.Semaphore(_MAX_THREADS)
+
+    def identify_nowait(self, request: HttpRequest) -> Caller | None:
+        """Return the caller, or None if `identify` has to verify a password first."""
+        if not self._machine.auth.enabled:
+            return self._guest
+        header = request.header("authorization")
+        if not header:
+            return self._by_certificate(request)
+        user, password = self._claim(header)
+        if user is None:
+            return self._rejected
+        known = self._attempt(user, password) in self._matched
+        return Caller(self._machine, user) if known else None
+
+    async def identify(self, request: HttpRequest) -> Caller:
+        """Return the caller. A caller with wrong credentials may do nothing."""
+        if caller := self.identify_nowait(request):
+            return caller
+        async with self._threads:
+            # Requests with the same password have queued up behind the first one.
+            return self.identify_nowait(request) or await self._verify(request)
+
+    async def _verify(self, request: HttpRequest) -> Caller:
+        user, password = self._claim(request.header("authorization"))
+        assert user is not None, "identify_nowait has rejected unknown users"
+        if not await asyncio.to_thread(check_password, user.password, decode_raw(password)):
+            fields = {"user-name": user.name, "remote-addr": request.peer.address}
+            log.warning("incorrect password", extra={"fields": fields})
+            return self._rejected
+        if len(self._matched) >= _MAX_REMEMBERED:
+            del self._matched[next(iter(self._matched))]
+        self._matched[self._attempt(user, password)] = None
+        return Caller(self._machine, user)
+
+    def _by_certificate(self, request: HttpRequest) -> Caller:
+        # The certificate of a forwarded request identifies the proxy, not its client.
+        if not self._certificates or any(name == "x-forwarded-for" for name, _ in request.headers):
+            return self._guest
+        user = self._machine.auth.user(request.peer.common_name)
+        return Caller(self._machine, user) if user else self._guest
+
+    def _claim(self, header: str) -> tuple[User | None, bytes]:
+        """Return the user that an Authorization header names, if it has a password, and its own."""
+        scheme, _, encoded = header.partition(" ")
+        try:
+            name, colon, password = base64.b64decode(encoded, validate=True).partition(b":")
+        except ValueError:
+            return None, b""
+        user = self._machine.auth.user(decode_raw(name))
+        valid = scheme.lower() == "basic" and colon and user and user.password
+        return (user if valid else None), password
+
+    def _attempt(self, user: User, password: bytes) -> _Attempt:
+        return user.password, hashlib.blake2s(password, key=self._secret).digest()
