@@ -1,0 +1,1 @@
+"""The semantics of etcd's v2 store, on top of the MVCC store."""
