@@ -1,0 +1,129 @@
+"""Endpoint selection, failover and redirects."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterable
+from urllib.parse import urljoin
+
+from services.etcd.v2.client.errors import (
+    ClusterError,
+    DeadlineError,
+    NoEndpointsError,
+    TransportError,
+)
+from services.etcd.v2.client.transport import Request, Transport, basic_authorization
+from services.lib.http_client import Response
+
+_MAX_REDIRECTS = 10
+
+
+class Cluster:
+    """The endpoints of a cluster, in random order. Requests stay with the last one that worked.
+
+    Attributes:
+        endpoints: the URLs of the members.
+        transport: sends each request.
+        trace: called with the URL and the request before each attempt.
+    """
+
+    def __init__(
+        self,
+        endpoints: Iterable[str],
+        transport: Transport | None = None,
+        credentials: tuple[str, str] | None = None,
+        header_timeout: float = 2.0,
+        total_timeout: float = 5.0,
+    ) -> None:
+        """Raise NoEndpointsError if `endpoints` is empty.
+
+        Args:
+            credentials: the user name and the password.
+            header_timeout: the seconds that each endpoint has to begin its response, or 0.
+            total_timeout: the seconds for one call of `send`, over all endpoints.
+        """
+        self.endpoints: list[str] = []
+        self.transport = transport or Transport()
+        self.trace: Callable[[str, Request], None] = lambda url, request: None
+        self._authorization = basic_authorization(*credentials) if credentials else ""
+        self._header_timeout, self._total_timeout = header_timeout, total_timeout
+        self._pinned = 0
+        self.set_endpoints(endpoints)
+
+    def set_endpoints(self, endpoints: Iterable[str]) -> None:
+        """Replace the endpoints, unless they are the same. Raises NoEndpointsError."""
+        shuffled = sorted(endpoints, key=lambda _: os.urandom(4))
+        if not shuffled:
+            raise NoEndpointsError
+        if sorted(shuffled) != sorted(self.endpoints):
+            self.endpoints, self._pinned = shuffled, 0
+
+    def send(self, request: Request, *, once: bool = False, wait: bool = False) -> Response:
+        """Send a request to each endpoint in turn, until one responds without a server error.
+
+        Args:
+            once: never repeat a request that a server may have received.
+            wait: the request is a long poll, so the timeouts do not apply.
+
+        Raises:
+            ClusterError: all endpoints failed. With `once`, the error is a TransportError.
+            DeadlineError: the total timeout has passed.
+        """
+        deadline = None if wait else time.monotonic() + self._total_timeout
+        failures = []
+        for _ in self.endpoints:
+            try:
+                return self._send_to(self.endpoints[self._pinned], request, deadline)
+            except TransportError as error:
+                self._pinned = (self._pinned + 1) % len(self.endpoints)
+                if once and error.sent:
+                    raise
+                failures.append(error)
+        raise failures[0] if once else ClusterError(failures)
+
+    def _send_to(self, endpoint: str, request: Request, deadline: float | None) -> Response:
+        url = endpoint.rstrip("/") + request.target
+        for _ in range(_MAX_REDIRECTS + 1):
+            response = self._attempt(endpoint, url, request, deadline)
+            if response.status >= 500:
+                raise _server_error(endpoint, response)
+            if response.status // 100 != 3:
+                return response
+            url = _redirect_target(url, response)
+        raise TransportError("client: too many redirects")
+
+    def _attempt(
+        self, endpoint: str, url: str, request: Request, deadline: float | None
+    ) -> Response:
+        self.trace(url, request)
+        header_deadline = deadline
+        if deadline is not None and self._header_timeout > 0:
+            header_deadline = min(deadline, time.monotonic() + self._header_timeout)
+        # A redirect must not make us send the password without TLS.
+        downgraded = endpoint.startswith("https:") and not url.startswith("https:")
+        authorization = "" if downgraded else self._authorization
+        try:
+            return self.transport.send(url, request, authorization, header_deadline, deadline)
+        except TimeoutError as error:
+            if deadline is not None and time.monotonic() >= deadline:
+                raise DeadlineError from error
+            raise TransportError(f"client: endpoint {endpoint} exceeded header timeout") from error
+
+
+def _server_error(endpoint: str, response: Response) -> TransportError:
+    if response.status in (500, 503):
+        return TransportError(f"client: etcd member {endpoint} has no leader")
+    return TransportError(
+        f"client: etcd member {endpoint} returns server error [{response.reason}]"
+    )
+
+
+def _redirect_target(url: str, response: Response) -> str:
+    location = response.headers.get("location")
+    if not location:
+        raise TransportError("location header not set")
+    try:
+        return urljoin(url, location)
+    except ValueError as error:
+        raise TransportError(f"location header not valid URL: {location}") from error

@@ -1,0 +1,236 @@
+"""One HTTP request to one URL, over TCP, TLS, a Unix socket or an HTTP proxy."""
+
+from __future__ import annotations
+
+import os
+import socket
+import time
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import SplitResult, unquote, urlsplit
+
+from services.etcd.v2.client import sockets
+from services.etcd.v2.client.errors import ClientError, TransportError
+from services.lib import http_client
+from services.lib.http_client import Response
+
+if TYPE_CHECKING:
+    import ssl
+
+
+class Tls(NamedTuple):
+    """The TLS settings. `server_name` replaces the URL's host in the certificate check."""
+
+    ca_file: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+    server_name: str = ""
+
+
+class Request(NamedTuple):
+    """An HTTP request. `target` is the escaped path and query, relative to an endpoint."""
+
+    method: str
+    target: str
+    body: bytes | None = None
+    content_type: str = ""
+
+
+def basic_authorization(user: str, password: str) -> str:
+    """Return the value of an Authorization header (RFC 7617)."""
+    from binascii import b2a_base64
+
+    pair = f"{user}:{password}".encode(errors="surrogateescape")
+    return f"Basic {b2a_base64(pair, newline=False).decode()}"
+
+
+class Transport:
+    """Opens a connection for each request. `env` holds `HTTP_PROXY` and its relatives."""
+
+    def __init__(
+        self,
+        tls: Tls | None = None,
+        dial_timeout: float = 30.0,
+        env: Mapping[str, str] = os.environ,
+    ) -> None:
+        """Raise ClientError if a TLS file is missing, or the client certificate is invalid."""
+        self._tls, self._dial_timeout, self._env = tls or Tls(), dial_timeout, env
+        self._context: ssl.SSLContext | None = None
+        _check_files(self._tls)
+        if self._tls.cert_file:
+            self._tls_context()
+
+    def send(
+        self,
+        url: str,
+        request: Request,
+        authorization: str = "",
+        header_deadline: float | None = None,
+        deadline: float | None = None,
+    ) -> Response:
+        """Send `request` to `url`, which includes the target. Deadlines are monotonic times.
+
+        Raises:
+            TimeoutError: the headers are not complete at `header_deadline`, or the body is not
+                complete at `deadline`.
+            TransportError: any other failure.
+        """
+        parts = _split(url)
+        proxy = self._proxy_for(parts)
+        headers = {"Host": sockets.authority(parts), "User-Agent": "etcdctl"}
+        target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        if authorization:
+            headers["Authorization"] = authorization
+        if request.content_type:
+            headers["Content-Type"] = request.content_type
+        if proxy and parts.scheme == "http":
+            target = f"http://{sockets.authority(parts)}{target}"
+            headers |= _proxy_headers(proxy)
+        body = b"" if request.body is None and request.method == "PUT" else request.body
+        with self._connect(parts, proxy, header_deadline) as sock:
+            route = sockets.route_of(sock)
+            try:
+                data = http_client.encode_request(request.method, target, headers, body)
+                return _exchange(sock, data, header_deadline, deadline)
+            except OSError as error:
+                if sockets.is_deadline(error):
+                    raise
+                raise sockets.transport_error(error, route, sent=True) from error
+
+    def _connect(
+        self, url: SplitResult, proxy: SplitResult | None, deadline: float | None
+    ) -> socket.socket:
+        limit = time.monotonic() + self._dial_timeout
+        try:
+            return self._establish(url, proxy, min(limit, deadline or limit))
+        except TimeoutError:
+            if deadline is not None and deadline <= limit:
+                raise
+            message = f"dial tcp {sockets.authority(proxy or url)}: i/o timeout"
+            raise TransportError(message, sent=False, unreachable=True) from None
+
+    def _establish(
+        self, url: SplitResult, proxy: SplitResult | None, deadline: float
+    ) -> socket.socket:
+        sock = sockets.dial(proxy or url, deadline)
+        route = sockets.route_of(sock)
+        try:
+            if url.scheme in ("http", "unix"):
+                return sock
+            if proxy:
+                _open_tunnel(sock, url, proxy, deadline)
+            context = self._tls_context()
+            sock.settimeout(sockets.time_left(deadline))
+            return context.wrap_socket(sock, server_hostname=self._tls.server_name or url.hostname)
+        except BaseException as error:
+            sock.close()
+            if isinstance(error, OSError) and not sockets.is_deadline(error):
+                raise sockets.transport_error(error, route, sent=False) from error
+            raise
+
+    def _tls_context(self) -> ssl.SSLContext:
+        from services.lib.tls import client_context
+
+        if self._context is None:
+            ca_file, cert_file, key_file, _ = self._tls
+            try:
+                self._context = client_context(
+                    ca_file=ca_file, cert_file=cert_file, key_file=key_file
+                )
+            except OSError as error:
+                files = ", ".join(filter(None, (ca_file, cert_file, key_file)))
+                raise ClientError(
+                    f"tls: cannot load {files}",
+                    "the files must be in PEM format, and the key must match the certificate",
+                ) from error
+        return self._context
+
+    def _proxy_for(self, url: SplitResult) -> SplitResult | None:
+        """Return the proxy for a URL. As in Go, loopback addresses are always dialed directly."""
+
+        def variable(name: str) -> str:
+            return self._env.get(name.upper()) or self._env.get(name, "")
+
+        proxy = variable(f"{url.scheme}_proxy") if url.scheme.startswith("http") else ""
+        if not proxy:
+            return None
+        from services.lib.proxies import is_direct
+
+        if is_direct(url.geturl(), f"localhost,127.0.0.0/8,::1,{variable('no_proxy')}"):
+            return None
+        parts = _split(proxy if "://" in proxy else f"http://{proxy}")
+        if parts.scheme != "http":
+            raise TransportError(f'unsupported proxy scheme "{parts.scheme}"', sent=False)
+        return parts
+
+
+def _check_files(tls: Tls) -> None:
+    if bool(tls.cert_file) != bool(tls.key_file):
+        raise ClientError(
+            f"KeyFile and CertFile must both be present[key: {tls.key_file}, cert: {tls.cert_file}]"
+        )
+    for path in filter(None, (tls.cert_file, tls.key_file, tls.ca_file)):
+        try:
+            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+        except OSError as error:
+            raise ClientError(f"open {path}: {sockets.describe_os_error(error)}") from error
+
+
+def _split(url: str) -> SplitResult:
+    try:
+        parts = urlsplit(url)
+        if parts.scheme.startswith("http"):
+            _ = parts.port
+    except ValueError as error:
+        raise TransportError(f"dial tcp: {error}", sent=False, unreachable=True) from error
+    if parts.scheme not in sockets.DEFAULT_PORTS:
+        raise TransportError(f'unsupported protocol scheme "{parts.scheme}"', sent=False)
+    if not parts.hostname:
+        raise TransportError("http: no Host in request URL", sent=False)
+    return parts
+
+
+def _proxy_headers(proxy: SplitResult) -> dict[str, str]:
+    if proxy.username is None:
+        return {}
+    user, password = unquote(proxy.username), unquote(proxy.password or "")
+    return {"Proxy-Authorization": basic_authorization(user, password)}
+
+
+def _open_tunnel(
+    sock: socket.socket, url: SplitResult, proxy: SplitResult, deadline: float
+) -> None:
+    target = sockets.authority(url) if url.port else f"{sockets.authority(url)}:443"
+    sock.sendall(
+        http_client.encode_request("CONNECT", target, {"Host": target, **_proxy_headers(proxy)})
+    )
+    parser = http_client.ResponseParser()
+    while parser.response is None:
+        parser.feed(sockets.receive(sock, deadline))
+    if parser.response.status != 200:
+        raise TransportError(f"proxyconnect tcp: {parser.response.reason}", sent=False)
+
+
+def _exchange(
+    sock: socket.socket, data: bytes, header_deadline: float | None, deadline: float | None
+) -> Response:
+    sock.settimeout(sockets.time_left(header_deadline))
+    try:
+        sock.sendall(data)
+    except OSError as error:
+        # A server that rejects a request early may close the connection before it has read the
+        # body. Its response, or its TLS alert, explains more than the failed write does.
+        if sockets.is_deadline(error):
+            raise
+    parser = http_client.ResponseParser(max_body_bytes=None)
+    parts = []
+    while not parser.complete:
+        received = sockets.receive(sock, header_deadline if parser.response is None else deadline)
+        try:
+            parts.append(parser.feed(received))
+        except OSError as error:
+            if received:
+                raise
+            raise TransportError("unexpected EOF" if parser.response else "EOF") from error
+    assert parser.response is not None
+    return parser.response._replace(body=b"".join(parts))
