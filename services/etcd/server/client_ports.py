@@ -20,7 +20,7 @@ from services.etcd.server.http import HttpApi
 from services.etcd.server.listeners import bind_url
 from services.etcd.server.node import Node
 from services.etcd.server.path_redirect import redirecting
-from services.lib.transport.http import HttpRequest, HttpResponse, text_response
+from services.lib.transport.http import HttpRequest, HttpResponse, Reply, text_response
 from services.lib.transport.limits import Keepalive, Limits
 from services.lib.transport.methods import MethodTable
 from services.lib.transport.server import BACKLOG, Server
@@ -98,10 +98,10 @@ class ClientPorts:
         gateway = WebSockets(Gateway(services, limits.message).handle, limits.message)
         gateway_enabled: bool = v["enable_grpc_gateway"]
 
-        async def route(request: HttpRequest) -> HttpResponse:
+        def route(request: HttpRequest) -> Reply:
             if gateway_enabled and request.path.startswith(PREFIXES):
-                return await gateway.handle(request)
-            return await api.handle(request)
+                return gateway.handle(request)
+            return api.handle(request)
 
         async def no_http(request: HttpRequest) -> HttpResponse:
             return text_response(404, "404 page not found")
@@ -133,6 +133,13 @@ class ClientPorts:
         assert self._main is not None and self._http is not None, "open_metrics comes first"
         await self._serve(self._main, self._config.listen_client_urls)
         await self._serve(self._http, self._config.listen_client_http_urls)
+
+    async def open_proxy(self, clients: Server, metrics: Server) -> None:
+        """Serve all URLs with the servers of a proxy, instead of those of a member."""
+        self._servers += [clients, metrics]
+        await self._serve(clients, self._config.listen_client_urls)
+        await self._serve(clients, self._config.listen_client_http_urls)
+        await self._serve(metrics, self._config.listen_metrics_urls)
 
     async def _serve(self, server: Server, urls: Collection[str]) -> None:
         for url in urls:

@@ -8,7 +8,7 @@ client certificate has a common name.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from services.etcd.api.rpc.gateway import PREFIXES
 from services.lib.gotext import quote
@@ -17,6 +17,7 @@ from services.lib.transport.http import (
     HttpHandler,
     HttpRequest,
     HttpResponse,
+    Reply,
     text_response,
 )
 
@@ -70,20 +71,20 @@ def with_access_control(
     `cert_auth_enabled()` returns whether certificate common names currently identify users.
     """
 
-    async def handle(request: HttpRequest) -> HttpResponse:
+    any_host, any_origin = rules.allows_host(ANY), rules.headers_for(ANY)
+
+    def handle(request: HttpRequest) -> Reply:
         peer = request.peer
-        if not peer.tls:
+        if peer.tls:
+            if request.path.startswith(PREFIXES) and cert_auth_enabled() and peer.common_name:
+                return text_response(400, _COMMON_NAME_REJECTED)
+        elif not any_host:
             host = host_name(request.header("host"))
             if not rules.allows_host(host):
                 quoted = quote(host.encode("latin-1"))
                 return text_response(421, _UNKNOWN_HOST.format(host=quoted))
-        elif cert_auth_enabled() and peer.common_name and request.path.startswith(PREFIXES):
-            return text_response(400, _COMMON_NAME_REJECTED)
-        cors_headers = rules.headers_for(request.header("origin"))
-        if request.method == "OPTIONS":
-            return HttpResponse(200, cors_headers)
-        response = await handler(request)
-        return replace(response, headers=(*cors_headers, *response.headers))
+        request.response_headers = any_origin or rules.headers_for(request.header("origin"))
+        return HttpResponse(200) if request.method == "OPTIONS" else handler(request)
 
     return handle
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import posixpath
-from html import escape
 from urllib.parse import quote
 
 from services.etcd.api.rpc.gateway import PREFIXES
-from services.lib.transport.http import HttpHandler, HttpRequest, HttpResponse
+from services.lib.transport.http import HttpHandler, HttpRequest, HttpResponse, Reply
 
-_SAFE = "/:@!$&'()*+,;=~-._"
+_SAFE = "/:@$&+,;=~-._"
+_ENTITIES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"})
+_NOT_ASCII = {code: f"%{code:02x}" for code in range(0x80, 0x100)}
 _HTML = ("content-type", "text/html; charset=utf-8")
 
 
@@ -26,17 +27,26 @@ def redirecting(handler: HttpHandler, gateway: bool) -> HttpHandler:
     """
     roots = {PREFIXES[0].rstrip("/")} if gateway else set[str]()
 
-    async def handle(request: HttpRequest) -> HttpResponse:
+    def handle(request: HttpRequest) -> Reply:
         path = request.path
+        if "//" not in path and "/." not in path and path not in roots:
+            return handler(request)
         canonical = clean_path(path)
         if canonical in roots:
             canonical += "/"
         if canonical == path or request.method == "CONNECT":
-            return await handler(request)
-        location = quote(canonical, safe=_SAFE) + (f"?{request.query}" if request.query else "")
-        if request.method not in ("GET", "HEAD"):
-            return HttpResponse(301, (("location", location),))
-        body = f'<a href="{escape(location)}">Moved Permanently</a>.\n\n'
-        return HttpResponse(301, (_HTML, ("location", location)), body.encode())
+            return handler(request)
+        return _redirect(request, canonical)
 
     return handle
+
+
+def _redirect(request: HttpRequest, path: str) -> HttpResponse:
+    url = quote(path, _SAFE, errors="surrogateescape")
+    if request.query:
+        url += f"?{request.query}"
+    location = ("location", url.translate(_NOT_ASCII))
+    if request.method not in ("GET", "HEAD"):
+        return HttpResponse(301, (location,))
+    body = f'<a href="{url.translate(_ENTITIES)}">Moved Permanently</a>.\n\n'
+    return HttpResponse(301, (_HTML, location), body.encode("latin-1"))

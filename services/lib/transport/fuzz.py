@@ -19,7 +19,7 @@ from pathlib import Path
 
 from services.lib.transport import frames
 from services.lib.transport.errors import HttpError
-from services.lib.transport.http1 import END, ParsedRequest, Parser
+from services.lib.transport.http1 import Parser
 from services.lib.transport.limits import Limits
 from services.lib.transport.testkit import FakeClient, Frame
 
@@ -79,12 +79,14 @@ def run_http1(data: bytes) -> Features:
     half = len(data) // 2
     try:
         for piece in (data[:half], data[half:]):
-            for event in parser.feed(piece):
-                if isinstance(event, ParsedRequest):
-                    features.add(f"{event.keep_alive} {event.has_body} {event.expects_continue}")
-                elif event is END:
-                    parser.next_request()
-                    features.add("end")
+            parser.feed(piece)
+            while True:
+                if parser.in_body:
+                    parser.read_body()
+                    features.add(f"in body {parser.in_body}")
+                if parser.in_body or (head := parser.read_head()) is None:
+                    break
+                features.add(f"{head.fields.keep_alive} {head.fields.expects_continue}")
     except HttpError as error:
         features.add(f"{error.status} {error.message}")
     return frozenset(features)

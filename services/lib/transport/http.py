@@ -4,32 +4,43 @@ A handler has the signature `async def handler(request: HttpRequest) -> HttpResp
 request body at once with `await request.body.read()`, or in chunks with `async for`. A response
 body is either bytes or, for a streaming response, an asynchronous iterator. A response with status
 101 and a `tunnel` upgrades the connection to another protocol (HTTP/1.1 only).
+
+A coroutine needs a task, which costs more than a simple request. A handler on a hot path is
+therefore a plain function that returns an `HttpResponse`, or a `PendingResponse` that it resolves
+from a callback. Both are awaitable, so callers need not know the difference.
 """
 
 from __future__ import annotations
 
+import asyncio
+import logging
+import re
 from asyncio import Future
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator
+from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import unquote
+from urllib.parse import unquote_to_bytes
 
 from services.lib.transport.errors import CallEnded, HttpError
 from services.lib.transport.hpack_table import Field
 from services.lib.transport.peer import Peer
 
+log = logging.getLogger("strake.etcd.transport")
+
 Headers = tuple[tuple[str, str], ...]
+
+_DELIMITER = re.compile(r"[\r\n\0]")
 
 
 class Body:
     """A request body that can be read while it is still being received."""
 
     __slots__ = (
-        "_aborted",
         "_chunks",
         "_consumed",
         "_ended",
+        "_error",
         "_future",
         "_limit",
         "_waiter",
@@ -47,7 +58,7 @@ class Body:
         self._future = future
         self._consumed = consumed
         self._ended = False
-        self._aborted = False
+        self._error: CallEnded | HttpError | None = None
         self._waiter: Future[None] | None = None
         self.size = 0
         """The number of buffered bytes that the handler has not read yet."""
@@ -62,29 +73,51 @@ class Body:
 
     def abort(self) -> None:
         """Record that the peer disconnected, so that readers raise `CallEnded`."""
-        self._aborted = True
+        self.fail(CallEnded("the client disconnected"))
+
+    def fail(self, error: CallEnded | HttpError) -> None:
+        """Make readers raise `error` after the bytes that have been received."""
+        self._error = error
         self._wake()
+
+    @property
+    def failed(self) -> bool:
+        """Whether the rest of the body will never arrive."""
+        return self._error is not None
 
     @property
     def ended(self) -> bool:
         """Whether the complete body has been received."""
         return self._ended
 
+    def take(self) -> bytes:
+        """Return the buffered bytes without waiting. If `ended`, they are the whole body."""
+        data = b"".join(self._chunks)
+        self._chunks.clear()
+        self.size = 0
+        self._consumed(len(data))
+        return data
+
     async def read(self) -> bytes:
         """Read the complete body.
 
         Raises:
-            HttpError: the body exceeds the size limit.
+            HttpError: the body exceeds the size limit, or is malformed.
             CallEnded: the peer disconnected.
         """
-        chunks: list[bytes] = []
-        total = 0
+        data = await self.read_up_to(self._limit + 1)
+        if len(data) > self._limit:
+            raise HttpError(413, f"request body larger than {self._limit} bytes")
+        return data
+
+    async def read_up_to(self, size: int) -> bytes:
+        """Read until the body ends or at least `size` bytes have arrived. Raises as `read`."""
+        data = bytearray()
         async for chunk in self:
-            total += len(chunk)
-            if total > self._limit:
-                raise HttpError(413, f"request body larger than {self._limit} bytes")
-            chunks.append(chunk)
-        return b"".join(chunks)
+            data += chunk
+            if len(data) >= size:
+                break
+        return bytes(data)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         while True:
@@ -93,8 +126,8 @@ class Body:
                 self.size -= len(chunk)
                 self._consumed(len(chunk))
                 yield chunk
-            if self._aborted:
-                raise CallEnded("the client disconnected")
+            if self._error is not None:
+                raise self._error
             if self._ended:
                 return
             waiter = self._future()
@@ -107,7 +140,7 @@ class Body:
             waiter.set_result(None)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class HttpRequest:
     """An HTTP request. Header names are lowercase."""
 
@@ -119,11 +152,16 @@ class HttpRequest:
     peer: Peer
     version: str
     """`1.0`, `1.1` or `2`."""
+    response_headers: Headers = ()
+    """Headers that middleware adds to whichever response the request gets."""
+    path: str = field(init=False)
+    """The path, percent-decoded. Bytes that are not UTF-8 become surrogate escapes."""
 
-    @property
-    def path(self) -> str:
-        """The path, percent-decoded."""
-        return unquote(self.target.partition("?")[0])
+    def __post_init__(self) -> None:
+        path = self.target.partition("?")[0]
+        if "%" in path or not path.isascii():
+            path = unquote_to_bytes(path.encode("latin-1")).decode(errors="surrogateescape")
+        self.path = path
 
     @property
     def query(self) -> str:
@@ -132,14 +170,17 @@ class HttpRequest:
 
     def header(self, name: str, default: str = "") -> str:
         """Return the value of the first header field called `name`, or `default`."""
-        return next((value for key, value in self.headers if key == name), default)
+        for key, value in self.headers:
+            if key == name:
+                return value
+        return default
 
 
 Tunnel = Callable[[Body], AsyncGenerator[bytes, None]]
 """The handler of an upgraded connection: it reads the client's bytes and yields bytes to send."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class HttpResponse:
     """An HTTP response. The server adds `content-length` and `date` where they apply."""
 
@@ -148,8 +189,57 @@ class HttpResponse:
     body: bytes | AsyncIterator[bytes] = b""
     tunnel: Tunnel | None = None
 
+    def __await__(self) -> Generator[Any, None, HttpResponse]:
+        yield from ()
+        return self
 
-HttpHandler = Callable[[HttpRequest], Awaitable[HttpResponse]]
+
+class PendingResponse:
+    """A response that a callback provides later. The work goes on if the client disconnects."""
+
+    __slots__ = ("_callback", "_response")
+
+    def __init__(self) -> None:
+        self._response: HttpResponse | None = None
+        self._callback: Callable[[HttpResponse], object] | None = None
+
+    def resolve(self, response: HttpResponse) -> None:
+        """Provide the response."""
+        self._response = response
+        if self._callback is not None:
+            self._callback(response)
+
+    def notify(self, callback: Callable[[HttpResponse], object]) -> None:
+        """Call `callback` with the response, at once if it has been provided."""
+        self._callback = callback
+        if self._response is not None:
+            callback(self._response)
+
+    def __await__(self) -> Generator[Any, None, HttpResponse]:
+        future: Future[HttpResponse] = asyncio.get_running_loop().create_future()
+        self.notify(lambda response: None if future.done() else future.set_result(response))
+        return future.__await__()
+
+
+Reply = Awaitable[HttpResponse]
+"""What a handler returns: an `HttpResponse`, a `PendingResponse` or a coroutine."""
+HttpHandler = Callable[[HttpRequest], Reply]
+
+_shielded: set[asyncio.Task[None]] = set()
+"""The event loop holds only weak references to tasks."""
+
+
+def shielded(reply: Reply) -> PendingResponse:
+    """Run a handler's coroutine to its end, even if the client disconnects."""
+    pending = PendingResponse()
+
+    async def run() -> None:
+        pending.resolve(await settle(reply))
+
+    task = asyncio.get_running_loop().create_task(run())
+    _shielded.add(task)
+    task.add_done_callback(_shielded.discard)
+    return pending
 
 
 def text_response(status: int, text: str) -> HttpResponse:
@@ -161,26 +251,57 @@ def text_response(status: int, text: str) -> HttpResponse:
     return HttpResponse(status, headers, text.encode() + b"\n")
 
 
-async def call_handler(handler: HttpHandler | None, request: HttpRequest) -> HttpResponse:
-    """Call `handler`, and turn an `HttpError` into a response. Return 404 without a handler."""
+def call_handler(handler: HttpHandler | None, request: HttpRequest) -> Reply:
+    """Call `handler`, and turn its exceptions into responses. Return 404 without a handler."""
     if handler is None:
         return text_response(404, "404 page not found")
     try:
-        return await handler(request)
-    except HttpError as error:
+        reply = handler(request)
+    except Exception as error:  # noqa: BLE001  (it is logged)
+        return _error_response(error)
+    return reply if isinstance(reply, _TASKLESS) else settle(reply)
+
+
+_TASKLESS = (HttpResponse, PendingResponse)
+
+
+async def settle(reply: Reply) -> HttpResponse:
+    """Wait for a reply, and turn an exception into a response."""
+    try:
+        return await reply
+    except Exception as error:  # noqa: BLE001  (it is logged)
+        return _error_response(error)
+
+
+def _error_response(error: Exception) -> HttpResponse:
+    if isinstance(error, HttpError):
         return text_response(error.status, error.message)
+    if not isinstance(error, CallEnded):
+        log.error("a handler failed", exc_info=error)
+    return text_response(500, "internal error")
+
+
+async def relay(chunks: AsyncIterator[bytes], send: Callable[[bytes], Awaitable[None]]) -> None:
+    """Send the non-empty chunks of a streaming body, and close it however the sending ends."""
+    try:
+        async for chunk in chunks:
+            if chunk:
+                await send(chunk)
+    finally:
+        if isinstance(chunks, AsyncGenerator):
+            await chunks.aclose()
+
+
+def check_header(name: str, value: str) -> None:
+    """Raise ValueError if a name or value has a delimiter, which would allow header injection."""
+    if _DELIMITER.search(name + value) or ":" in name[1:] or not name.isascii():
+        raise ValueError(f"header {name!r} contains invalid characters")
 
 
 def header_fields(headers: Headers) -> tuple[Field, ...]:
-    """Encode headers as lowercase names and Latin-1 values.
-
-    Raises:
-        ValueError: a name or value contains a delimiter, which would allow header injection.
-    """
-    fields: list[Field] = []
+    """Encode headers for HTTP/2, as lowercase names and Latin-1 values. Raises ValueError."""
     for name, value in headers:
-        field = (name.lower().encode("ascii"), value.encode("latin-1", "replace"))
-        if any(byte in b"\r\n\0" for byte in field[0] + field[1]) or b":" in field[0][1:]:
-            raise ValueError(f"header {name!r} contains invalid characters")
-        fields.append(field)
-    return tuple(fields)
+        check_header(name, value)
+    return tuple(
+        (name.lower().encode(), value.encode("latin-1", "replace")) for name, value in headers
+    )

@@ -1,272 +1,158 @@
-"""A strict, incremental HTTP/1.1 request parser (RFC 9112). Ambiguous requests are rejected.
+"""An incremental HTTP/1.1 request parser (RFC 9112).
 
-A `Parser` handles one request at a time, and `feed` returns its events. After `EndOfMessage` the
-parser buffers further bytes, such as a pipelined request, until `next_request` or `tunnel` is
-called. After `tunnel`, `feed` returns all bytes unparsed.
+A `Parser` handles one request at a time. `feed` adds bytes, `read_head` returns the next request's
+head once it is complete, and `read_body` returns the body in pieces until `in_body` is false.
+Pipelined requests stay in the buffer until they are read.
 """
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from enum import Enum
 from typing import Final
 
 from services.lib.transport.errors import HttpError
-from services.lib.transport.http import Headers
+from services.lib.transport.http1_head import CHUNKED, RequestHead, parse_head, parse_request_line
 from services.lib.transport.limits import Limits
 
-_REQUEST_LINE = re.compile(rb"([!#$%&'*+\-.^_`|~0-9A-Za-z]+) ([!-~\x80-\xff]+) HTTP/1\.([01])\Z")
-_FIELD = re.compile(rb"([!#$%&'*+\-.^_`|~0-9A-Za-z]+):[ \t]*([^\0-\x08\x0a-\x1f\x7f]*)\Z")
-_CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,8})[ \t]*(;[^\0-\x08\x0a-\x1f\x7f]*)?\Z")
-_HOST = re.compile(r"[-A-Za-z0-9!$%&'()*+,.:;=\[\]_~]*")
-_ABSOLUTE = re.compile(r"[A-Za-z][-+.0-9A-Za-z]*://[^/?#]*")
-_BROKEN_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
-_LONE_LF = re.compile(rb"(?<!\r)\n")
-_CRLF: Final = b"\r\n"
+_BLANK_LINE: Final = re.compile(rb"\n\r?\n")
+_CHUNK_SIZE: Final = re.compile(rb"([0-9A-Fa-f]*)[ \t]*(;[^\0-\x08\x0a-\x1f\x7f]*)?")
+_MAX_SIZE_DIGITS: Final = 16
 
-
-class _State(Enum):
-    HEADERS = "headers"
-    BODY = "body"
-    CHUNK_SIZE = "chunk size"
-    CHUNK = "chunk"
-    CHUNK_END = "chunk end"
-    TRAILERS = "trailers"
-    DONE = "done"
-    TUNNEL = "tunnel"
-
-
-@dataclass(frozen=True, slots=True)
-class ParsedRequest:
-    """The request line and the header fields of a request. Field names are lowercase."""
-
-    method: str
-    target: str
-    version: str
-    headers: Headers
-    keep_alive: bool
-    expects_continue: bool
-    has_body: bool
-
-
-class EndOfMessage:
-    """The event that marks the end of a request."""
-
-
-END: Final = EndOfMessage()
-Event = ParsedRequest | bytes | EndOfMessage
+# The states of the parser.
+_HEAD: Final = 0
+_BODY: Final = 1
+_CHUNK_START: Final = 2
+_CHUNK: Final = 3
+_CHUNK_END: Final = 4
+_TRAILERS: Final = 5
+_TUNNEL: Final = 6
 
 
 class Parser:
     """The request parser of one connection."""
 
-    __slots__ = ("_buffer", "_limits", "_remaining", "_state", "_trailer_bytes")
-
     def __init__(self, limits: Limits) -> None:
-        self._buffer = b""
+        self._max_head = limits.http_header_section
+        self._max_line = limits.http_line
+        self._max_fields = limits.http_fields
+        self._buffer = bytearray()
+        self._state = _HEAD
+        self._scanned = 0
+        """The length of the buffer when it was last searched for the end of a head."""
         self._remaining = 0
-        self._limits = limits
-        self._state = _State.HEADERS
-        self._trailer_bytes = 0
+        """The number of bytes that the body, the chunk or the trailers may still have."""
 
     @property
     def buffered(self) -> int:
-        """The number of buffered bytes that have not been parsed yet."""
+        """The number of bytes that have not been parsed yet."""
         return len(self._buffer)
 
-    def next_request(self) -> None:
-        """Start parsing the next request. Call this after the response has been sent."""
-        self._state = _State.HEADERS
+    @property
+    def in_body(self) -> bool:
+        """Whether more of the current request's body is to come."""
+        return self._state != _HEAD
+
+    def feed(self, data: bytes) -> None:
+        """Add received bytes."""
+        self._buffer += data
 
     def tunnel(self) -> None:
-        """Stop parsing, because the connection was upgraded to another protocol."""
-        self._state = _State.TUNNEL
+        """Treat all further bytes as an endless body, because the connection was upgraded."""
+        self._state = _TUNNEL
 
-    def feed(self, data: bytes) -> list[Event]:
-        """Add bytes, and return the events that they complete.
+    def read_head(self) -> RequestHead | None:
+        """Return the head of the next request, or None if it is incomplete.
 
         Raises:
             HttpError: the request is invalid, and the connection must be closed.
         """
-        self._buffer += data
-        events: list[Event] = []
-        if self._state is _State.TUNNEL:
-            data, self._buffer = self._buffer, b""
-            return [data] if data else events
-        while self._state is not _State.DONE:
-            before = (self._state, len(self._buffer))
-            self._step(events)
-            if before == (self._state, len(self._buffer)):
-                break
-        return events
-
-    def _step(self, events: list[Event]) -> None:
-        state = self._state
-        if state is _State.HEADERS:
-            self._read_headers(events)
-        elif state is _State.BODY or state is _State.CHUNK:
-            self._read_data(events)
-        elif state is _State.CHUNK_SIZE:
-            self._read_chunk_size()
-        elif state is _State.CHUNK_END:
-            line = self._line(2)
-            if line is not None:
-                _require(not line, 400, "chunk longer than its size")
-                self._state = _State.CHUNK_SIZE
-        else:
-            self._read_trailers(events)
-
-    def _read_headers(self, events: list[Event]) -> None:
-        while self._buffer.startswith(_CRLF):
-            self._buffer = self._buffer[2:]
-        limits = self._limits
-        end = self._buffer.find(b"\r\n\r\n")
-        first = self._buffer.find(_CRLF)
-        _require(max(first, 0) <= limits.http_line, 414, "request line too long")
-        if end < 0:
-            # A client that ends lines with a bare LF never sends CRLF CRLF, and would hang.
-            _require(_LONE_LF.search(self._buffer) is None, 400, "a line ends without CR")
-            _require(
-                len(self._buffer) <= limits.http_header_section, 431, "request headers too large"
-            )
-            _require(first >= 0 or len(self._buffer) <= limits.http_line, 414, "line too long")
-            return
-        _require(end <= limits.http_header_section, 431, "request headers too large")
-        lines = self._buffer[:end].split(_CRLF)
-        self._buffer = self._buffer[end + 4 :]
-        _require(len(lines) <= limits.http_fields + 1, 431, "too many header fields")
-        parsed, length = _parse_headers(lines)
-        events.append(parsed)
-        if not parsed.has_body:
-            self._end(events)
-        elif length is None:
-            self._state = _State.CHUNK_SIZE
-        else:
-            self._remaining = length
-            self._state = _State.BODY
-
-    def _read_data(self, events: list[Event]) -> None:
-        data, self._buffer = self._buffer[: self._remaining], self._buffer[self._remaining :]
-        self._remaining -= len(data)
-        if data:
-            events.append(data)
-        if not self._remaining:
-            if self._state is _State.CHUNK:
-                self._state = _State.CHUNK_END
-            else:
-                self._end(events)
-
-    def _read_chunk_size(self) -> None:
-        line = self._line(self._limits.http_line)
-        if line is None:
-            return
-        match = _CHUNK_SIZE.match(line)
-        if match is None:
-            raise HttpError(400, "malformed chunk size")
-        self._remaining = int(match[1], 16)
-        self._trailer_bytes = 0
-        self._state = _State.CHUNK if self._remaining else _State.TRAILERS
-
-    def _read_trailers(self, events: list[Event]) -> None:
-        line = self._line(self._limits.http_line)
-        if line is None:
-            return
-        self._trailer_bytes += len(line)
-        _require(self._trailer_bytes <= self._limits.http_header_section, 431, "trailers too large")
-        if line:
-            _require(_FIELD.match(line) is not None, 400, "malformed trailer")
-        else:
-            self._end(events)
-
-    def _line(self, limit: int) -> bytes | None:
-        end = self._buffer.find(_CRLF)
-        _require(max(end, 0) <= limit, 400, "line too long")
-        if end < 0:
-            _require(b"\n" not in self._buffer, 400, "a line ends without CR")
-            _require(len(self._buffer) <= limit + 1, 400, "line too long")
+        buffer = self._buffer
+        while buffer and buffer[0] in (10, 13):
+            del buffer[0]
+        found = _BLANK_LINE.search(buffer, max(self._scanned - 2, 0), self._max_head)
+        if found is None:
+            self._check_incomplete_head()
             return None
-        line, self._buffer = self._buffer[:end], self._buffer[end + 2 :]
-        return line
+        end: int = found.end()
+        head = parse_head(buffer[:end].decode("latin-1"), self._max_fields)
+        del buffer[:end]
+        self._scanned = 0
+        self._remaining = head.fields.length
+        if self._remaining:
+            self._state = _CHUNK_START if self._remaining == CHUNKED else _BODY
+        return head
 
-    def _end(self, events: list[Event]) -> None:
-        self._state = _State.DONE
-        events.append(END)
+    def _check_incomplete_head(self) -> None:
+        buffer = self._buffer
+        if len(buffer) >= self._max_head:
+            raise HttpError(431, "")
+        # A client of another protocol may never send a blank line.
+        if buffer.find(b"\n", self._scanned) >= 0 and buffer.find(b"\n", 0, self._scanned) < 0:
+            parse_request_line(buffer[: buffer.find(b"\n")].decode("latin-1"))
+        self._scanned = len(buffer)
+
+    def read_body(self) -> bytes:
+        """Return the bytes of the body that have arrived since the last call.
+
+        Raises:
+            HttpError: the chunked encoding is invalid, and the connection must be closed.
+        """
+        if self._state == _BODY:
+            return self._read_data(_HEAD)
+        if self._state == _TUNNEL:
+            return self._take(len(self._buffer))
+        pieces: list[bytes] = []
+        while self._state != _HEAD and self._buffer:
+            if self._state == _CHUNK:
+                pieces.append(self._read_data(_CHUNK_END))
+            elif not self._read_framing():
+                break
+        return b"".join(pieces)
+
+    def _take(self, size: int) -> bytes:
+        data = bytes(self._buffer[:size])
+        del self._buffer[:size]
+        return data
+
+    def _read_data(self, next_state: int) -> bytes:
+        data = self._take(min(self._remaining, len(self._buffer)))
+        self._remaining -= len(data)
+        if not self._remaining:
+            self._state = next_state
+        return data
+
+    def _read_framing(self) -> bool:
+        """Read one line of the chunked encoding. Return False if the line is incomplete."""
+        if self._state == _CHUNK_END and not b"\r\n".startswith(bytes(self._buffer[:2])):
+            raise HttpError(400, "malformed chunked encoding")
+        end = self._buffer.find(b"\n", 0, self._max_line)
+        if end < 0:
+            if len(self._buffer) >= self._max_line:
+                raise HttpError(400, "header line too long")
+            return False
+        line = self._take(end + 1)
+        # Proxies disagree on a bare LF in the framing, which would allow request smuggling.
+        if not line.endswith(b"\r\n"):
+            raise HttpError(400, "malformed chunked encoding")
+        if self._state == _CHUNK_END:
+            self._state = _CHUNK_START
+        elif self._state == _CHUNK_START:
+            size = _chunk_size(line[:-2])
+            self._state = _CHUNK if size else _TRAILERS
+            self._remaining = size or self._max_line
+        elif line == b"\r\n":
+            self._state = _HEAD
+        else:
+            self._remaining -= len(line)
+            if self._remaining < 0 or b":" not in line:
+                raise HttpError(400, "malformed trailer")
+        return True
 
 
-def _require(condition: bool, status: int, message: str) -> None:
-    if not condition:
-        raise HttpError(status, message)
-
-
-def _parse_headers(lines: list[bytes]) -> tuple[ParsedRequest, int | None]:
-    """Parse the request line and header fields. Also return the body length (None if chunked)."""
-    match = _REQUEST_LINE.match(lines[0])
-    if match is None:
-        raise HttpError(400 if b" HTTP/" in lines[0] else 0, "malformed request line")
-    method, minor = match[1].decode(), match[3]
-    target = _parse_target(method, match[2].decode("latin-1"))
-    fields = tuple(_parse_field(line) for line in lines[1:])
-    hosts = _values(fields, "host")
-    _require(bool(hosts) or minor == b"0", 400, "missing required Host header")
-    _require(len(hosts) < 2, 400, "more than one Host header")
-    _require(all(_HOST.fullmatch(host) for host in hosts), 400, "malformed Host header")
-    length = _body_length(fields, minor)
-    expected = [value.lower() for value in _values(fields, "expect")]
-    _require(expected in ([], ["100-continue"]), 417, "unknown expectation")
-    connection = {
-        token.strip().lower()
-        for value in _values(fields, "connection")
-        for token in value.split(",")
-    }
-    parsed = ParsedRequest(
-        method=method,
-        target=target,
-        version=f"1.{minor.decode()}",
-        headers=fields,
-        keep_alive="close" not in connection and (minor == b"1" or "keep-alive" in connection),
-        expects_continue=bool(expected) and minor == b"1",
-        has_body=length != 0,
-    )
-    return parsed, length
-
-
-def _parse_target(method: str, target: str) -> str:
-    """Return the target in origin-form (RFC 9112, 3.2), except for CONNECT and `OPTIONS *`."""
-    if (method, target) == ("OPTIONS", "*") or method == "CONNECT":
-        return target
-    target = _ABSOLUTE.sub("", target, count=1)
-    if target[:1] in ("", "?"):
-        target = "/" + target
-    _require(target.startswith("/"), 400, "malformed request target")
-    broken = _BROKEN_ESCAPE.search(target.partition("?")[0])
-    _require(broken is None, 400, "malformed request target")
-    return target
-
-
-def _parse_field(line: bytes) -> tuple[str, str]:
-    match = _FIELD.match(line)
-    if match is None:
-        raise HttpError(400, "malformed header field")
-    return match[1].decode().lower(), match[2].rstrip(b" \t").decode("latin-1")
-
-
-def _values(fields: Headers, name: str) -> list[str]:
-    return [value for key, value in fields if key == name]
-
-
-def _body_length(fields: Headers, minor: bytes) -> int | None:
-    """Return the length of the body, or None if it is chunked (RFC 9112, 6.3)."""
-    coding = _values(fields, "transfer-encoding")
-    lengths = _values(fields, "content-length")
-    if coding:
-        _require(
-            not lengths and minor == b"1", 400, "Transfer-Encoding with Content-Length or HTTP/1.0"
-        )
-        _require([c.lower() for c in coding] == ["chunked"], 501, "unknown Transfer-Encoding")
-        return None
-    if not lengths:
-        return 0
-    valid = len(set(lengths)) == 1 and re.fullmatch(r"[0-9]{1,18}", lengths[0]) is not None
-    _require(valid, 400, "invalid Content-Length")
-    return int(lengths[0])
+def _chunk_size(line: bytes) -> int:
+    match = _CHUNK_SIZE.fullmatch(line)
+    if match is None or not match[1]:
+        raise HttpError(400, "invalid byte in chunk length")
+    if len(match[1]) > _MAX_SIZE_DIGITS:
+        raise HttpError(400, "http chunk length too large")
+    return int(match[1], 16)

@@ -1,18 +1,16 @@
 """The server side of an HTTP/1.1 connection, with keep-alive, pipelining and chunked responses.
 
-Requests are handled one at a time. The session offers the socket layer the same interface as the
-HTTP/2 `Connection`, including `receive`, `data_to_send`, `finished`, `abort`, `drain` and
+Requests are handled one at a time. Only a handler that is a coroutine, or a response that is a
+stream, costs a task. The session offers the socket layer the same interface as the HTTP/2
+`Connection`, including `receive`, `data_to_send`, `finished`, `abort`, `drain` and
 `set_socket_ready`.
 """
 
 from __future__ import annotations
 
-import time
 from asyncio import Future, Task
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing
-from email.utils import formatdate
-from http import HTTPStatus
+from typing import Any, Final
 
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, HttpError
@@ -20,85 +18,122 @@ from services.lib.transport.http import (
     Body,
     HttpRequest,
     HttpResponse,
-    Tunnel,
+    PendingResponse,
+    Reply,
     call_handler,
-    header_fields,
-    text_response,
+    relay,
 )
-from services.lib.transport.http1 import END, ParsedRequest, Parser
+from services.lib.transport.http1 import Parser
+from services.lib.transport.http1_head import NOT_HTTP, RequestHead
+from services.lib.transport.http1_response import (
+    CHUNKED_CODING,
+    CLOSE,
+    CONTINUE,
+    KEEP_ALIVE,
+    rejection,
+    response_head,
+)
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
 
-_MAX_READ_AHEAD = 256 << 10
+_MAX_READ_AHEAD: Final = 256 << 10
 """Reading pauses when more than this many bytes of a body or of pipelined requests are unread."""
-_CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
-_NO_BODY = (204, 304)
+_MAX_WRITE_AHEAD: Final = 256 << 10
+"""Requests and streams wait when more than this many bytes have not been passed to the socket."""
+_SMALL_BODY: Final = 64 << 10
+"""A body of up to this length is received before the handler starts."""
+_REQUESTS_PER_TURN: Final = 64
+"""The number of pipelined requests after which other connections get their turn."""
 
 
 class Http1Session:
     """An HTTP/1.1 connection with one client."""
 
     def __init__(self, router: Router, peer: Peer, wake: Callable[[], None], now: float) -> None:
-        self.dispatcher = dispatcher = router.dispatcher
-        self._handler = router.http
+        self.dispatcher = router.dispatcher
         self.peer = peer
-        self.now = now
         self.draining = False
         self.closed = False
+        self._handler = router.http
         self._wake = wake
-        self._parser = Parser(dispatcher.limits)
-        self._out: list[bytes] = []
-        self._parsed: ParsedRequest | None = None
-        self._body: Body | None = None
-        self._task: Task[None] | None = None
-        self._socket_ready = True
-        self._writer: Future[None] | None = None
-        self._idle_since = now
+        self._parser = Parser(self.dispatcher.limits)
+        self._no_body = self._new_body()
+        self._no_body.feed(b"", True)
+        self._served = False
+        self._input_ended = False
+        self._active_at = now
         """The time from which the idle timeout is measured."""
-        self._headers_sent = False
-        """Whether the response headers have been sent."""
+        self._incomplete_bytes = 0
+
+        # The current request. `_request` is set once its handler has started.
+        self._head: RequestHead | None = None
+        self._request: HttpRequest | None = None
+        self._body = self._no_body
+        self._task: Task[None] | None = None
+        self._owes_continue = False
+        self._streaming = False
+        self._advancing = False
+
+        self._out: list[bytes] = []
+        self._queued = 0
+        self._socket_ready = True
+        self._blocked = False
+        """Whether a request or a stream waits for the output to be written."""
+        self._writer: Future[None] | None = None
 
     # --- interface to the socket layer
 
     def receive(self, data: bytes, now: float) -> None:
         """Process bytes from the peer."""
-        self.now = now
         if self.closed:
             return
-        try:
-            events = self._parser.feed(data)
-        except HttpError as error:
-            self._reject(error)
-            return
-        for event in events:
-            if isinstance(event, ParsedRequest):
-                self._start(event)
-            elif self._body is not None:
-                if event is END:
-                    self._body.feed(b"", True)
-                elif isinstance(event, bytes):
-                    self._body.feed(event, False)
+        if self._head is not None:
+            self._active_at = now
+        self._incomplete_bytes += len(data)
+        self._parser.feed(data)
+        self._advance()
+        if not self.reading():
+            self._wake()
+
+    def end_input(self) -> None:
+        """Answer the requests that have arrived, since the peer has shut down its sending side.
+
+        This cannot be told from a disconnect, so a handler's task is cancelled after a moment.
+        """
+        self._input_ended = True
+        self._advance()
 
     def data_to_send(self) -> bytes:
         """Return and clear the pending output."""
         data = b"".join(self._out)
-        self._out.clear()
+        self._out = []
+        self._queued = 0
+        self._schedule_resume()
         return data
 
     def finished(self) -> bool:
         """Return whether the socket can be closed once the pending output is written."""
-        return self.closed or (self.draining and self._task is None)
+        return self.closed or (self.draining and self._request is None)
+
+    def expects_input(self) -> bool:
+        """Return whether the peer may still be sending a request."""
+        return not self._input_ended and (self._parser.in_body or self._parser.buffered > 0)
+
+    def incomplete_bytes(self) -> int:
+        """Return how much has arrived of a request that is incomplete and not yet answered."""
+        incomplete = self._head is None or self._parser.in_body
+        return self._incomplete_bytes if incomplete and not self._streaming else 0
 
     def reading(self) -> bool:
         """Return whether the socket should be read, which is the case unless input piles up."""
-        ahead = self._parser.buffered + (self._body.size if self._body else 0)
-        return ahead <= _MAX_READ_AHEAD
+        if self.closed or (self._head is None and not self._blocked):
+            return True
+        return self._parser.buffered + self._body.size <= _MAX_READ_AHEAD
 
     def abort(self) -> None:
         """Mark the session as closed and cancel the running handler."""
-        self.closed = True
-        if self._body is not None:
-            self._body.abort()
+        self._close()
+        self._body.abort()
         if self._task is not None:
             self._task.cancel()
 
@@ -113,113 +148,181 @@ class Http1Session:
     def set_socket_ready(self, ready: bool) -> None:
         """Record whether the socket's write buffer can take more data."""
         self._socket_ready = ready
-        writer, self._writer = self._writer, None
-        if writer is not None and ready and not writer.done():
-            writer.set_result(None)
-        elif writer is not None:
-            self._writer = writer
+        self._schedule_resume()
 
     def timed_out(self, now: float) -> bool:
-        """Return whether the idle timeout has passed without the headers of a new request."""
-        return self._parsed is None and now - self._idle_since > self.dispatcher.limits.http_idle
+        """Return whether the idle timeout has passed while the session waited for a request."""
+        waiting = self._request is None or (self._parser.in_body and not self._streaming)
+        return (waiting or self.closed) and now - self._active_at > self.dispatcher.limits.http_idle
 
     # --- requests
 
-    def _start(self, parsed: ParsedRequest) -> None:
-        dispatcher = self.dispatcher
-        self._parsed = parsed
-        self._headers_sent = False
-        self._body = self._new_body()
-        if parsed.expects_continue and parsed.has_body:
-            self._emit(_CONTINUE)
-        request = HttpRequest(
-            method=parsed.method,
-            target=parsed.target,
-            headers=parsed.headers,
-            body=self._body,
-            peer=self.peer,
-            version=parsed.version,
-        )
-        self._task = dispatcher.spawn(self._run(parsed, request), self._on_task_done)
+    def _advance(self) -> None:
+        """Process the buffered input, as far as possible without waiting."""
+        self._advancing = True
+        try:
+            turn = _REQUESTS_PER_TURN
+            while not self.closed and self._step(turn > 0):
+                turn -= 1
+        except HttpError as error:
+            self._reject(error)
+        self._advancing = False
+        if self._input_ended and self._task is not None:
+            self.dispatcher.call_shortly(self.abort)
+
+    def _step(self, may_start: bool) -> bool:
+        """Continue with the current request or start the next. Return whether it has finished."""
+        parser, head = self._parser, self._head
+        if head is None:
+            if parser.buffered and not (may_start and self._writable()):
+                self._blocked = True
+                if self._socket_ready:
+                    self._wake()
+                return False
+            head = self._head = parser.read_head() if parser.buffered else None
+            if head is None:
+                if self._input_ended:
+                    self._reject(HttpError(400, "") if parser.buffered else None)
+                return False
+            self._body = self._new_body() if parser.in_body else self._no_body
+            self._owes_continue = head.fields.expects_continue
+        if parser.in_body:
+            self._read_body()
+        if self._request is None:
+            small = 0 < head.fields.length <= _SMALL_BODY and not self._owes_continue
+            if small and parser.in_body and not self._input_ended:
+                return False
+            self._start(head)
+        return self._head is None
+
+    def _read_body(self) -> None:
+        if self._body.failed:
+            return
+        try:
+            data = self._parser.read_body()
+            self._body.feed(data, not self._parser.in_body)
+            if self._input_ended and self._parser.in_body:
+                raise HttpError(400, "unexpected EOF")
+        except HttpError as error:
+            if self._streaming:
+                self.abort()
+            else:
+                self._body.fail(error)
+
+    def _new_body(self) -> Body:
+        return Body(self.dispatcher.limits.body, self._await_body, self._consumed)
+
+    def _await_body(self) -> Any:
+        if self._owes_continue and not self._streaming:
+            self._owes_continue = False
+            self._emit(CONTINUE)
+        return self.dispatcher.loop.create_future()
 
     def _consumed(self, size: int) -> None:
         self._wake()
 
-    async def _run(self, parsed: ParsedRequest, request: HttpRequest) -> None:
-        response = await call_handler(self._handler, request)
-        keep_alive = parsed.keep_alive and not self.draining
-        if response.tunnel is not None:
-            await self._open_tunnel(parsed, response, response.tunnel)
-        elif isinstance(response.body, bytes):
-            self._send_complete(parsed, response, keep_alive and request.body.ended)
+    def _start(self, head: RequestHead) -> None:
+        self._served = True
+        request = self._request = HttpRequest(
+            head.method, head.target, head.fields.headers, self._body, self.peer, head.version
+        )
+        reply = call_handler(self._handler, request)
+        if isinstance(reply, HttpResponse):
+            self._respond(reply)
+        elif isinstance(reply, PendingResponse):
+            reply.notify(self._respond)
         else:
-            await self._send_stream(parsed, response, response.body, keep_alive)
+            self._task = self.dispatcher.spawn(self._await_reply(reply), self._on_task_done)
 
-    def _send_complete(
-        self, parsed: ParsedRequest, response: HttpResponse, keep_alive: bool
-    ) -> None:
-        assert isinstance(response.body, bytes)
-        if not keep_alive:
-            self.closed = True
-        length = f"{len(response.body)}" if response.status not in _NO_BODY else ""
-        out = self._serialize_headers(parsed, response, keep_alive, ("content-length", length))
-        omit_body = parsed.method == "HEAD" or response.status in _NO_BODY
-        self._emit(out if omit_body else out + response.body)
-
-    async def _send_stream(
-        self,
-        parsed: ParsedRequest,
-        response: HttpResponse,
-        body: AsyncIterator[bytes],
-        keep_alive: bool,
-    ) -> None:
-        chunked = parsed.version == "1.1"
-        keep_alive = keep_alive and chunked
-        coding = ("transfer-encoding", "chunked" if chunked else "")
-        self._emit(self._serialize_headers(parsed, response, keep_alive, coding))
-        self._headers_sent = True
-        async for chunk in body:
-            if chunk and parsed.method != "HEAD":
-                await self._send(b"%x\r\n%b\r\n" % (len(chunk), chunk) if chunked else chunk)
-        if chunked and parsed.method != "HEAD":
-            self._emit(b"0\r\n\r\n")
-        if not (keep_alive and self._body is not None and self._body.ended):
-            self.closed = True
-
-    async def _open_tunnel(
-        self, parsed: ParsedRequest, response: HttpResponse, tunnel: Tunnel
-    ) -> None:
-        incoming = self._new_body()
-        self._body, self._headers_sent = incoming, True
-        self._emit(self._serialize_headers(parsed, response, True, ("", "")))
-        self._parser.tunnel()
-        self.receive(b"", self.now)  # process bytes that were buffered behind the request
-        async with aclosing(tunnel(incoming)) as chunks:
-            async for chunk in chunks:
-                await self._send(chunk)
-        self.closed = True
-
-    def _new_body(self) -> Body:
-        dispatcher = self.dispatcher
-        return Body(dispatcher.limits.body, dispatcher.loop.create_future, self._consumed)
+    async def _await_reply(self, reply: Reply) -> None:
+        response = await reply
+        self._task = None
+        self._respond(response)
 
     def _on_task_done(self, task: Task[None]) -> None:
-        self._task = None
-        parsed, self._parsed = self._parsed, None
-        if self.closed and not self._out:
-            self._wake()
-            return
-        if handler_error(task) is not None:
-            if parsed is not None and not self._headers_sent:
-                response = text_response(500, "internal error")
-                self._send_complete(parsed, response, keep_alive=False)
-            self.closed = True
+        """Close the connection if the task ended before its response did."""
+        if handler_error(task) is not None or task is self._task:
+            self._close()
+
+    def _finish(self, keep_alive: bool) -> None:
+        self._head = self._request = self._task = None
+        self._body = self._no_body
+        self._streaming = False
+        self._incomplete_bytes = self._parser.buffered
+        self._active_at = self.dispatcher.loop.time()
+        if not keep_alive or self._parser.in_body:
+            self._close()
+        elif not self._advancing and (self._parser.buffered or self._input_ended):
+            self._blocked = True
         self._wake()
-        if not self.closed:
-            self._body = None
-            self._idle_since = self.now
-            self._parser.next_request()
-            self.receive(b"", self.now)
+
+    def _reject(self, error: HttpError | None) -> None:
+        """Close the connection, after a response to `error` if the client speaks HTTP."""
+        if error is not None and (error.status != NOT_HTTP or self._served):
+            self._emit(rejection(HttpError(400, "") if error.status == NOT_HTTP else error))
+        self._close()
+
+    def _close(self) -> None:
+        self.closed = True
+        self._wake()
+
+    # --- responses
+
+    def _respond(self, response: HttpResponse) -> None:
+        head, request = self._head, self._request
+        if self.closed or head is None or request is None:
+            return
+        status, body = response.status, response.body
+        headers = request.response_headers + response.headers
+        keep_alive = head.fields.keep_alive and not self.draining
+        if response.tunnel is not None:
+            self._emit(response_head(head.version, status, headers, ""))
+            self._body = self._new_body()
+            self._parser.tunnel()
+            self._stream(response.tunnel(self._body), False, False)
+            self._read_body()
+        elif isinstance(body, bytes):
+            keep_alive = keep_alive and not self._parser.in_body
+            has_body = status != 204 and status != 304
+            length = f"Content-Length: {len(body)}\r\n" if has_body else ""
+            framing = length + _connection_line(head.version, keep_alive)
+            self._emit(response_head(head.version, status, headers, framing))
+            if has_body and head.method != "HEAD":
+                self._emit(body)
+            self._finish(keep_alive)
+        else:
+            chunked = head.version == "1.1"
+            framing = _connection_line("1.1", keep_alive) + CHUNKED_CODING if chunked else ""
+            self._emit(response_head(head.version, status, headers, framing))
+            self._stream(body, chunked, keep_alive and chunked)
+
+    def _stream(self, chunks: AsyncIterator[bytes], chunked: bool, keep_alive: bool) -> None:
+        self._streaming = True
+        work = self._send_stream(chunks, chunked, keep_alive)
+        self._task = self.dispatcher.spawn(work, self._on_task_done)
+        if self._input_ended:
+            self.dispatcher.call_shortly(self.abort)
+
+    async def _send_stream(
+        self, chunks: AsyncIterator[bytes], chunked: bool, keep_alive: bool
+    ) -> None:
+        await relay(chunks, self._send_chunk if chunked else self._send)
+        if chunked:
+            await self._send(b"0\r\n\r\n")
+        self._finish(keep_alive)
+
+    async def _send_chunk(self, data: bytes) -> None:
+        await self._send(b"%x\r\n%b\r\n" % (len(data), data))
+
+    async def _send(self, data: bytes) -> None:
+        if self.closed:
+            raise CallEnded("the client disconnected")
+        if self._head is not None and self._head.method != "HEAD":
+            self._emit(data)
+        while not self._writable():
+            writer = self._writer = self.dispatcher.loop.create_future()
+            self._blocked = True
+            await writer
 
     # --- output
 
@@ -227,48 +330,27 @@ class Http1Session:
         if not self._out:
             self._wake()
         self._out.append(data)
+        self._queued += len(data)
 
-    async def _send(self, data: bytes) -> None:
-        if self.closed:
-            raise CallEnded("the client disconnected")
-        self._emit(data)
-        while not self._socket_ready:
-            writer = self.dispatcher.loop.create_future()
-            self._writer = writer
-            await writer
+    def _writable(self) -> bool:
+        return self._socket_ready and self._queued <= _MAX_WRITE_AHEAD
 
-    def _reject(self, error: HttpError) -> None:
-        """Respond to a parse error and close the connection. Abort if a handler is running."""
-        if self._task is not None:
-            self.abort()
-            return
-        self.closed = True
-        if not error.status:
+    def _schedule_resume(self) -> None:
+        if self._blocked and self._socket_ready:
+            self.dispatcher.loop.call_soon(self._resume)
+
+    def _resume(self) -> None:
+        self._blocked = False
+        writer, self._writer = self._writer, None
+        if writer is not None and not writer.done():
+            writer.set_result(None)
+        self._advance()
+        if not self._blocked:
             self._wake()
-            return
-        parsed = ParsedRequest("GET", "/", "1.1", (), False, False, False)
-        text = f"{error.status} {_reason(error.status)}: {error.message}"
-        self._send_complete(parsed, text_response(error.status, text), keep_alive=False)
-
-    @staticmethod
-    def _serialize_headers(
-        parsed: ParsedRequest, response: HttpResponse, keep_alive: bool, framing: tuple[str, str]
-    ) -> bytes:
-        fields = header_fields((*response.headers, *([framing] if framing[1] else [])))
-        lines = [
-            f"HTTP/1.1 {response.status} {_reason(response.status)}".encode(),
-            *(b"%b: %b" % field for field in fields),
-            f"date: {formatdate(time.time(), usegmt=True)}".encode(),
-        ]
-        if not keep_alive:
-            lines.append(b"connection: close")
-        elif parsed.version == "1.0":
-            lines.append(b"connection: keep-alive")
-        return b"\r\n".join((*lines, b"", b""))
 
 
-def _reason(status: int) -> str:
-    try:
-        return HTTPStatus(status).phrase
-    except ValueError:
-        return "Unknown"
+def _connection_line(version: str, keep_alive: bool) -> str:
+    """Return the `Connection` header line, unless it would state the version's default."""
+    if version == "1.0":
+        return KEEP_ALIVE if keep_alive else ""
+    return "" if keep_alive else CLOSE

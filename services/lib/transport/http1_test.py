@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from services.lib.transport.dispatch import Dispatcher
 from services.lib.transport.errors import HttpError
 from services.lib.transport.http import Body, HttpRequest, HttpResponse, header_fields
-from services.lib.transport.http1 import END, ParsedRequest, Parser
+from services.lib.transport.http1 import Parser
+from services.lib.transport.http1_head import RequestHead
 from services.lib.transport.http1_session import Http1Session
 from services.lib.transport.limits import Limits
 from services.lib.transport.methods import MethodTable
@@ -22,24 +23,25 @@ from services.lib.transport.router import Router
 GET = b"GET /health HTTP/1.1\r\nHost: a\r\n\r\n"
 
 
-def parse(data: bytes) -> tuple[ParsedRequest, bytes, bool]:
-    events = Parser(Limits()).feed(data)
-    parsed = events[0]
-    assert isinstance(parsed, ParsedRequest)
-    return parsed, b"".join(e for e in events if isinstance(e, bytes)), END in events
+def parse(data: bytes) -> tuple[RequestHead | None, bytes, bool]:
+    parser = Parser(Limits())
+    parser.feed(data)
+    head = parser.read_head()
+    return head, parser.read_body(), not parser.in_body
 
 
 @given(st.lists(st.binary(min_size=1, max_size=50), max_size=5), st.lists(st.integers(1, 30)))
 def test_chunked_body_may_be_split_anywhere(chunks: list[bytes], cuts: list[int]) -> None:
     data = b"POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
     data += b"".join(b"%x;e=1\r\n%b\r\n" % (len(c), c) for c in chunks) + b"0\r\nT: v\r\n\r\n"
-    parser, events = Parser(Limits()), []
-    for cut in cuts:
-        events += parser.feed(data[:cut])
+    parser, head, body = Parser(Limits()), None, b""
+    for cut in (*cuts, len(data)):
+        parser.feed(data[:cut])
         data = data[cut:]
-    events += parser.feed(data)
-    assert b"".join(e for e in events if isinstance(e, bytes)) == b"".join(chunks)
-    assert events[-1] is END
+        head = head or parser.read_head()
+        body += parser.read_body()
+    assert body == b"".join(chunks)
+    assert head and not parser.in_body and not parser.buffered
 
 
 def test_request_line_and_headers_are_parsed() -> None:
@@ -48,8 +50,9 @@ def test_request_line_and_headers_are_parsed() -> None:
         b"Content-Length: 3\r\nConnection: Close\r\nExpect: 100-continue\r\n\r\nabcdef"
     )
     assert (parsed.method, parsed.target, parsed.version) == ("PUT", "/v2/keys/x?a=b", "1.1")
-    assert parsed.headers[:2] == (("host", "a"), ("x-y", "ü"))
-    assert (parsed.keep_alive, parsed.expects_continue, body, ended) == (False, True, b"abc", True)
+    assert parsed.fields.headers[:2] == (("host", "a"), ("x-y", "ü"))
+    assert (parsed.fields.keep_alive, parsed.fields.expects_continue) == (False, True)
+    assert (body, ended) == (b"abc", True)
 
 
 @pytest.mark.parametrize(
@@ -59,10 +62,15 @@ def test_request_line_and_headers_are_parsed() -> None:
         (b"GET / HTTP/1.0\r\n\r\n", False),
         (b"GET / HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n", True),
         (b"GET / HTTP/1.1\r\nHost: a\r\nConnection: x, close\r\n\r\n", False),
+        (b"GET / HTTP/1.1\nHost: a\nConnection: x,\n close\n\n", False),
+        (
+            b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
+            False,
+        ),
     ],
 )
 def test_keep_alive(data: bytes, keep: bool) -> None:
-    assert parse(data)[0].keep_alive is keep
+    assert parse(data)[0].fields.keep_alive is keep
 
 
 POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
@@ -73,14 +81,12 @@ POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
     [
         pytest.param(b"GET /\r\n\r\n", 0, id="no version"),
         pytest.param(b"INVALID CONNECTION PREFACE\r\n\r\n", 0, id="another protocol"),
-        pytest.param(b"GET / HTTP/2.0\r\n\r\n", 400, id="other version"),
+        pytest.param(b"GET / HTTP/2.0\r\n\r\n", 505, id="other version"),
         pytest.param(b"GET  / HTTP/1.1\r\n\r\n", 400, id="two spaces"),
         pytest.param(b"GET / HTTP/1.1\r\n\r\n", 400, id="no host"),
         pytest.param(b"GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 400, id="two hosts"),
         pytest.param(b"GET / HTTP/1.1\r\nHost : a\r\n\r\n", 400, id="space before colon"),
-        pytest.param(b"GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n", 400, id="folded line"),
-        pytest.param(b"GET / HTTP/1.1\r\nHost: a\nX: b\r\n\r\n", 400, id="bare line feed"),
-        pytest.param(b"GET / HTTP/1.1\nHost: a\n\n", 400, id="bare line feeds only"),
+        pytest.param(b"SSH-2.0-OpenSSH\r\n", 0, id="no blank line"),
         pytest.param(b"GET / HTTP/1.1\r\nHost: a b\r\n\r\n", 400, id="malformed host"),
         pytest.param(b"GET a HTTP/1.1\r\nHost: a\r\n\r\n", 400, id="relative target"),
         pytest.param(b"GET /%x HTTP/1.1\r\nHost: a\r\n\r\n", 400, id="broken escape"),
@@ -89,11 +95,6 @@ POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
             POST + b"Transfer-Encoding: chunked\r\n\r\n1\na\n0\n", 400, id="chunks with line feeds"
         ),
         pytest.param(b"GET / HTTP/1.1\r\nHost: a\0\r\n\r\n", 400, id="nul"),
-        pytest.param(
-            POST + b"Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
-            400,
-            id="smuggling CL.TE",
-        ),
         pytest.param(
             POST + b"Content-Length: 1\r\nContent-Length: 2\r\n\r\n", 400, id="two lengths"
         ),
@@ -108,13 +109,15 @@ POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
             POST + b"Transfer-Encoding: chunked\r\n\r\n-1\r\n", 400, id="chunk size signed"
         ),
         pytest.param(
-            POST + b"Transfer-Encoding: chunked\r\n\r\n1ffffffff\r\n", 400, id="chunk size huge"
+            POST + b"Transfer-Encoding: chunked\r\n\r\n1ffffffffffffffff\r\n",
+            400,
+            id="chunk size huge",
         ),
         pytest.param(
             POST + b"Transfer-Encoding: chunked\r\n\r\n1\r\nab\r\n", 400, id="chunk too long"
         ),
-        pytest.param(b"GET /" + b"a" * 20_000, 414, id="request line too long"),
-        pytest.param(b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 20_000, 431, id="headers too large"),
+        pytest.param(b"GET /" + b"a" * 1_100_000, 431, id="request line too long"),
+        pytest.param(b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 200_000, 431, id="headers too large"),
         pytest.param(
             b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 300 + b"\r\n", 431, id="too many fields"
         ),
@@ -122,14 +125,14 @@ POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
 )
 def test_refused(data: bytes, status: int) -> None:
     with pytest.raises(HttpError) as caught:
-        Parser(Limits()).feed(data)
+        parse(data)
     assert caught.value.status == status
 
 
 @given(st.binary(max_size=80))
 def test_any_bytes_parse_or_are_refused(data: bytes) -> None:
     with suppress(HttpError):
-        Parser(Limits()).feed(b"POST / HTTP/1.1\r\nHost: a\r\n" + data)
+        parse(b"POST / HTTP/1.1\r\nHost: a\r\n" + data)
 
 
 def test_header_injection_is_rejected() -> None:
@@ -178,9 +181,11 @@ class FakeClient:
     async def send(self, *pieces: bytes) -> bytes:
         for piece in pieces:
             self.session.receive(piece, 0.0)
+        output = b""
         for _ in range(20):
             await asyncio.sleep(0)
-        return self.session.data_to_send()
+            output += self.session.data_to_send()
+        return output
 
 
 def run(coro: Coroutine[Any, Any, bytes]) -> bytes:
@@ -190,7 +195,7 @@ def run(coro: Coroutine[Any, Any, bytes]) -> bytes:
 def split(response: bytes) -> tuple[str, set[str], bytes]:
     header_section, _, body = response.partition(b"\r\n\r\n")
     first, *fields = header_section.decode().split("\r\n")
-    return first, {f for f in fields if not f.startswith("date:")}, body
+    return first, {f.lower() for f in fields if not f.startswith("Date:")}, body
 
 
 @pytest.mark.parametrize(
@@ -222,8 +227,8 @@ def split(response: bytes) -> tuple[str, set[str], bytes]:
         ),
         pytest.param(
             b"GET /stream HTTP/1.0\r\n\r\n",
-            "HTTP/1.1 200 OK",
-            {"connection: close"},
+            "HTTP/1.0 200 OK",
+            set(),
             b"012",
             id="stream to HTTP/1.0",
         ),
@@ -241,7 +246,6 @@ def split(response: bytes) -> tuple[str, set[str], bytes]:
                 "content-type: text/plain; charset=utf-8",
                 "x-content-type-options: nosniff",
                 "content-length: 15",
-                "connection: close",
             },
             b"internal error\n",
             id="handler raises",
@@ -280,7 +284,7 @@ def test_expect_continue() -> None:
 def test_body_above_the_limit() -> None:
     async def scenario() -> bytes:
         client = FakeClient(Limits(message=10_000))
-        response = await client.send(POST + b"Content-Length: 30000\r\n\r\n", b"x" * 25_000)
+        response = await client.send(POST + b"Content-Length: 300000\r\n\r\n", b"x" * 25_000)
         assert client.session.finished()
         return response
 
@@ -371,7 +375,7 @@ def test_drain_closes_after_the_request() -> None:
         assert client.session.finished()
         return response
 
-    assert b"connection: close" in run(scenario())
+    assert b"Connection: close" in run(scenario())
 
 
 def test_idle_connections_time_out() -> None:

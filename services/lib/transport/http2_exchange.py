@@ -7,7 +7,14 @@ from asyncio import Future, Task
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, ErrorCode
 from services.lib.transport.hpack_table import Field
-from services.lib.transport.http import Body, HttpRequest, HttpResponse, call_handler, header_fields
+from services.lib.transport.http import (
+    Body,
+    HttpRequest,
+    HttpResponse,
+    call_handler,
+    header_fields,
+    relay,
+)
 from services.lib.transport.request_headers import RouteTarget
 from services.lib.transport.stream_context import StreamContext
 from services.lib.transport.streams import Stream
@@ -91,15 +98,13 @@ class HttpExchange(Stream):
             await self._wait_for_request_end()
         headers: tuple[Field, ...] = (
             (b":status", b"%d" % response.status),
-            *header_fields(response.headers),
+            *header_fields(request.response_headers + response.headers),
         )
         if isinstance(response.body, bytes):
             self._send_complete(request, response, headers)
             return
         self._send_headers(headers)
-        async for chunk in response.body:
-            if chunk:
-                await self._send(chunk)
+        await relay(response.body, self._send)
         self._task = None
         self._end(b"")
 
@@ -150,7 +155,8 @@ class HttpExchange(Stream):
 
     def _on_task_done(self, task: Task[None]) -> None:
         self._task = None
-        if handler_error(task) is None or not self.active:
+        handler_error(task)  # logs an unexpected exception
+        if not self.active:
             return
         self.active = False
         if self._headers_sent:

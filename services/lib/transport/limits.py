@@ -89,14 +89,20 @@ class Limits:
     # --- connection setup and HTTP/1.1
     handshake_timeout: float = 20.0
     """Time allowed for the TLS handshake and the first bytes of a request."""
-    http_header_section: int = 64 << 10
-    """Maximum size of the request line and the header fields together."""
-    http_line: int = 16 << 10
-    """Maximum length of a request line, a trailer field or a chunk-size line."""
+    http_header_section: int = MIB + 4096
+    """Maximum size of the request line and the header fields together. This is Go's limit."""
+    http_line: int = 4096
+    """Maximum length of a chunk-size line, and of the trailer fields together."""
     http_fields: int = 256
     """Maximum number of header fields in a request."""
     http_idle: float = 300.0
-    """Idle timeout between HTTP/1.1 requests. It includes the time to receive the headers."""
+    """Idle timeout between HTTP/1.1 requests. It includes the time to receive the headers, and
+    also limits a pause in a request's body."""
+    http_slow_requests: int = 64 * MIB
+    """Bytes of incomplete HTTP/1.1 requests that the whole server holds for more than a second.
+    Above this, the connections with the largest requests are closed."""
+    linger: float = 2.0
+    """Time for which input is discarded after a final response, so that the client can read it."""
     connections: int = 0
     """Maximum connections to the whole server. With 0, only the file descriptor limit applies."""
 

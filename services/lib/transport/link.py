@@ -12,6 +12,7 @@ from services.lib.transport.http1_session import Http1Session
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
 from services.lib.transport.sniff import WireProtocol, sniff
+from services.lib.transport.sockets import configure_accepted
 from services.lib.transport.tls import TlsError, TlsLayer, TlsSource
 
 log = logging.getLogger("strake.etcd.transport")
@@ -51,6 +52,8 @@ class Link(asyncio.Protocol):
         self._paused = False
         self._dirty = False
         self._draining = False
+        self._linger_until: float | None = None
+        self._incomplete_before = 0
 
     # --- asyncio.Protocol callbacks
 
@@ -59,6 +62,7 @@ class Link(asyncio.Protocol):
         limits = self._dispatcher.limits
         self._transport.set_write_buffer_limits(high=limits.socket_high_water)
         self._address = _address(transport)
+        configure_accepted(transport.get_extra_info("socket"))
         if not self._owner.admit(self):
             self._transport.abort()
 
@@ -66,8 +70,12 @@ class Link(asyncio.Protocol):
         self._dispatcher.read(self, self._feed, data)
 
     def eof_received(self) -> bool:
-        """Close the connection on EOF. Half-closed connections are not supported."""
-        return False
+        """Close the connection on EOF, unless an HTTP/1.1 client may still wait for responses."""
+        session = self._session
+        if not isinstance(session, Http1Session) or self._linger_until is not None:
+            return False
+        session.end_input()
+        return True
 
     def connection_lost(self, error: Exception | None) -> None:
         self._transport = None
@@ -96,10 +104,12 @@ class Link(asyncio.Protocol):
         if transport is None or session is None or transport.is_closing():
             return
         self._write(session.data_to_send())
-        if session.finished():
-            self.close()
-        else:
+        if not session.finished():
             self._check_reading()
+        elif isinstance(session, Http1Session) and session.expects_input() and not self._draining:
+            self._linger(transport)
+        else:
+            self.close()
 
     def drain(self) -> None:
         """Begin a graceful shutdown."""
@@ -118,9 +128,7 @@ class Link(asyncio.Protocol):
         """Close the socket after its write buffer has been flushed."""
         if self._transport is None:
             return
-        if self._tls is not None and self._tls.established:
-            self._tls.close()
-            self._transport.write(self._tls.take())
+        self._end_tls(self._transport)
         self._transport.close()
 
     def kill(self) -> None:
@@ -139,8 +147,32 @@ class Link(asyncio.Protocol):
                 self.kill()
         elif self._session.timed_out(now):
             self.kill()
+        elif self._linger_until is not None and now > self._linger_until:
+            self.close()
+
+    def slow_request_bytes(self) -> int:
+        """Return the bytes of an incomplete HTTP/1.1 request that the previous call also saw."""
+        session, before = self._session, self._incomplete_before
+        self._incomplete_before = (
+            session.incomplete_bytes() if isinstance(session, Http1Session) else 0
+        )
+        return min(before, self._incomplete_before)
 
     # --- internals
+
+    def _linger(self, transport: asyncio.Transport) -> None:
+        """End the output but keep reading. Closing with unread input would reset the connection."""
+        if self._linger_until is None:
+            self._end_tls(transport)
+            self._linger_until = self._dispatcher.loop.time() + self._dispatcher.limits.linger
+            self._feed = lambda data, now: None
+            transport.write_eof()
+            self._check_reading()
+
+    def _end_tls(self, transport: asyncio.Transport) -> None:
+        if self._tls is not None and self._tls.established and self._linger_until is None:
+            self._tls.close()
+            transport.write(self._tls.take())
 
     def _sniff(self, data: bytes, now: float) -> None:
         self._first_bytes += data
@@ -191,7 +223,7 @@ class Link(asyncio.Protocol):
             self._sniff(plain, now)
         elif plain and self._session is not None:
             self._session.receive(plain, now)
-        if tls.ended:
+        if tls.ended and not self.eof_received():
             self.close()
 
     def _wake(self) -> None:

@@ -145,6 +145,16 @@ class Server:
         now = self._loop.time()
         for link in list(self._links):
             link.check_timeouts(now)
+        self._shed_slow_requests()
         self._checker = None
         if self._links:
             self._checker = self._loop.call_later(_CHECK_INTERVAL, self._check)
+
+    def _shed_slow_requests(self) -> None:
+        """Close the connections with the largest slow requests, until the rest fit the limit."""
+        sizes = {link: size for link in self._links if (size := link.slow_request_bytes())}
+        room = self.dispatcher.limits.http_slow_requests
+        for link in sorted(sizes, key=sizes.__getitem__):
+            room -= sizes[link]
+            if room < 0:
+                link.kill()

@@ -19,6 +19,8 @@ from services.lib.transport.errors import TransportError
 
 Sockets = tuple[socket.socket, ...]
 
+_KEEPALIVE_SECONDS = 30
+
 
 def bind(host: str, port: int, reuse_port: bool = False) -> Sockets:
     """Bind one socket to each address of `host`, or to all interfaces if `host` is empty.
@@ -96,6 +98,16 @@ def bind_unix(path: str) -> Sockets:
         sock.close()
         raise TransportError(f"cannot listen on {path}: {error.strerror}") from error
     return (sock,)
+
+
+def configure_accepted(sock: socket.socket) -> None:
+    """Send small writes at once, and end an idle TCP connection if its peer has vanished."""
+    if sock.family != socket.AF_UNIX:
+        with contextlib.suppress(OSError):  # the peer has already disconnected
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_SECONDS)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_SECONDS)
 
 
 async def accept(
