@@ -36,7 +36,8 @@ class Authenticator:
     def __init__(self, backend: Backend) -> None:
         self._machine = backend.machine
         self._certificates = backend.settings.client_cert_auth
-        self._guest = Caller(self._machine, None, guest=True)
+        self.guest = Caller(self._machine, None, guest=True)
+        """The caller of a request without credentials."""
         self._rejected = Caller(self._machine, None)
         self._secret = secrets.token_bytes(32)
         self._matched: dict[_Attempt, None] = {}
@@ -46,7 +47,7 @@ class Authenticator:
     def identify_nowait(self, request: HttpRequest) -> Caller | None:
         """Return the caller, or None if `identify` has to verify a password first."""
         if not self._machine.auth.enabled:
-            return self._guest
+            return self.guest
         header = request.header("authorization")
         if not header:
             return self._by_certificate(request)
@@ -79,9 +80,9 @@ class Authenticator:
     def _by_certificate(self, request: HttpRequest) -> Caller:
         # The certificate of a forwarded request identifies the proxy, not its client.
         if not self._certificates or any(name == "x-forwarded-for" for name, _ in request.headers):
-            return self._guest
+            return self.guest
         user = self._machine.auth.user(request.peer.common_name)
-        return Caller(self._machine, user) if user else self._guest
+        return Caller(self._machine, user) if user else self.guest
 
     def _claim(self, header: str) -> tuple[User | None, bytes]:
         """Return the user that an Authorization header names, if it has a password, and its own."""
