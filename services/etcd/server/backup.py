@@ -97,12 +97,12 @@ def write_steps(writer: BoltWriter, machine: StateMachine, conf_state: ConfState
         small = _small_buckets(machine, conf_state)
         leases = [(_I64.pack(lease.id), _lease(*lease)) for lease in store.lessor.state()]
         small[b"lease"] = sorted(leases)
+        guests = [(b"v2GuestsAtRevision", _U64.pack(auth.revision))] if auth.v2_guests else []
         small[b"auth"] = [
             (b"authEnabled", bytes((auth.enabled,))),
             (b"authRevision", _U64.pack(auth.revision)),
+            *guests,
         ]
-        if auth.v2_guests:
-            small[b"auth"].append((b"v2GuestsAtRevision", _U64.pack(auth.revision)))
         small[b"authRoles"] = sorted((r.name, r.SerializeToString()) for r in auth.roles)
         small[b"authUsers"] = sorted((u.name, u.SerializeToString()) for u in auth.users)
         for name in sorted({*small, b"key"}):

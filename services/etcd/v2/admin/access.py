@@ -54,9 +54,9 @@ class Caller:
 
         Unless `may_read_tree(path)` holds, each node of the result needs `may_read` as well.
         """
-        if not self._covers(READ, written or FIRST_KEY):
-            return False
-        return not recursive or self._covers_children(READ, path)
+        return self._matches(READ, written, recursive) and (
+            not recursive or self._covers_children(READ, path)
+        )
 
     def may_change(self, written: bytes, path: bytes, recursive: bool, compares: bool) -> bool:
         """Return whether the caller may send a PUT or DELETE.
@@ -64,7 +64,7 @@ class Caller:
         `compares` is whether it has prevValue or prevIndex, whose outcome reveals the node.
         """
         return (
-            self._covers(WRITE, written or FIRST_KEY)
+            self._matches(WRITE, written, recursive)
             and (self.may_write_tree(path) if recursive else self._covers(WRITE, path))
             and (not compares or self.may_read(path))
         )
@@ -72,7 +72,7 @@ class Caller:
     def may_append(self, written: bytes, path: bytes) -> bool:
         """Return whether the caller may POST, which creates a child with a name of digits."""
         directory = path.rstrip(b"/")
-        return self._covers(WRITE, written or FIRST_KEY) and self._covers(
+        return self._matches(WRITE, written, False) and self._covers(
             WRITE, directory + b"/0", directory + b"/:"
         )
 
@@ -92,6 +92,12 @@ class Caller:
         A change to the TTL of a directory needs this too.
         """
         return self._covers(WRITE, path) and self._covers_children(WRITE, path)
+
+    def _matches(self, kind: int, written: bytes, recursive: bool) -> bool:
+        """Apply upstream's test, in which a recursive request needs a pattern with `*`."""
+        if recursive:
+            return self._covers(kind, *prefix_range(written))
+        return self._covers(kind, written or FIRST_KEY)
 
     def _covers_children(self, kind: int, path: bytes) -> bool:
         return self._covers(kind, *prefix_range(path.rstrip(b"/") + b"/"))

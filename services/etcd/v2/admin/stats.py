@@ -67,7 +67,7 @@ class RaftStats:
         return {
             "name": node.config.name,
             "id": f"{node.member_id:x}",
-            "state": _STATES[node.replica.node.status().role],
+            "state": _STATES[node.replica.node.status().soft_state.role],
             "startTime": format_time(node.started_at),
             "leaderInfo": {
                 "leader": f"{leader:x}" if leader else "",

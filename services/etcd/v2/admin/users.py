@@ -128,7 +128,9 @@ def _revoking(name: str, role: str) -> Step:
 
 def _password_change(user: User, hashed: str) -> Step:
     if user.no_password:
-        raise auth_error(400, f"User {user.name} was created without a password and cannot get one.")
+        raise auth_error(
+            400, f"User {user.name} was created without a password and cannot get one."
+        )
     previous = base64.b64encode(user.password).decode()
     return Step(
         rpc_pb2.AuthUserChangePasswordRequest(name=user.name, hashedPassword=hashed),
