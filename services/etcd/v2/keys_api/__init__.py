@@ -1,0 +1,11 @@
+"""`/v2/keys` over HTTP, with the statuses, headers and documents of etcd 3.4.
+
+    handler     `KeysApi`, which takes a request through the permission check to the store
+    form        forms and query strings, as Go parses them
+    parameters  the validation of a request's parameters
+    documents   events and errors as JSON
+    watches     long polls and streams
+    metrics     the `etcd_http_*` metrics
+
+Reads and writes use callbacks instead of tasks, because a task would cost more than the request.
+"""

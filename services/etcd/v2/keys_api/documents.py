@@ -1,0 +1,78 @@
+"""The JSON documents of `/v2/keys`, with upstream's order of fields. Each ends with a newline."""
+
+from __future__ import annotations
+
+from services.etcd.v2.responses import format_time, json_bytes, json_text
+from services.etcd.v2.store.errors import V2Error
+from services.etcd.v2.store.model import Event, Node
+
+
+def event_document(event: Event) -> bytes:
+    """Encode the result of a request, or a change that a watch reports."""
+    node = _tree(event.node)
+    action, previous = event.action.encode(), event.previous
+    if previous is None:
+        return b'{"action":"%b","node":%b}\n' % (action, node)
+    return b'{"action":"%b","node":%b,"prevNode":%b}\n' % (action, node, _tree(previous))
+
+
+def action_document(event: Event) -> bytes:
+    """Encode an event without its nodes, for `noValueOnSuccess`."""
+    return b'{"action":"%b"}\n' % event.action.encode()
+
+
+def error_document(error: V2Error) -> bytes:
+    """Encode an error."""
+    code = error.code
+    cause = f'"cause":{json_text(error.cause)},' if error.cause else ""
+    text = f'{{"errorCode":{code.number},"message":"{code.message}",{cause}"index":{error.index}}}\n'
+    return text.encode()
+
+
+def _tree(top: Node) -> bytes:
+    """Encode a node and its descendants. A tree can be too deep for recursion."""
+    if not top.nodes:
+        return _leaf(top)
+    out: list[bytes] = []
+    todo: list[Node | bytes] = [top]
+    while todo:
+        item = todo.pop()
+        if isinstance(item, bytes):
+            out.append(item)
+        elif not item.nodes:
+            out.append(_leaf(item))
+        else:
+            out.append(b'{%b,"nodes":[' % _attributes(item))
+            todo.append(b"]%b}" % _indexes(item))
+            for child in reversed(item.nodes):
+                todo.append(child)
+                todo.append(b",")
+            todo.pop()
+    return b"".join(out)
+
+
+def _leaf(node: Node) -> bytes:
+    return b"{%b%b}" % (_attributes(node), _indexes(node))
+
+
+def _attributes(node: Node) -> bytes:
+    """Encode the fields that come before `nodes`."""
+    if not node.key:
+        return b'"dir":true'
+    text = b'"key":' + json_bytes(node.key)
+    if node.value is not None:
+        text += b',"value":' + json_bytes(node.value)
+    if node.dir:
+        text += b',"dir":true'
+    if node.expiration:
+        text += b',"expiration":"%b"' % format_time(node.expiration).encode()
+    if node.ttl:
+        text += b',"ttl":%d' % node.ttl
+    return text
+
+
+def _indexes(node: Node) -> bytes:
+    """Encode the fields that come after `nodes`. The root has none."""
+    if not node.modified:
+        return b""
+    return b',"modifiedIndex":%d,"createdIndex":%d' % (node.modified, node.created)
