@@ -1,4 +1,4 @@
-"""The client-facing listeners: gRPC, the JSON gateway, health checks and metrics.
+"""The client-facing listeners: gRPC, the JSON gateway, the v2 API, health checks and metrics.
 
 All ports are bound before the member writes anything to disk. As in upstream etcd, client
 connections then wait until the member has joined its cluster. Only the metrics listeners respond
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from services.etcd.api.rpc.gateway import PREFIXES, Gateway
 from services.etcd.api.rpc.gateway_websocket import WebSocketMiddleware as WebSockets
@@ -26,6 +27,9 @@ from services.lib.transport.methods import MethodTable
 from services.lib.transport.server import BACKLOG, Server
 from services.lib.transport.sockets import Sockets
 from services.lib.transport.tls import TlsConfig
+
+if TYPE_CHECKING:
+    from services.etcd.v2.router import V2Api
 
 log = logging.getLogger("strake.etcd.server")
 
@@ -57,6 +61,7 @@ class ClientPorts:
         self._servers: list[Server] = []
         self._main: Server | None = None
         self._http: Server | None = None
+        self._v2: V2Api | None = None
         urls = (
             *config.listen_client_urls,
             *config.listen_client_http_urls,
@@ -97,8 +102,11 @@ class ClientPorts:
         )
         gateway = WebSockets(Gateway(services, limits.message).handle, limits.message)
         gateway_enabled: bool = v["enable_grpc_gateway"]
+        v2 = self._v2 = _v2_api(node) if v["enable_v2"] else None
 
         def route(request: HttpRequest) -> Reply:
+            if v2 is not None and request.path.startswith("/v2/"):
+                return v2.handle(request)
             if gateway_enabled and request.path.startswith(PREFIXES):
                 return gateway.handle(request)
             return api.handle(request)
@@ -126,6 +134,8 @@ class ClientPorts:
         self._servers += [self._main, self._http, metrics]
         extensive = v["metrics"] == "extensive"
         registry = node_metrics.register(node, self._main, api.counts, extensive)
+        if v2 is not None:
+            v2.register_metrics(registry)
         await self._serve(metrics, config.listen_metrics_urls)
 
     async def open_clients(self) -> None:
@@ -151,5 +161,14 @@ class ClientPorts:
 
     async def close(self, grace: float) -> None:
         """Wait up to `grace` seconds for running calls, then close the connections."""
+        if self._v2 is not None:
+            self._v2.close()
         for server in self._servers:
             await server.stop(grace)
+
+
+def _v2_api(node: Node) -> V2Api:
+    """Create the v2 API. Its modules take memory, so they are imported only if it is enabled."""
+    from services.etcd.v2.router import V2Api
+
+    return V2Api(node)
