@@ -25,7 +25,9 @@ def error_document(error: V2Error) -> bytes:
     """Encode an error."""
     code = error.code
     cause = f'"cause":{json_text(error.cause)},' if error.cause else ""
-    text = f'{{"errorCode":{code.number},"message":"{code.message}",{cause}"index":{error.index}}}\n'
+    text = (
+        f'{{"errorCode":{code.number},"message":"{code.message}",{cause}"index":{error.index}}}\n'
+    )
     return text.encode()
 
 

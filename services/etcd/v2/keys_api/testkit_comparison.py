@@ -49,7 +49,8 @@ def compare_round(upstream: str, ours: str, seed: int, requests: int) -> None:
     with ExitStack() as sockets:
         for _ in range(requests):
             request = random_request(rng, first_index + 1, max(index, first_index + 1))
-            expected, got = (_fetch(sockets, server, request) for server in (upstream, ours))
+            got = _fetch(sockets, ours, request, may_watch=True)
+            expected = _fetch(sockets, upstream, request, may_watch=got.watch is not None)
             history.append(request)
             same = (expected.status, expected.headers) == (got.status, got.headers)
             assert same and _same_body(expected.body, got.body, request), _report(
@@ -88,29 +89,25 @@ def _align(upstream: str, ours: str) -> int:
     return highest
 
 
-def _fetch(sockets: ExitStack, server: str, request: Request) -> _Response:
+def _fetch(sockets: ExitStack, server: str, request: Request, may_watch: bool) -> _Response:
+    """Send a request. With `may_watch`, a chunked response is a watch and is left open."""
     host, _, port = server.rpartition(":")
     sock = sockets.enter_context(socket.create_connection((host, int(port)), TIMEOUT))
     head = f"{request.method} {request.target} HTTP/1.1\r\nHost: etcd\r\n"
     head += f"Content-Type: {request.content_type}\r\nContent-Length: {len(request.body)}\r\n"
     sock.sendall(f"{head}\r\n{request.body}".encode("latin-1"))
     with HTTPResponse(sock, method=request.method) as response:
-        response.fp = sock.makefile("rb", 1)  # type: ignore[assignment]  # it must not read ahead
+        response.fp = sock.makefile("rb", 1)  # the events of a watch must stay in the socket
         response.begin()
         headers = [
             (name, "" if name in _VARYING else value)
             for name, value in response.getheaders()
             if name not in _FRAMING
         ]
-        if response.chunked and "wait=" in request.target and _is_watch(request, response):
+        if may_watch and response.chunked:
             sock.setblocking(False)
             return _Response(response.status, headers, b"", sock)
         return _Response(response.status, headers, _without_times(response.read()))
-
-
-def _is_watch(request: Request, response: HTTPResponse) -> bool:
-    first = dict(field.partition("=")[::2] for field in request.target.split("?")[1].split("&")[::-1])
-    return response.status == 200 and first["wait"] == "true" and first.get("quorum") != "true"
 
 
 def _without_times(body: bytes) -> bytes:
@@ -122,7 +119,7 @@ def _same_body(expected: bytes, got: bytes, request: Request) -> bool:
     """Compare byte for byte, except that upstream lists in random order unless it must sort."""
     if expected == got:
         return True
-    if b'"nodes"' not in expected or request.target.count("sorted=") == 1 and "sorted=true" in request.target:
+    if b'"nodes"' not in expected or re.findall("sorted=([^&]*)", request.target) == ["true"]:
         return False
     return len(expected) == len(got) and _sorted(expected) == _sorted(got)
 
