@@ -1,7 +1,9 @@
+import socket
+
 import pytest
 
 from services.lib.transport.errors import TransportError
-from services.lib.transport.sockets import bind
+from services.lib.transport.sockets import bind, configure_accepted
 
 
 def test_the_hint_for_an_address_that_the_machine_lacks():
@@ -16,3 +18,11 @@ def test_the_hint_for_a_port_in_use():
     with taken, pytest.raises(TransportError) as raised:
         bind("127.0.0.1", taken.getsockname()[1])
     assert raised.value.hint == "is another server running?"
+
+
+def test_accepted_sockets_send_at_once_and_probe_an_idle_peer():
+    with socket.socket() as sock:
+        configure_accepted(sock)
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 30

@@ -1,0 +1,143 @@
+"""HTTP/1.1 sessions whose handler needs no task, and clients that are slow or half-closed."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import ExitStack, suppress
+
+import pytest
+
+from services.lib.transport.dispatch import Dispatcher
+from services.lib.transport.http import HttpResponse, PendingResponse, shielded
+from services.lib.transport.http1_session import Http1Session
+from services.lib.transport.limits import Limits
+from services.lib.transport.methods import MethodTable
+from services.lib.transport.peer import Peer
+from services.lib.transport.router import Router
+from services.lib.transport.testkit import FakeLoop
+from services.lib.transport.testkit_service import TIMEOUT, running
+
+GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
+PUT = b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n"
+BAD_REQUEST = (
+    b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n"
+    b"Connection: close\r\n\r\n400 Bad Request"
+)
+
+
+def session_of(handler, loop=None):
+    router = Router(Dispatcher(loop or FakeLoop()), MethodTable(()), handler)
+    return Http1Session(router, Peer("test:1"), lambda: None, 0.0)
+
+
+def test_headers_are_written_in_gos_case_and_order():
+    def handler(request):
+        request.response_headers = (("x-etcd-index", "1"),)
+        return HttpResponse(200, (("content-type", "a/b"),), b"hi")
+
+    session = session_of(handler)
+    session.receive(GET, 0.0)
+    names = [line.partition(b":")[0] for line in session.data_to_send().split(b"\r\n")]
+    assert names[1:] == [b"Content-Type", b"X-Etcd-Index", b"Date", b"Content-Length", b"", b"hi"]
+    assert session.dispatcher.running == 0
+
+
+def test_small_body_arrives_before_the_handler_starts():
+    session = session_of(lambda request: HttpResponse(body=request.body.take()))
+    for byte in PUT % 3 + b"\r\nabc":
+        assert not session.data_to_send()
+        session.receive(bytes([byte]), 0.0)
+    assert session.data_to_send().endswith(b"\r\n\r\nabc")
+
+
+def test_pending_response_outlasts_the_end_of_input():
+    pending = PendingResponse()
+    session = session_of(lambda request: pending)
+    session.receive(GET, 0.0)
+    session.end_input()
+    assert not session.finished()
+    pending.resolve(HttpResponse(201))
+    assert session.data_to_send().startswith(b"HTTP/1.1 201 Created\r\n")
+    session.dispatcher.loop.run_once()
+    assert session.finished()
+
+
+def test_shielded_handler_finishes_without_its_client():
+    async def scenario():
+        finished = asyncio.Event()
+
+        async def work():
+            await asyncio.sleep(0)
+            finished.set()
+            return HttpResponse()
+
+        session = session_of(lambda request: shielded(work()), asyncio.get_running_loop())
+        session.receive(GET, 0.0)
+        session.abort()
+        await asyncio.wait_for(finished.wait(), TIMEOUT)
+        assert not session.data_to_send()
+
+    asyncio.run(scenario())
+
+
+def test_pipelined_requests_wait_for_a_client_that_does_not_read():
+    session = session_of(lambda request: HttpResponse(body=b"x" * 100_000))
+    session.receive(GET * 100, 0.0)
+    session.set_socket_ready(False)
+    answered = session.data_to_send().count(b"HTTP/1.1")
+    session.dispatcher.loop.run_once()
+    assert answered == 3 and not session.data_to_send()
+    session.set_socket_ready(True)
+    for _ in range(40):
+        session.dispatcher.loop.run_once()
+        answered += session.data_to_send().count(b"HTTP/1.1")
+    assert answered == 100
+
+
+def test_handler_that_ignores_the_body_sends_no_100_continue():
+    session = session_of(lambda request: HttpResponse(405))
+    session.receive(PUT % 3 + b"Expect: 100-continue\r\n\r\n", 0.0)
+    assert session.data_to_send().startswith(b"HTTP/1.1 405 ")
+    assert session.finished()
+
+
+@pytest.mark.parametrize("rest", [b"nonsense\r\n", b"GET /%zz HTTP/1.1\r\n", GET[:-2]])
+def test_malformed_request_after_a_good_one_gets_gos_response(rest):
+    session = session_of(lambda request: HttpResponse(204))
+    session.receive(GET + rest, 0.0)
+    session.end_input()
+    assert session.data_to_send().partition(b"\r\n\r\n")[2] == BAD_REQUEST
+
+
+def test_stalled_body_times_out_but_a_slow_handler_does_not():
+    session = session_of(lambda request: PendingResponse())
+    session.receive(PUT % 2 + b"\r\n", 0.0)
+    session.receive(b"a", 200.0)
+    assert not session.timed_out(499.0) and session.timed_out(501.0)
+    session.receive(b"b", 499.0)
+    assert not session.timed_out(1e9)
+
+
+def test_dripping_headers_does_not_extend_the_timeout():
+    session = session_of(None)
+    session.receive(GET[:-2], 299.0)
+    assert session.timed_out(301.0)
+
+
+def test_largest_slow_requests_are_dropped_when_memory_is_short():
+    with running(Limits(http_slow_requests=100_000)) as server, ExitStack() as stack:
+        address = ("127.0.0.1", server.port)
+        small, large = (stack.enter_context(socket.create_connection(address, TIMEOUT)) for _ in "ab")
+        small.sendall(GET[:-2])
+        large.sendall(b"GET /" + b"a" * 200_000)
+        with suppress(ConnectionResetError):
+            assert large.recv(1) == b""
+        small.sendall(b"\r\n")
+        assert small.recv(100).startswith(b"HTTP/1.1 200 ")
+
+
+def test_rejected_client_can_finish_sending_and_read_the_response(toy):
+    with socket.create_connection(("127.0.0.1", toy.port), TIMEOUT) as sock:
+        sock.sendall(b"GET /" + b"a" * 8_000_000)
+        assert sock.makefile("rb").read().endswith(b"431 Request Header Fields Too Large")
