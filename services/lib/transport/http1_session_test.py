@@ -128,7 +128,9 @@ def test_dripping_headers_does_not_extend_the_timeout():
 def test_largest_slow_requests_are_dropped_when_memory_is_short():
     with running(Limits(http_slow_requests=100_000)) as server, ExitStack() as stack:
         address = ("127.0.0.1", server.port)
-        small, large = (stack.enter_context(socket.create_connection(address, TIMEOUT)) for _ in "ab")
+        small, large = (
+            stack.enter_context(socket.create_connection(address, TIMEOUT)) for _ in "ab"
+        )
         small.sendall(GET[:-2])
         large.sendall(b"GET /" + b"a" * 200_000)
         with suppress(ConnectionResetError):

@@ -13,7 +13,9 @@ import pytest
 
 from services.etcd.v2.testkit import FORM, TIMEOUT, ours, send
 
-PUT = b"PUT /v2/keys/raw HTTP/1.1\r\nHost: a\r\nContent-Type: %b\r\n" % FORM["Content-Type"].encode()
+PUT = (
+    b"PUT /v2/keys/raw HTTP/1.1\r\nHost: a\r\nContent-Type: %b\r\n" % FORM["Content-Type"].encode()
+)
 CHUNKED_PUT = PUT + b"Transfer-Encoding: chunked\r\n\r\n"
 
 
