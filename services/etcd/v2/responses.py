@@ -13,7 +13,7 @@ from services.lib.transport.http import Headers, HttpResponse, text_response
 JSON_TYPE: Final = ("content-type", "application/json")
 
 _NEEDS_ESCAPE: Final = re.compile(rb"[^ !#-%'-;=?-\[\]-\x7f]")
-_RARE: Final = re.compile("[\0-\x1f<>&\u2028\u2029\ud800-\udfff]")
+_RARE: Final = re.compile(r"[\0-\x1f<>&\u2028\u2029\ud800-\udfff]")
 _RARE_ESCAPES: Final = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
     ord("\r"): "\\r",
