@@ -38,7 +38,7 @@ from services.lib.transport.router import Router
 
 _MAX_READ_AHEAD: Final = 256 << 10
 """Reading pauses when more than this many bytes of a body or of pipelined requests are unread."""
-_MAX_WRITE_AHEAD: Final = 256 << 10
+_MAX_WRITE_AHEAD: Final = 64 << 10
 """Requests and streams wait when more than this many bytes have not been passed to the socket."""
 _SMALL_BODY: Final = 64 << 10
 """A body of up to this length is received before the handler starts."""

@@ -82,7 +82,7 @@ def test_shielded_handler_finishes_without_its_client():
 
 
 def test_pipelined_requests_wait_for_a_client_that_does_not_read():
-    session = session_of(lambda request: HttpResponse(body=b"x" * 100_000))
+    session = session_of(lambda request: HttpResponse(body=b"x" * 30_000))
     session.receive(GET * 100, 0.0)
     session.set_socket_ready(False)
     answered = session.data_to_send().count(b"HTTP/1.1")

@@ -95,6 +95,8 @@ class Limits:
     """Maximum length of a chunk-size line, and of the trailer fields together."""
     http_fields: int = 256
     """Maximum number of header fields in a request."""
+    http_high_water: int = 64 << 10
+    """`socket_high_water` for HTTP/1.1, where a client needs a connection for each stream."""
     http_idle: float = 300.0
     """Idle timeout between HTTP/1.1 requests. It includes the time to receive the headers, and
     also limits a pause in a request's body."""

@@ -198,6 +198,8 @@ class Link(asyncio.Protocol):
             Connection if protocol is WireProtocol.HTTP2 else Http1Session
         )
         self._session = session = kind(self._router, peer, self._wake, now)
+        if kind is Http1Session and self._transport is not None:
+            self._transport.set_write_buffer_limits(high=self._dispatcher.limits.http_high_water)
         if self._tls is None:
             self._feed = session.receive
         if self._draining:

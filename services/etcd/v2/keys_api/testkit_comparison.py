@@ -61,7 +61,7 @@ def compare_round(upstream: str, ours: str, seed: int, requests: int) -> None:
             index = max(index, int(dict(expected.headers).get("X-Etcd-Index", 0)))
         for request, expected, got in watches:
             deadline = time.monotonic() + _EVENT_SECONDS
-            while expected.read_events() != got.read_events():
+            while not _same_events(expected.read_events(), got.read_events(), request):
                 assert time.monotonic() < deadline, _report(seed, history, request, expected, got)
                 time.sleep(0.01)
 
@@ -122,6 +122,13 @@ def _same_body(expected: bytes, got: bytes, request: Request) -> bool:
     if b'"nodes"' not in expected or re.findall("sorted=([^&]*)", request.target) == ["true"]:
         return False
     return len(expected) == len(got) and _sorted(expected) == _sorted(got)
+
+
+def _same_events(expected: bytes, got: bytes, request: Request) -> bool:
+    """Compare byte for byte. Upstream's stream stalls after an event from the history."""
+    if expected and "stream=" in request.target and "waitIndex=" in request.target:
+        return got.startswith(expected)
+    return got == expected
 
 
 def _sorted(body: bytes) -> object:

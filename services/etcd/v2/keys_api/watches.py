@@ -104,7 +104,7 @@ class _Watch:
             self._written, self._path, self._recursive
         ):
             self._end()  # the client gets the error when it asks again
-        elif event.node.dir or caller.may_read(event.node.key):
+        elif not _has_value(event) or caller.may_read(event.node.key):
             document = _document(event)
             self._documents.append(document)
             self._size += len(document)
@@ -117,3 +117,8 @@ class _Watch:
         self._ended = True
         self._changed.set()
         self.subscription.cancel()
+
+
+def _has_value(event: Event) -> bool:
+    """Return whether an event is about a key, which includes a directory that replaces one."""
+    return not event.node.dir or (event.previous is not None and not event.previous.dir)
