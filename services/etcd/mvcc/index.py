@@ -78,6 +78,25 @@ class KeyIndex:
                     part.reverse()
                 yield part
 
+    def first(self, key: bytes, end: bytes) -> bytes | None:
+        """Return the first key in the range [key, end) that is not deleted, or None."""
+        if self._unsorted:
+            self._merge_unsorted()
+        start, at = self._locate(key)
+        for block_index in range(start, len(self._blocks)):
+            block, deleted = self._blocks[block_index], self._deleted[block_index]
+            if self._lower_bounds[block_index] >= end:
+                return None
+            if deleted < len(block):
+                for offset in range(at, len(block)):
+                    found = block[offset]
+                    if found >= end:
+                        return None
+                    if not deleted or newest(self.entries[found]) is not None:
+                        return found
+            at = 0
+        return None
+
     def size(self, key: bytes, end: bytes) -> int:
         """Return the number of keys in a range, including deleted keys."""
         if not end:

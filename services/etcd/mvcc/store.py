@@ -37,8 +37,8 @@ class Store:
         """The number of transactions with more than one change since the process started."""
         self._sweeper = Sweeper(self.keyspace)
         self._sweep_debt = 0
-        self._on_commit: CommitCallback = _ignore_commit
-        self._on_load: Callable[[int], None] = _ignore_load
+        self._on_commit: list[CommitCallback] = []
+        self._on_load: list[Callable[[int], None]] = []
 
     @property
     def revision(self) -> int:
@@ -92,7 +92,8 @@ class Store:
             keyspace.advance()
             if len(changes) > 1:
                 self.txns += 1
-            self._on_commit(keyspace.revision, changes)
+            for on_commit in self._on_commit:
+                on_commit(keyspace.revision, changes)
             if self._sweeper.pending:
                 self._sweep_after_commit(len(changes))
         return keyspace.revision
@@ -113,13 +114,13 @@ class Store:
             self.sweep(step)
 
     def subscribe(self, on_commit: CommitCallback, on_load: Callable[[int], None]) -> None:
-        """Register the store's only observer.
+        """Register an observer.
 
         `on_commit` is called after every commit. `on_load` is called after a dump is loaded, with
         the revision that the store had before.
         """
-        self._on_commit = on_commit
-        self._on_load = on_load
+        self._on_commit.append(on_commit)
+        self._on_load.append(on_load)
 
     # Compaction
 
@@ -224,12 +225,5 @@ class Store:
         restored.install(self.keyspace, self.lessor)
         self._sweeper.restart(restored.swept)
         self.compaction_hashes.clear()
-        self._on_load(before)
-
-
-def _ignore_commit(revision: int, changes: Sequence[Change]) -> None:
-    """The default commit callback, which does nothing."""
-
-
-def _ignore_load(revision: int) -> None:
-    """The default load callback, which does nothing."""
+        for on_load in self._on_load:
+            on_load(before)

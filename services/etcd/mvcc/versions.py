@@ -31,7 +31,12 @@ def at_revision(entry: Entry, revision: int) -> bytes | None:
     """Return the key's record at `revision`, or None if the key did not exist then."""
     if isinstance(entry, bytes):
         return entry if mod_revision(entry) <= revision else None
-    count = bisect_right(entry, revision, key=mod_revision)
+    # Most reads are of the latest two versions.
+    count = len(entry)
+    if mod_revision(entry[-1]) > revision:
+        count -= 1
+        if count and mod_revision(entry[-2]) > revision:
+            count = bisect_right(entry, revision, key=mod_revision)
     if not count:
         return None
     found = entry[count - 1]

@@ -190,7 +190,7 @@ class WatchHub:
 
     def _replay(self, start: int, limit: int) -> None:
         """Read events from revision `start` on, and deliver them to the watchers that need them."""
-        rows, last = self._read(start, limit)
+        rows, last = self.read_history(start, limit)
         recipients = WatcherGroup()
         for watcher in self._lagging:
             if start <= watcher.next_revision <= last:
@@ -210,7 +210,7 @@ class WatchHub:
             else:
                 self._lagging[watcher] = None
 
-    def _read(self, start: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
+    def read_history(self, start: int, limit: int) -> tuple[list[tuple[int, bytes]], int]:
         """Read complete transactions from revision `start` on.
 
         Returns their (main revision, record) rows, and the last revision that the rows cover.

@@ -1,7 +1,7 @@
 """Background tasks that run several times per second.
 
-They expire leases, run auto-compaction, check the quota, set the cluster version, and publish this
-member's name and client URLs.
+They expire leases and v2 nodes, run auto-compaction, check the quota, set the cluster version, and
+publish this member's name and client URLs.
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ from collections.abc import Callable, Mapping
 from services.etcd.api import internal_pb2, membership_pb2, rpc_pb2
 from services.etcd.api.backend import VERSION
 from services.etcd.api.results import Result
-from services.etcd.api.state_machine import StateMachine
-from services.etcd.auth.model import ROOT
+from services.etcd.api.state_machine import RequestField, StateMachine
+from services.etcd.api.wire import entry
+from services.etcd.auth.model import ANONYMOUS, ROOT, AuthInfo
 from services.etcd.server.config import Compaction
 from services.etcd.server.replica import Replica
+from services.etcd.v2.store.expiry import Expiry
 
 log = logging.getLogger("strake.etcd.upkeep")
 
@@ -50,6 +52,7 @@ class PeriodicTasks:
         self._attributes = attributes
         self._proposed: dict[str, float] = {}
         self._compactor = Compactor(compaction)
+        self._v2_expiry = Expiry(machine.store.keyspace)
         self._compaction_began = 0.0
         self.compacted_at = 0.0
         """The Unix time at which the last compaction finished, or 0."""
@@ -70,6 +73,7 @@ class PeriodicTasks:
             return
         self._publish()
         self._check_quota()
+        self._expire_v2_nodes()
         if self._replica.is_leader:
             self._expire_leases()
             self._set_version()
@@ -111,6 +115,14 @@ class PeriodicTasks:
             self.propose(request)
         if points := lessor.due_checkpoints(now):
             self._checkpoint({point.id: point.remaining for point in points})
+
+    def _expire_v2_nodes(self) -> None:
+        auth = self._machine.auth
+        for txn in self._v2_expiry.due(time.time_ns(), self._now(), self._replica.is_leader):
+            info = AuthInfo(ROOT, auth.revision) if auth.enabled else ANONYMOUS
+            request_id = self._next_id()
+            data = entry(request_id, info, RequestField.TXN, txn.encode())
+            self._replica.propose(data, request_id, _ignore)
 
     def forget_checkpoint(self, lease: int) -> None:
         """Clear the checkpointed remaining TTL of a lease that was renewed."""

@@ -1,1 +1,26 @@
-"""The semantics of etcd's v2 store, on top of the MVCC store."""
+"""The semantics of etcd's v2 store, on top of the MVCC store.
+
+The v2 path `/a/b` is the v3 key `/a/b`, and the v2 index is the revision. The state machine knows
+nothing about v2: the member that receives a write plans it against its local state, and proposes
+one ordinary v3 transaction whose comparisons check what the plan assumed. Members without v2
+support therefore compute the same store. `docs/etcd-v2-storage.md` describes the mapping.
+
+    store = V2Store(backend)
+    store.write(Write("PUT", b"/message", b"Hello", ttl=5), ANONYMOUS, done)
+    store.get(b"/message").node.value
+    store.watch(b"/", recursive=True, since=0, stream=True, deliver=send)
+
+Modules:
+
+    service      the public API: `V2Store`
+    model        requests, nodes and events; `errors` has upstream's error codes
+    layout       the metadata keys under `~etcd-v2/`
+    tree         the v3 keys at one revision, seen as keys and directories
+    plan         turns a write into a transaction, or rejects it
+    transaction  encodes v3 transactions
+    writer       proposes a plan, and plans again if a comparison fails
+    in_order     names the keys that POST creates
+    events       derives v2 events from the changes of a revision
+    watches      delivers events to watches
+    expiry       deletes expired nodes and stale metadata; it runs on every member
+"""

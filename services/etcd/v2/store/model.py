@@ -30,13 +30,13 @@ class Node:
     __slots__ = ("created", "dir", "expiration", "key", "modified", "nodes", "ttl", "value")
 
     def __init__(
-        self, key: bytes, value: bytes | None, dir: bool, modified: int, created: int
+        self, key: bytes, value: bytes | None, is_dir: bool, modified: int, created: int
     ) -> None:
         self.key = key
         """The path, which is empty for the root."""
         self.value = value
         """None for a directory, and for the node of a deletion."""
-        self.dir = dir
+        self.dir = is_dir
         self.modified = modified
         self.created = created
         self.expiration = 0
@@ -89,7 +89,7 @@ class Write:
         path: bytes,
         value: bytes = b"",
         *,
-        dir: bool = False,
+        dir: bool = False,  # noqa: A002
         ttl: int | None = None,
         refresh: bool = False,
         recursive: bool = False,

@@ -1,0 +1,154 @@
+"""Derives v2 events from the history of the MVCC store.
+
+A v2 write yields one event, or none if it is a refresh. A v3 transaction yields one for each key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from services.etcd.mvcc.keyspace import Keyspace
+from services.etcd.mvcc.record import key_of
+from services.etcd.mvcc.tombstone import Tombstone
+from services.etcd.v2.store.layout import (
+    DELETION,
+    DIRS,
+    KEYS,
+    SILENT,
+    Deletion,
+    read_deletion,
+    read_metadata,
+)
+from services.etcd.v2.store.model import (
+    COMPARE_AND_DELETE,
+    DELETE,
+    EXPIRE,
+    SET,
+    UPDATE,
+    Event,
+    Node,
+    is_clean,
+)
+from services.etcd.v2.store.tree import Tree, set_ttl
+
+
+def event_at(
+    keyspace: Keyspace, revision: int, action: str, path: bytes, is_dir: bool, when: int
+) -> Event | None:
+    """Describe a write to one node, with TTLs as of `when`. Return None if the node is absent."""
+    before = Tree(keyspace, revision - 1)
+    if action in (DELETE, COMPARE_AND_DELETE):
+        previous = before.directory(path) if is_dir else before.key(path)
+        node = None if previous is None else Node(path, None, is_dir, revision, previous.created)
+    elif is_dir:
+        previous = before.directory(path) if action == UPDATE else before.key(path)
+        node = Tree(keyspace, revision).directory(path)
+    else:
+        previous = before.key(path)
+        node = Tree(keyspace, revision).key(path)
+    if node is None:
+        return None
+    node.modified = revision
+    set_ttl(node, when)
+    if previous is not None:
+        set_ttl(previous, when)
+    return Event(action, node, previous, revision)
+
+
+def events_of(keyspace: Keyspace, revision: int, records: Sequence[bytes], now: int) -> list[Event]:
+    """Return the events of a revision, given all the records that it wrote."""
+    changed = {key_of(record): record for record in records}
+    stored = changed.get(DELETION)
+    deletion = None if stored is None or isinstance(stored, Tombstone) else read_deletion(stored)
+    events: list[Event] = []
+
+    removed = _removed_directories(Tree(keyspace, revision), changed, deletion)
+    for path in sorted(removed):
+        if not _is_below(path, removed):
+            events += _deleted(keyspace, revision, path, True, changed, deletion, now)
+
+    for count, (key, record) in enumerate(changed.items(), 1):
+        if not count % 500:
+            keyspace.pause()
+        is_dir = key.startswith(DIRS)
+        path = key[len(DIRS) :] if is_dir else key
+        if not is_clean(path):
+            continue
+        if not isinstance(record, Tombstone):
+            events += _written(keyspace, revision, path, is_dir, changed, now)
+        elif not is_dir and not _is_below(path, removed) and _put(changed, DIRS + path) is None:
+            events += _deleted(keyspace, revision, path, False, changed, deletion, now)
+    return events
+
+
+def _put(changed: dict[bytes, bytes], key: bytes) -> bytes | None:
+    record = changed.get(key)
+    return None if isinstance(record, Tombstone) else record
+
+
+def _removed_directories(
+    after: Tree, changed: dict[bytes, bytes], deletion: Deletion | None
+) -> set[bytes]:
+    paths = {key[len(DIRS) :] for key in changed if key.startswith(DIRS)}
+    if deletion is not None and deletion.is_dir:
+        paths.add(deletion.path)
+    return {path for path in paths if is_clean(path) and after.directory(path) is None}
+
+
+def _is_below(path: bytes, directories: set[bytes]) -> bool:
+    slash = path.find(b"/", 1) if directories else -1
+    while slash > 0:
+        if path[:slash] in directories:
+            return True
+        slash = path.find(b"/", slash + 1)
+    return False
+
+
+def _written(
+    keyspace: Keyspace,
+    revision: int,
+    path: bytes,
+    is_dir: bool,
+    changed: dict[bytes, bytes],
+    now: int,
+) -> list[Event]:
+    stored = _put(changed, (DIRS if is_dir else KEYS) + path)
+    metadata = None if stored is None else read_metadata(stored)
+    if is_dir and (metadata is None or metadata.action == SILENT):
+        return []
+    action = SET if metadata is None or metadata.action == SILENT else metadata.action
+    written = 0 if metadata is None else metadata.written
+    event = event_at(keyspace, revision, action, path, is_dir, written or now)
+    if event is None:
+        return []
+    return [event if written else _with_live_previous(event)]
+
+
+def _deleted(
+    keyspace: Keyspace,
+    revision: int,
+    path: bytes,
+    is_dir: bool,
+    changed: dict[bytes, bytes],
+    deletion: Deletion | None,
+    now: int,
+) -> list[Event]:
+    if deletion is not None and deletion.path == path:
+        event = event_at(keyspace, revision, deletion.action, path, is_dir, deletion.written)
+        return [] if event is None else [event]
+    event = event_at(keyspace, revision, DELETE, path, is_dir, now)
+    if event is None or event.previous is None:
+        return []
+    # An expiry must work on a full store, which accepts no puts. It is recognised by deleting a
+    # node that has a TTL together with its metadata, without recording a `Deletion`.
+    if event.previous.expiration and (is_dir or KEYS + path in changed):
+        event.previous.ttl = 0
+        return [Event(EXPIRE, event.node, event.previous, revision)]
+    return [_with_live_previous(event)]
+
+
+def _with_live_previous(event: Event) -> Event:
+    """Correct an event whose time was not recorded: the previous node had not expired then."""
+    if event.previous is not None and event.previous.expiration:
+        event.previous.ttl = max(event.previous.ttl, 1)
+    return event

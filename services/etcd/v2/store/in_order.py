@@ -1,0 +1,141 @@
+"""Creates in-order keys, which upstream names after the index of their creation.
+
+A transaction must name its key before its revision is known. A member therefore proposes its POSTs
+in batches: after a read barrier, it numbers them from the next revision on. Each one writes its
+name to `SEQUENCE`, and requires that no other in-order key was created since the barrier or since
+the preceding name. So names increase in commit order, and never exceed the revision. A name equals
+the revision unless other writes come between.
+
+Batches from different members conflict, and the leader would nearly always win. A member that keeps
+losing writes a key under `TURNS`. While such keys exist, members propose in order of arrival.
+Turns only provide fairness: the names are correct whether or not a member respects them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from functools import partial
+
+from services.etcd.api.errors import EtcdError
+from services.etcd.api.results import Result
+from services.etcd.auth.model import AuthInfo
+from services.etcd.mvcc.query import RangeQuery
+from services.etcd.mvcc.record import create_revision, key_of
+from services.etcd.v2.store.layout import SEQUENCE, TURNS
+from services.etcd.v2.store.transaction import Transaction
+from services.etcd.v2.store.writer import PendingWrite, Writer
+
+_MAX_BATCH = 1000
+_LOSSES_BEFORE_TURN = 2
+_POLL_SECONDS = 0.002
+TURN_SECONDS = 1.0
+"""How long a member may keep its turn. After that, it is presumed to have failed."""
+
+
+class Sequencer:
+    """The queue of one member's POST requests."""
+
+    def __init__(self, writer: Writer) -> None:
+        self._writer = writer
+        self._turn = TURNS + b"%x" % writer.backend.member_id
+        self._queue: deque[PendingWrite] = deque()
+        self._task: asyncio.Task[None] | None = None
+
+    def add(self, write: PendingWrite) -> None:
+        """Run a POST to its end."""
+        self._queue.append(write)
+        if self._task is None or self._task.done():
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    async def _run(self) -> None:
+        queue, losses = self._queue, 0
+        while queue:
+            info = queue[-1].info
+            if losses >= _LOSSES_BEFORE_TURN or self._turns():
+                await self._wait_for_turn(info)
+            batch = [queue.popleft() for _ in range(min(len(queue), _MAX_BATCH))]
+            lost = await self._propose(batch)
+            queue.extendleft(reversed(lost))
+            losses = losses + 1 if lost else 0
+            if not lost and (turn := self._writer.keyspace.get(self._turn)):
+                await self._end_turn(turn, info)
+
+    async def _propose(self, batch: list[PendingWrite]) -> list[PendingWrite]:
+        """Propose a batch, and return the writes that need another attempt."""
+        try:
+            await self._writer.base.barrier()
+        except EtcdError as error:
+            # The writes that arrived during the barrier should not wait for a second timeout.
+            while self._queue:
+                batch.append(self._queue.popleft())
+            for write in batch:
+                write.finish(error)
+            return []
+
+        lost: list[PendingWrite] = []
+        all_applied = asyncio.Event()
+        outstanding = 0
+
+        def applied(write: PendingWrite, result: Result) -> None:
+            nonlocal outstanding
+            outstanding -= 1
+            if not outstanding:
+                all_applied.set()
+            if not write.settle(result):
+                lost.append(write)
+
+        tree = self._writer.tree()
+        number = tree.revision + 1
+        for write in batch:
+            name = b"%020d" % number
+            plan = write.plan(tree, write.request.path + b"/" + name)
+            if plan is None:
+                continue
+            if number == tree.revision + 1:
+                plan.txn.require_unchanged(SEQUENCE, tree.record(SEQUENCE))
+            else:
+                plan.txn.require_value(SEQUENCE, b"%020d" % (number - 1))
+            plan.txn.put(SEQUENCE, name)
+            number += 1
+            outstanding += 1
+            write.propose(plan, partial(applied, write))
+        if outstanding:
+            all_applied.clear()
+            await all_applied.wait()
+        return lost
+
+    # --- turns
+
+    def _turns(self) -> list[bytes]:
+        """Return the records of the waiting members, oldest first."""
+        query = RangeQuery(TURNS, TURNS[:-1] + b"0")
+        return sorted(self._writer.machine.store.range(query).records, key=create_revision)
+
+    async def _wait_for_turn(self, info: AuthInfo) -> None:
+        """Join the waiting members, and return when this member is first or cannot write."""
+        backend = self._writer.backend
+        if self._writer.keyspace.get(self._turn) is None:
+            txn = Transaction()
+            txn.put(self._turn, b"")
+            if not await self._commit(txn, info):
+                return
+        first, since = b"", 0.0
+        while (turns := self._turns()) and key_of(turns[0]) != self._turn:
+            if turns[0] != first:
+                first, since = turns[0], backend.now()
+            elif backend.now() - since > TURN_SECONDS and not await self._end_turn(first, info):
+                return
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def _end_turn(self, record: bytes, info: AuthInfo) -> bool:
+        txn = Transaction()
+        txn.require_unchanged(key_of(record), record)
+        txn.delete(key_of(record))
+        return await self._commit(txn, info)
+
+    async def _commit(self, txn: Transaction, info: AuthInfo) -> bool:
+        """Propose a transaction, and return whether it was applied."""
+        result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+        self._writer.propose(txn, info, lambda r: None if result.done() else result.set_result(r))
+        return (await result).error_code is None
