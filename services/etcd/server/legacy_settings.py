@@ -7,6 +7,7 @@ also leaves nothing in /etc that an older release would have to understand.
 
 from __future__ import annotations
 
+import platform
 import re
 import socket
 from collections.abc import Mapping, Sequence
@@ -126,11 +127,19 @@ def _with_defaults(parsed: ParsedFlags) -> ParsedFlags:
         values["enable_v2"] = True
     if values["enable_v2"] and "listen_client_urls" not in parsed.given and _is_free(LEGACY_PORT):
         values["listen_client_urls"] += (f"http://localhost:{LEGACY_PORT}",)
-    if values["discovery"] and values["name"] in ("default", "localhost"):
+    if values["discovery"] and values["name"] in _shared_names():
         # Machines that share a config and have no host name need different member names.
         with suppress(OSError):
             values["name"] = MACHINE_ID.read_text().strip() or values["name"]
     return replace(parsed, values=values)
+
+
+def _shared_names() -> set[str]:
+    """Return the member names that machines have if they were given no host name."""
+    names = {"default", "localhost"}
+    with suppress(OSError, KeyError):
+        names.add(platform.freedesktop_os_release()["DEFAULT_HOSTNAME"])
+    return names
 
 
 def _is_free(port: int) -> bool:

@@ -1,0 +1,139 @@
+"""Imports v2's users and roles as v3's. Authentication is never enabled or disabled."""
+
+from __future__ import annotations
+
+import base64
+import json
+import secrets
+from dataclasses import dataclass, field
+
+from services.etcd.api import rpc_pb2
+from services.etcd.client import Client, methods
+from services.etcd.client.results import Permission, PermissionType
+from services.etcd.v2.admin.patterns import KeyRange, to_range
+from services.etcd.v2.migrate.documents import MALFORMED
+from services.etcd.v2.migrate.errors import MigrationError
+from services.etcd.v2.migrate.tree import Tree
+from services.etcd.v2.store import layout
+
+_ROOT, _GUEST = "root", "guest"
+_UNFINISHED = layout.PREFIX + b"importing/"
+"""Marks a user or role while it is being created, which takes several requests.
+
+The next import completes a marked account instead of taking it for the cluster's own.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    """A user's bcrypt hash, which is empty without a password, and roles."""
+
+    password: str
+    roles: frozenset[str]
+
+
+@dataclass(slots=True)
+class Accounts:
+    """Users and roles by name, and warnings about what is left out."""
+
+    users: dict[str, User] = field(default_factory=dict)
+    roles: dict[str, frozenset[Permission]] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
+    different: list[str] = field(default_factory=list)
+    """Those of `roles` that the cluster has with other permissions."""
+
+
+def accounts_of(tree: Tree) -> Accounts:
+    """Return the users and roles of a store. Raises MigrationError."""
+    found = Accounts()
+    try:
+        for node in tree.children(b"2", b"roles").values():
+            role = json.loads(node.value)
+            found.roles[role["role"]] = _permissions(role["permissions"]["kv"])
+        found.roles.pop(_ROOT, None)
+        for node in tree.children(b"2", b"users").values():
+            user = json.loads(node.value)
+            name, roles = user["user"], set(user.get("roles") or ())
+            if unknown := roles - {*found.roles, _ROOT}:
+                text = ", ".join(sorted(unknown))
+                found.warnings.append(f"user {name} loses roles that do not exist: {text}")
+            roles = (roles - unknown) | ({name} & {_ROOT})
+            found.users[name] = User(user.get("password", ""), frozenset(roles))
+    except MALFORMED as error:
+        message = f"a user or role of the source is malformed: {error!r}"
+        raise MigrationError(message, "leave out users and roles with --keys-only") from None
+    return found
+
+
+def was_enabled(tree: Tree) -> bool:
+    """Return whether the store had authentication enabled."""
+    node = tree.find((b"2", b"enabled"))
+    return node is not None and node.value == b"true"
+
+
+def _permissions(patterns: dict[str, list[str] | None]) -> frozenset[Permission]:
+    types: dict[KeyRange, PermissionType] = {}
+    for access, kind in (("read", PermissionType.READ), ("write", PermissionType.WRITE)):
+        for keys in {to_range(p.encode()) for p in patterns.get(access) or () if p}:
+            types[keys] = PermissionType.READWRITE if keys in types else kind
+    return frozenset(Permission(kind, *keys) for keys, kind in types.items())
+
+
+async def compare(etcd: Client, wanted: Accounts) -> Accounts:
+    """Return the accounts that are still to be written."""
+    todo = Accounts(warnings=list(wanted.warnings))
+    if not (wanted.users or wanted.roles):
+        return todo
+    unfinished = {pair.key for pair in (await etcd.kv.get(_UNFINISHED, prefix=True)).kvs}
+    users, roles = await etcd.auth.users(), await etcd.auth.roles()
+    for name, permissions in wanted.roles.items():
+        if name not in roles and name == _GUEST and await etcd.auth.enabled():
+            todo.warnings.append("role guest is left out: it could let anonymous clients in")
+        elif name not in roles or _marker("role", name) in unfinished:
+            todo.roles[name] = permissions
+        elif set(await etcd.auth.permissions(name)) != permissions:
+            todo.roles[name] = permissions
+            todo.different.append(name)
+    for name, user in wanted.users.items():
+        if name not in users or _marker("user", name) in unfinished:
+            todo.users[name] = User(user.password, user.roles & {*roles, *todo.roles, _ROOT})
+        else:
+            todo.warnings.append(f"user {name} exists, and keeps its password and roles")
+    return todo
+
+
+async def write(etcd: Client, todo: Accounts) -> None:
+    """Create the accounts, and read each one back. Raises MigrationError or EtcdError."""
+    if not (todo.users or todo.roles):
+        return
+    users, roles = await etcd.auth.users(), await etcd.auth.roles()
+    for name, permissions in todo.roles.items():
+        await etcd.kv.put(_marker("role", name), b"")
+        if name not in roles:
+            await etcd.auth.add_role(name)
+        for extra in set(await etcd.auth.permissions(name)) - permissions:
+            await etcd.auth.revoke_permission(name, extra.key, extra.range_end)
+        for permission in permissions:
+            await etcd.auth.grant_permission(name, permission)
+        await _finish(etcd, "role", name, set(await etcd.auth.permissions(name)) == permissions)
+    for name, user in todo.users.items():
+        await etcd.kv.put(_marker("user", name), b"")
+        if name not in users:
+            await etcd.auth.add_user(name, secrets.token_hex() if user.password else None)
+        if user.password:  # Only this request accepts a password that is already hashed.
+            hashed = base64.b64encode(user.password.encode()).decode()
+            request = rpc_pb2.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
+            await etcd.call(methods.USER_CHANGE_PASSWORD, request)
+        for role in sorted(user.roles):
+            await etcd.auth.grant_role(name, role)
+        await _finish(etcd, "user", name, set(await etcd.auth.roles_of(name)) == user.roles)
+
+
+async def _finish(etcd: Client, kind: str, name: str, is_verified: bool) -> None:
+    if not is_verified:
+        raise MigrationError(f"{kind} {name} was changed during the import", "repeat the import")
+    await etcd.kv.delete(_marker(kind, name))
+
+
+def _marker(kind: str, name: str) -> bytes:
+    return _UNFINISHED + f"{kind}/{name}".encode()

@@ -1,0 +1,187 @@
+"""Compares the keys and directories of a source with a cluster, and writes the missing ones.
+
+Each node is one guarded transaction. It gets a revision of its own, as v2 watchers expect, and it
+never replaces a value that the comparison has not seen. The cluster is the only record of progress.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from services.etcd.client import Client, Compare, Get, KeyValue, Put, ServerError, Txn
+from services.etcd.client.ops import prefix_end
+from services.etcd.v2.migrate.errors import MigrationError
+from services.etcd.v2.migrate.source import listed
+from services.etcd.v2.migrate.tree import Tree, walk
+from services.etcd.v2.store import layout
+
+_CONCURRENCY = 32
+_PAGE = 500
+_IN_ORDER_NAME = re.compile(rb"0[0-9]{19}")
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """A key, or a directory if `value` is None. Times are in nanoseconds, and 0 means never."""
+
+    path: bytes
+    value: bytes | None
+    created: int
+    expiration: int
+    deadline: int
+    """When the item expires, by itself or with a directory above it."""
+    expiring_parent: bytes
+    """The nearest directory above that has a TTL, or b""."""
+
+    @property
+    def name(self) -> bytes:
+        """The last segment of the path."""
+        return self.path.rpartition(b"/")[2]
+
+    def puts(self) -> list[tuple[bytes, bytes]]:
+        """Return the v3 keys and values that store the item. The first key identifies it."""
+        return layout.imported_puts(self.path, self.value, 0, self.expiration)
+
+    def has_expired(self, now: int) -> bool:
+        """Return whether the item's time is over."""
+        return 0 < self.deadline <= now
+
+
+@dataclass(slots=True)
+class Stored:
+    """What the cluster has at the paths of some items."""
+
+    pairs: dict[bytes, KeyValue] = field(default_factory=dict)
+    directories: set[bytes] = field(default_factory=set)
+    """The paths that have something below them, or are explicit directories."""
+
+
+@dataclass(slots=True)
+class Plan:
+    """The items, by how they relate to the cluster's contents."""
+
+    missing: list[Item] = field(default_factory=list)
+    present: list[Item] = field(default_factory=list)
+    different: list[Item] = field(default_factory=list)
+    """Keys with another value, and directories whose TTL would delete the cluster's own keys."""
+    blocked: list[Item] = field(default_factory=list)
+    """Keys where the cluster has a directory, and the reverse."""
+
+
+def items_of(tree: Tree) -> list[Item]:
+    """Return the users' keys and directories, oldest first."""
+    items: dict[bytes, Item] = {}
+    for parts, node in walk(tree.children()[b"1"]):
+        path = b"/" + b"/".join(parts)
+        deadline, expiring_parent = node.expiration, b""
+        if (parent := items.get(path.rpartition(b"/")[0])) and parent.deadline:
+            deadline = min(deadline or parent.deadline, parent.deadline)
+            expiring_parent = parent.path if parent.expiration else parent.expiring_parent
+        value = node.value if node.children is None else None
+        items[path] = Item(path, value, node.created, node.expiration, deadline, expiring_parent)
+    return sorted(items.values(), key=lambda item: (item.created, item.path))
+
+
+def compare(items: Iterable[Item], stored: Stored) -> Plan:
+    """Sort the items by what the cluster has in their place."""
+    plan = Plan()
+    for item in items:
+        key, is_directory = stored.pairs.get(item.path), item.path in stored.directories
+        if item.value is None:
+            if key:
+                group = plan.blocked
+            elif item.puts()[0][0] in stored.pairs:
+                group = plan.present
+            else:
+                group = plan.different if is_directory and item.expiration else plan.missing
+        elif key:
+            group = plan.present if key.value == item.value else plan.different
+        else:
+            group = plan.blocked if is_directory else plan.missing
+        group.append(item)
+    return plan
+
+
+def unverified(items: Iterable[Item], stored: Stored) -> list[Item]:
+    """Return the items that the cluster does not hold exactly as they were written."""
+    values = {key: pair.value for key, pair in stored.pairs.items()}
+    return [item for item in items if any(values.get(k) != v for k, v in item.puts())]
+
+
+async def read(etcd: Client, items: Sequence[Item]) -> Stored:
+    """Read what the cluster has in the place of the items, at one revision."""
+    wanted = {key for item in items for key in (item.path, *dict(item.puts()))}
+    stored, revision = Stored(), 0
+    for prefix in (b"", layout.DIRS, layout.KEYS):
+        start, end, more = prefix + b"/", prefix_end(prefix + b"/"), True
+        while more:
+            page = await etcd.kv.do(Get(start, end, limit=_PAGE, revision=revision))
+            revision, more = revision or page.header.revision, page.more
+            for pair in page.kvs:
+                start, path = pair.key + b"\0", pair.key.removeprefix(prefix)
+                if pair.key in wanted:
+                    stored.pairs[pair.key] = pair
+                if prefix == layout.DIRS:
+                    stored.directories.add(path)
+                while prefix != layout.KEYS and (path := path.rpartition(b"/")[0]):
+                    stored.directories.add(path)
+    return stored
+
+
+async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
+    """Make the names of future in-order keys sort after the imported ones."""
+    highest = max((int(i.name) for i in items if _IN_ORDER_NAME.fullmatch(i.name)), default=0)
+    key = layout.IN_ORDER_OFFSET
+    while highest:
+        current = await etcd.kv.get(key)
+        value, seen = (current.kvs[0].value, current.kvs[0].mod_revision) if current.kvs else (b"", 0)
+        offset = highest - current.header.revision
+        if offset <= layout.in_order_offset(value):
+            return
+        txn = Txn().when(Compare.mod_revision(key).equals(seen)).then(Put(key, b"%d" % offset))
+        await etcd.kv.do(txn, repeatable=True)
+
+
+async def write(
+    etcd: Client, items: Sequence[Item], stored: Stored, written: Callable[[], None]
+) -> None:
+    """Write the items, and call `written` after each. Raises MigrationError or EtcdError."""
+    # A directory with a TTL precedes its contents, whose transactions require it.
+    for item in sorted((i for i in items if _is_expiring_directory(i)), key=lambda i: i.path):
+        await _write_one(etcd, item, stored)
+        written()
+    pending = (item for item in items if not _is_expiring_directory(item))
+
+    async def work() -> None:
+        for item in pending:
+            await _write_one(etcd, item, stored)
+            written()
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            for _ in range(_CONCURRENCY):
+                group.create_task(work())
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+
+
+def _is_expiring_directory(item: Item) -> bool:
+    return item.value is None and item.expiration != 0
+
+
+async def _write_one(etcd: Client, item: Item, stored: Stored) -> None:
+    """Write an item, unless its key has changed since it was read. Verification finds that out."""
+    puts = item.puts()
+    seen = stored.pairs.get(puts[0][0])
+    txn = Txn().when(Compare.mod_revision(puts[0][0]).equals(seen.mod_revision if seen else 0))
+    if item.expiring_parent:  # Without this, the item would outlive a directory that just expired.
+        txn = txn.when(Compare.version(layout.DIRS + item.expiring_parent).greater(0))
+    try:
+        await etcd.kv.do(txn.then(*(Put(key, value) for key, value in puts)), repeatable=True)
+    except ServerError as error:
+        is_large = "large" in error.message
+        hint = "raise --max-request-bytes on the members" if is_large else error.hint
+        raise MigrationError(f"cannot write {listed([item.path])}: {error.message}", hint) from error

@@ -1,0 +1,161 @@
+"""Reads the snapshot files and the write-ahead log (WAL) of upstream etcd 2.3 to 3.5.
+
+A WAL segment is a sequence of frames: a 64-bit length, a record, and padding whose size is in the
+length's top byte. A record has a type, data, and the CRC-32C of the data of all records so far.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+from typing import NamedTuple
+
+from crc32c import crc32c
+
+from services.etcd.v2.migrate.errors import MigrationError
+from services.etcd.v2.migrate.messages import Message
+
+OTHER_MEMBER = "use the data directory of another member"
+
+_METADATA, _ENTRY, _STATE, _CRC, _SNAPSHOT = 1, 2, 3, 4, 5
+_SEGMENT_NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
+_SECTOR = 512
+_MAX_RECORD = 16 << 20
+"""A frame that claims more than this and passes the end of its file is corrupt, not torn."""
+
+
+class Snapshot(NamedTuple):
+    """The v2 store as JSON, after the Raft entry `index`."""
+
+    index: int
+    store: bytes
+
+
+class Entry(NamedTuple):
+    """A Raft entry."""
+
+    is_conf_change: bool
+    data: bytes
+
+
+class _Segment(NamedTuple):
+    sequence: int
+    first_index: int
+    path: Path
+
+
+@dataclass(slots=True)
+class Log:
+    """The entries that follow a snapshot."""
+
+    entries: list[Entry] = field(default_factory=list)
+    committed: int = 0
+    """How many of the entries the member knew to be committed."""
+    is_backup: bool = False
+    """Whether `etcdctl backup` wrote the log. It ends with its only state and a snapshot record."""
+    torn: str = ""
+    """Where the log ends in an incomplete record, if it does."""
+
+
+def decode_snapshot(data: bytes) -> Snapshot:
+    """Decode a `.snap` file. Raises ValueError."""
+    file = Message(data)
+    if not file.data(2) or crc32c(file.data(2)) != file.number(1):
+        raise ValueError("checksum mismatch")
+    snapshot = Message(file.data(2))
+    return Snapshot(Message(snapshot.data(2)).number(2), snapshot.data(1))
+
+
+def read_log(directory: Path, after: int) -> Log:
+    """Read the entries whose index is greater than `after`. Raises MigrationError or OSError."""
+    log, commit, states, kind = Log(), 0, 0, 0
+    segments = _segments(directory, after)
+    try:
+        for kind, data in _records([segment.path for segment in segments], log):
+            if kind == _STATE:
+                commit, states = Message(data).number(3), states + 1
+            elif kind == _ENTRY:
+                entry = Message(data)
+                position = entry.number(3) - after - 1
+                if position > len(log.entries):
+                    raise _missing(directory, after + len(log.entries) + 1)
+                # A new leader's entry replaces the one at its index, and all that follow.
+                del log.entries[max(position, 0) :]
+                if position >= 0:
+                    log.entries.append(Entry(entry.number(1) != 0, entry.data(4)))
+    except ValueError as error:
+        raise MigrationError(f"{directory} is corrupt: {error}", OTHER_MEMBER) from None
+    log.committed = max(commit - after, 0)
+    if log.committed > len(log.entries):
+        raise _missing(directory, after + len(log.entries) + 1)
+    log.is_backup = segments[0].sequence == 0 and states <= 1 and kind == _SNAPSHOT
+    return log
+
+
+def _missing(directory: Path, index: int) -> MigrationError:
+    return MigrationError(f"{directory} is incomplete: entry {index} is missing", OTHER_MEMBER)
+
+
+def _segments(directory: Path, after: int) -> list[_Segment]:
+    """Return the segments from the one that holds the index `after`."""
+    matches = (_SEGMENT_NAME.fullmatch(path.name) for path in directory.iterdir())
+    found = sorted(_Segment(int(m[1], 16), int(m[2], 16), directory / m[0]) for m in matches if m)
+    if not found:
+        raise MigrationError(f"{directory} has no WAL files", "name the WAL with --wal-dir")
+    starts = [at for at, segment in enumerate(found) if segment.first_index <= after + 1]
+    if not starts:
+        raise _missing(directory, after + 1)
+    needed = found[starts[-1] :]
+    for one, following in pairwise(needed):
+        if following.sequence != one.sequence + 1:
+            message = f"{directory} is incomplete: the file after {one.path.name} is missing"
+            raise MigrationError(message, OTHER_MEMBER)
+    return needed
+
+
+def _records(paths: list[Path], log: Log) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and data of each record, and note a torn write in `log`."""
+    crc: int | None = None
+    for path in paths:
+        data, at = path.read_bytes(), 0
+        while header := int.from_bytes(data[at : at + 8], "little"):
+            size = header & (1 << 56) - 1
+            end = at + 8 + size + (header >> 56 & 7 if header >> 63 else 0)
+            try:
+                if end > len(data):
+                    raise ValueError("the record passes the end of the file")
+                kind, payload, crc = _decode_record(data[at + 8 : at + 8 + size], crc)
+            except ValueError as error:
+                if path == paths[-1] and size <= _MAX_RECORD and _is_torn(data, at + 8, end):
+                    break
+                message = f"{path} is corrupt at offset {at}: {error}"
+                raise MigrationError(message, OTHER_MEMBER) from None
+            yield kind, payload
+            at = end
+        if at == 0 and path == paths[0]:
+            raise MigrationError(f"{path} has no records", OTHER_MEMBER)
+        if rest := len(data[at:].rstrip(b"\0")):
+            log.torn = f"{rest} bytes at offset {at} of {path}"
+
+
+def _decode_record(frame: bytes, previous: int | None) -> tuple[int, bytes, int]:
+    """Return a record's type, data and checksum. A CRC record begins each segment."""
+    record = Message(frame)
+    kind, crc, payload = record.number(1), record.number(2), record.data(3)
+    if not _METADATA <= kind <= _SNAPSHOT:
+        raise ValueError(f"unknown record type {kind}")
+    is_first = kind == _CRC and previous is None
+    if not is_first and crc != crc32c(payload, previous or 0):
+        raise ValueError("checksum mismatch")
+    return kind, payload, crc
+
+
+def _is_torn(data: bytes, start: int, end: int) -> bool:
+    """Return whether a record was written only in part. A sector that was not written is zero."""
+    if end > len(data):
+        return True
+    bounds = (start, *range(start - start % _SECTOR + _SECTOR, end, _SECTOR), end)
+    return any(not any(data[low:high]) for low, high in pairwise(bounds))
