@@ -25,6 +25,8 @@ class Key:
     """The key is deprecated in Container Linux, but is supported here."""
     pattern: str = ""
     """A regular expression that the entire value must match."""
+    default_on: bool = False
+    """The service's default is true, so `false` is not omitted as it is for other keys."""
 
 
 def _keys(text: str, prefix: str = "") -> dict[str, Key]:
@@ -97,6 +99,7 @@ ETCD2 = _deprecated(
     },
 )
 ETCD2["proxy"] = replace(ETCD2["proxy"], pattern="on|off|readonly")
+ETCD["enable_v2"] = ETCD2["enable_v2"] = Key("bool", variable="ETCD_ENABLE_V2", default_on=True)
 
 FLEET = _keys(
     """agent_ttl authorized_keys_file disable_engine:bool engine_reconcile_interval:float64

@@ -107,7 +107,8 @@ def _variables(record: Record, known: Mapping[str, Key], report: Report) -> list
     """Return the environment variables of a section, omitting zero, false and empty values."""
     result = []
     for name, key in known.items():
-        if text := _text(record.values.get(name)):
+        value = record.values.get(name)
+        if text := "false" if key.default_on and value is False else _text(value):
             if placeholder := yamltext.placeholder(text):
                 report.remark(record.line_of(name), f'"{name}": {placeholder} was not filled in')
             result.append((key.variable, text))

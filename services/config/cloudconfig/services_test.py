@@ -25,3 +25,10 @@ def test_limits_on_reboots_reach_the_update_agent(coreos, values):
 def test_stopping_updates_also_stops_reboots():
     units = desired("{units: [{name: update_engine.service, command: stop}]}").units
     assert Unit("locksmithd.service", command="stop") in units
+
+
+@pytest.mark.parametrize("section", ["etcd", "etcd2"])
+@pytest.mark.parametrize(("value", "text"), [("false", "false"), ("no", "false"), ("on", "true")])
+def test_v2_api_can_be_turned_off(section, value, text):
+    (unit,) = desired(f"{{{section}: {{enable-v2: {value}}}}}").units
+    assert unit.drop_ins[0].content == f'[Service]\nEnvironment="ETCD_ENABLE_V2={text}"\n'

@@ -6,6 +6,7 @@ from itertools import chain, islice
 
 from services.config.predict import (
     commands,
+    etcdctl,
     files,
     logins,
     mounts,
@@ -22,7 +23,7 @@ MAX_PER_CHECK = 50
 """A config with more problems of one kind is generated, and they have one cause."""
 
 _ACCESS = (logins, sshd, sudoers)
-_EFFECT = (units, commands, mounts, files, placeholders, settings)
+_EFFECT = (units, commands, mounts, files, placeholders, settings, etcdctl)
 
 
 def review(setup: ProvisionedMachine, *, access_only: bool = False) -> list[Notice]:

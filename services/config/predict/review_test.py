@@ -20,6 +20,7 @@ ANN = {"name": "ann", "ssh_authorized_keys": [KEY]}
 OWNED = {"user": {"name": "ann"}, "group": {"name": "ann"}}
 KEY_FILE = "/home/ann/.ssh/authorized_keys"
 SSH_DIRECTORY = {"path": "/home/ann/.ssh", **OWNED}
+V2_WATCH = "ExecStart=etcdctl watch --recursive /a"
 DOCKER = file("/etc/flatcar/enabled-sysext.conf", "docker\n")
 
 
@@ -181,6 +182,12 @@ WITHOUT_EFFECT = {
     "FLEET_AGENT_TTL=soon": with_file("/etc/fleet/fleet.conf", "agent_ttl=soon\n"),
     "FLEET_PUBLIC_IP=10.0.0 is not": cloud(coreos={"fleet": {"public-ip": "10.0.0"}}),
     "ETCD_LISTEN_PEER_URLS=": cloud(coreos={"etcd2": {"listen-peer-urls": "$private_ipv4:2380"}}),
+    "ETCD_PEERS has no effect": cloud(coreos={"etcd": {"peers": "10.0.0.1:7001"}}),
+    "expected HOST:PORT": cloud(coreos={"etcd": {"addr": "$private_ipv4"}}),
+    "a.service: it was written for etcd's v2 API": service(V2_WATCH),
+    "add Environment=ETCDCTL_API=2": service(
+        "ExecStart=/opt/watch", files=[file("/opt/watch", f"#!/bin/sh\n{V2_WATCH[10:]}", mode=0o755)]
+    ),
     "uses 172.17.0.1, but this machine does not have": cloud(
         coreos={"etcd2": {"advertise-client-urls": "http://172.17.0.1:2379"}}
     ),
@@ -292,6 +299,27 @@ CORRECT = {
         ]
     ),
     "no automatic reboots": cloud(coreos={"update": {"reboot-strategy": "off"}}),
+    "a proxy": cloud(
+        coreos={
+            "etcd2": {
+                "proxy": "on",
+                "listen-client-urls": "http://0.0.0.0:4001",
+                "initial-cluster": "a=http://10.0.0.1:2380",
+            }
+        }
+    ),
+    "addresses of etcd 0.4": cloud(coreos={"etcd": {"addr": "$private_ipv4:4001"}}),
+    **{
+        f"ETCDCTL_API in {path}": service(
+            f"EnvironmentFile=-/etc/environment\n{V2_WATCH}", files=[file(path, text, overwrite=True)]
+        )
+        for path, text in {
+            "/etc/environment": "ETCDCTL_API=2\n",
+            "/etc/systemd/system/a.service.d/a.conf": "[Service]\nEnvironment=ETCDCTL_API=2\n",
+            "/etc/systemd/system/service.d/a.conf": "[Service]\nEnvironment=ETCDCTL_API=2\n",
+            "/etc/systemd/system.conf.d/a.conf": "[Manager]\nDefaultEnvironment=ETCDCTL_API=2\n",
+        }.items()
+    },
     "a cluster": cloud(
         coreos={
             "etcd2": {

@@ -22,6 +22,7 @@ Values = Mapping[str, str]
 
 _URL = re.compile(r"(?i:https?)://(?:[^/@]*@)?(\[[^\]]*\]|[^/:]*):\d*")
 _DISCOVERY = re.compile(r"https?://(?:[\w.-]+|\[[\w:.]+\])(?::\d+)?(?:/\S*)?")
+_HOST_PORT = re.compile(r"(?:https?://)?(?:[\w.-]+|\[[\w:.]+\]):\d{1,5}")
 _ADDRESS_VARIABLE = re.compile(r"\$(?:private|public)_ipv([46])")
 _UNEXPANDED = re.compile(r"\$|\{|%[a-zA-Z%]|<")
 _MIN_TTL_S = 2
@@ -100,7 +101,11 @@ RULES: Mapping[str, Callable[[str], object]] = {
     "ETCD_ADVERTISE_CLIENT_URLS": _advertised_urls,
     "ETCD_CLIENT_CERT_AUTH": _boolean,
     "ETCD_DISCOVERY": lambda text: _require(_DISCOVERY.fullmatch(text), "expected a URL"),
+    "ETCD_DISCOVERY_FALLBACK": lambda text: _require(
+        text in ("exit", "proxy"), "expected exit or proxy"
+    ),
     "ETCD_ELECTION_TIMEOUT": _number,
+    "ETCD_ENABLE_V2": _boolean,
     "ETCD_HEARTBEAT_INTERVAL": _number,
     "ETCD_INITIAL_ADVERTISE_PEER_URLS": _advertised_urls,
     "ETCD_INITIAL_CLUSTER": _cluster,
@@ -111,7 +116,9 @@ RULES: Mapping[str, Callable[[str], object]] = {
     "ETCD_LISTEN_METRICS_URLS": _listen_urls,
     "ETCD_LISTEN_PEER_URLS": _listen_urls,
     "ETCD_PEER_CLIENT_CERT_AUTH": _boolean,
-    "ETCD_PROXY": lambda text: _require(text == "off", "the v2 proxy is not supported"),
+    "ETCD_PROXY": lambda text: _require(
+        text in ("on", "off", "readonly"), "expected on, off or readonly"
+    ),
     "ETCD_QUOTA_BACKEND_BYTES": _number,
     "ETCD_SNAPSHOT_COUNT": _number,
     "FLEET_AGENT_TTL": lambda text: _require(
@@ -140,6 +147,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         has_flags = any(" -" in command for command in starts)
         for name, reason in problems(values, has_flags=has_flags):
             yield Notice(f"{unit} does not start: {reason}", _clues(name))
+        for name, text in _ignored(values):
+            yield Notice(text, _clues(name))
         for name, value in values.items():
             is_file = re.search("(?:CA|CERT|KEY)_?FILE$", name) and value.startswith("/")
             if is_file and setup.lacks(value):
@@ -171,12 +180,26 @@ def problems(values: Values, *, has_flags: bool = False) -> Iterator[tuple[str, 
         yield from _conflicts(values)
 
 
+def _ignored(values: Values) -> Iterator[tuple[str, str]]:
+    """Yield the settings of etcd 0.4 without which the member starts, but not as intended."""
+    for name in ("ETCD_PEERS", "ETCD_PEERS_FILE"):
+        if name in values:
+            advice = "set `discovery` or `initial-cluster`"
+            yield name, f"{name} has no effect, so the member does not join them: {advice}"
+    for name in ("ETCD_ADDR", "ETCD_PEER_ADDR"):
+        address = _example(values.get(name, ""))
+        if address and not (_UNEXPANDED.search(address) or _HOST_PORT.fullmatch(address)):
+            yield name, f"{name}={values[name]} has no effect: expected HOST:PORT"
+
+
 def _conflicts(values: Values) -> Iterator[tuple[str, str]]:
     etcd = {name[5:]: value for name, value in values.items() if name.startswith("ETCD_")}
-    for name, needed in (
-        ("LISTEN_CLIENT_URLS", "ADVERTISE_CLIENT_URLS"),
-        *((f"{side}{a}_FILE", f"{side}{b}_FILE") for side in ("", "PEER_") for a, b in _PAIR),
-    ):
+    is_proxy = etcd.get("PROXY", "off") != "off"
+    may_be_proxy = is_proxy or ("DISCOVERY" in etcd and etcd.get("DISCOVERY_FALLBACK") != "exit")
+    pairs = [(f"{side}{a}_FILE", f"{side}{b}_FILE") for side in ("", "PEER_") for a, b in _PAIR]
+    if not (may_be_proxy or "ADDR" in etcd):
+        pairs.append(("LISTEN_CLIENT_URLS", "ADVERTISE_CLIENT_URLS"))
+    for name, needed in pairs:
         if name in etcd and needed not in etcd:
             yield f"ETCD_{name}", f"ETCD_{name} requires ETCD_{needed}"
     for side in ("", "PEER_"):
@@ -192,7 +215,7 @@ def _conflicts(values: Values) -> Iterator[tuple[str, str]]:
     ]
     name = etcd.get("NAME", "%H")
     is_literal = not _UNEXPANDED.search(name + "".join(members))
-    if "=" in etcd.get("INITIAL_CLUSTER", "") and is_literal and name not in members:
+    if "=" in etcd.get("INITIAL_CLUSTER", "") and is_literal and not (is_proxy or name in members):
         yield "ETCD_NAME", f"ETCD_INITIAL_CLUSTER has no member named {name}"
     with suppress(ValueError):
         heartbeat = int(etcd.get("HEARTBEAT_INTERVAL", 100))

@@ -40,3 +40,16 @@ def test_check_accepts_the_values_that_the_programs_accept(name):
 def test_conflicting_settings(variables):
     assert list(settings.problems(variables)) and not is_accepted(variables)
     assert not list(settings.problems(variables, has_flags=True))
+
+
+@pytest.mark.parametrize(
+    ("variables", "accepted"),
+    [
+        ({"ETCD_PROXY": "on", "ETCD_NAME": "b", "ETCD_INITIAL_CLUSTER": "a=http://a:1"}, True),
+        ({"ETCD_DISCOVERY": "https://a/b"}, True),
+        ({"ETCD_DISCOVERY": "https://a/b", "ETCD_DISCOVERY_FALLBACK": "exit"}, False),
+    ],
+)
+def test_proxy_advertises_nothing(variables, accepted):
+    variables = {"ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379", **variables}
+    assert (not list(settings.problems(variables))) is is_accepted(variables) is accepted

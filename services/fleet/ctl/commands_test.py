@@ -191,6 +191,15 @@ def test_unknown_x_fleet_key_causes_a_warning(transcript):
     """)  # noqa: E501
 
 
+def test_unit_for_the_v2_api_causes_a_warning(transcript, tmp_path):
+    (tmp_path / "old.service").write_text("[Service]\nExecStart=etcdctl watch --forever /a\n")
+    transcript("""
+        $ fleetctl submit old.service
+        ! WARNING: Unit old.service: it was written for etcd's v2 API, but the default for `etcdctl watch` is v3: add Environment=ETCDCTL_API=2 to [Service]
+        Unit old.service inactive
+    """)  # noqa: E501
+
+
 def test_list_fields_and_abbreviation(transcript):
     transcript(f"""
         $ fleetctl start --no-block hello all

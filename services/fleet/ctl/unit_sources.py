@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.units import unit_contents
 from services.fleet.unit.text import MAX_FILE_BYTES
-from services.lib import textfile
+from services.lib import etcdctl_hint, textfile
 
 _REPLACEABLE = {
     "submit": ("inactive",),
@@ -151,4 +152,14 @@ def _read(path: Path, name: str) -> str:
         raise CommandError(f"{where}: {error.message}", error.hint) from error
     for warning in units.lint(units.parse(found.contents)):
         print(f"WARNING: Unit {name}: {warning}", file=sys.stderr)
+    if advice := etcdctl_hint.hint(found.contents, _environment_file):
+        print(f"WARNING: Unit {name}: {advice}", file=sys.stderr)
     return found.contents
+
+
+def _environment_file(path: str) -> str | None:
+    """Return this machine's copy of a file that the cluster's machines probably share, or None."""
+    if path in etcdctl_hint.ADDRESS_FILES:
+        with suppress(OSError):
+            return Path(path).read_text(errors="replace")
+    return None

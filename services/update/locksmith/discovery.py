@@ -1,8 +1,8 @@
 """Find the etcd cluster that a machine is configured to use, without contacting it.
 
-In order of precedence, the cluster is named by locksmith's settings, by the local member in
-`etcd.service`, or by fleet's `etcd_servers`. locksmith's TLS files and user override those of the
-other two.
+In order of precedence, the cluster is named by locksmith's settings, by the local member or proxy
+in `etcd.service`, or by fleet's `etcd_servers`. locksmith's TLS files and user override those of
+the other two.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     given = _connection(values, "LOCKSMITHD_", "ENDPOINT")
     fleet = _fleet(fleetd, socket)
     options = _etcd_options(etcd)
-    has_data = etcd.customized and _has_data(Path(options.get("data-dir", "/var/lib/etcd")))
+    has_data = etcd.customized and _has_data(_data_directory(options))
     member = None
     if etcd.wanted or has_data:
         member = _member(options)
@@ -78,6 +78,8 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
         cluster = overridden(replace(local, endpoints=endpoints), given)
     elif given != Connection(()):
         cluster = overridden(Connection(), given)
+    if _is_proxy(options):  # It answers in a member's name, but the quorum does not depend on it.
+        return EtcdSetup(cluster)
     return EtcdSetup(cluster, member, etcd.active)
 
 
@@ -143,6 +145,9 @@ def _etcd_options(etcd: Unit) -> dict[str, str]:
         for name, value in etcd.environment.items()
         if name.startswith("ETCD_") and value
     } | etcd.flags()
+    if "addr" in options and "cert-file" in options:  # With TLS, etcd 0.4's port is the only one.
+        url = f"https://{options['addr'].rpartition('//')[2]}"
+        options = {"advertise-client-urls": url, "listen-client-urls": url, **options}
     file = options.get("config-file")
     return dict(_config_file(Path(file))) if file else options
 
@@ -203,6 +208,22 @@ def _allows_client_use(path: Path) -> bool:
     except (OSError, ValueError, x509.ExtensionNotFound):
         return True
     return x509.oid.ExtendedKeyUsageOID.CLIENT_AUTH in uses
+
+
+def _data_directory(options: Mapping[str, str]) -> Path:
+    return Path(options.get("data-dir", "/var/lib/etcd"))
+
+
+def _is_proxy(options: Mapping[str, str]) -> bool:
+    """Return whether etcd is a proxy, by its settings or because discovery found no free place.
+
+    A member's data takes precedence over both, as it does in the server.
+    """
+    directory = _data_directory(options)
+    if os.path.exists(directory / "member" / "identity"):
+        return False
+    is_set = options.get("proxy", "off").lower() not in ("off", "false")
+    return is_set or os.path.exists(directory / "proxy")
 
 
 def _has_data(directory: Path) -> bool:

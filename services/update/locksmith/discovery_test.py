@@ -44,6 +44,23 @@ def test_stopped_member_is_recognized_by_its_data(tmp_path):
     assert found(unit).member == Connection(LOCAL)
 
 
+@pytest.mark.parametrize("fell_back", [False, True])
+def test_proxy_leads_to_the_lock_but_is_no_member(tmp_path, fell_back):
+    setting = "ETCD_DISCOVERY=http://a/b" if fell_back else "ETCD_PROXY=on"
+    unit = f"{ACTIVE}{DROP_IN}Environment=ETCD_DATA_DIR={tmp_path} {setting}\n"
+    if fell_back:
+        (tmp_path / "proxy").mkdir()
+    assert found(unit) == discovery.EtcdSetup(Connection(LOCAL))
+    (tmp_path / "member").mkdir()
+    (tmp_path / "member/identity").touch()
+    assert found(unit).member == Connection(LOCAL)
+
+
+def test_member_with_tls_and_the_address_of_etcd_0_4():
+    unit = f"{ACTIVE}Environment=ETCD_ADDR=a:4001 ETCD_CERT_FILE=/c ETCD_KEY_FILE=/k ETCD_CA_FILE=/ca\n"
+    assert found(unit).member == Connection(("https://a:4001",), "/ca", "/c", "/k")
+
+
 def test_worker_uses_fleets_servers_although_it_shares_the_members_config(tmp_path):
     etcd = (
         f"{IDLE}{DROP_IN}UnitFileState=enabled\nEnvironment=ETCD_DATA_DIR={tmp_path}\n"

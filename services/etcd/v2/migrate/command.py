@@ -101,7 +101,10 @@ def _refuse_conflicts(plan: Plan, todo: Accounts, overwrite: bool) -> None:
             "remove them from the cluster",
             command="etcdctl rm --recursive PATH",
         )
-    names = [*(item.path for item in plan.different), *(f"role {n}".encode() for n in todo.different)]
+    names = [
+        *(item.path for item in plan.different),
+        *(f"role {n}".encode() for n in todo.different),
+    ]
     if names and not overwrite:
         raise MigrationError(
             f"nothing was imported, because the cluster has other data at {listed(names)}",

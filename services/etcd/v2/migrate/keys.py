@@ -137,7 +137,9 @@ async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
     key = layout.IN_ORDER_OFFSET
     while highest:
         current = await etcd.kv.get(key)
-        value, seen = (current.kvs[0].value, current.kvs[0].mod_revision) if current.kvs else (b"", 0)
+        value, seen = (
+            (current.kvs[0].value, current.kvs[0].mod_revision) if current.kvs else (b"", 0)
+        )
         offset = highest - current.header.revision
         if offset <= layout.in_order_offset(value):
             return
@@ -184,4 +186,6 @@ async def _write_one(etcd: Client, item: Item, stored: Stored) -> None:
     except ServerError as error:
         is_large = "large" in error.message
         hint = "raise --max-request-bytes on the members" if is_large else error.hint
-        raise MigrationError(f"cannot write {listed([item.path])}: {error.message}", hint) from error
+        raise MigrationError(
+            f"cannot write {listed([item.path])}: {error.message}", hint
+        ) from error

@@ -103,7 +103,8 @@ def _read_directory(path: Path, wal_dir: Path | None) -> Source:
     _replay(wal.read_log(wal_dir or member / "wal", index), index, source)
     if _has_v3_keys(member / "snap" / "db"):
         source.warnings.append(
-            f"the v3 keys are not imported: move them first, with etcdctl snapshot save and {_RESTORE}"
+            "the v3 keys are not imported: move them first, "
+            f"with etcdctl snapshot save and {_RESTORE}"
         )
     return source
 
@@ -118,7 +119,7 @@ def _load_snapshot(directory: Path, source: Source) -> int:
             source.warnings.append(f"{path} is corrupt ({error}), so the WAL was used instead")
         else:
             source.tree = documents.from_store(json.loads(snapshot.store))
-            return snapshot.index
+            return snapshot.applied
     return 0
 
 

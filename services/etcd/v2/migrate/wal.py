@@ -28,9 +28,9 @@ _MAX_RECORD = 16 << 20
 
 
 class Snapshot(NamedTuple):
-    """The v2 store as JSON, after the Raft entry `index`."""
+    """The v2 store as JSON, after the Raft entry with the index `applied`."""
 
-    index: int
+    applied: int
     store: bytes
 
 

@@ -1,0 +1,114 @@
+"""Finds units that were written for etcdctl's v2 commands, but would get the v3 ones.
+
+`etcdctl set` and the other verbs that only v2 has work as they are. `get`, `watch` and the other
+verbs that both versions have need `ETCDCTL_API=2`. A false alarm is worse than a missed hint, so
+there is none if the variable may be set or the unit uses anything that only v3 has.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from services.lib.systemd import unit_file
+
+VARIABLE = "ETCDCTL_API"
+ADDRESS_FILES = ("/etc/environment", "/etc/network-environment", "/run/metadata/coreos")
+"""Environment files that units read for the machine's addresses."""
+
+V2_VERBS = frozenset(
+    "backup cluster-health exec-watch import ls mk mkdir rm rmdir set setdir update updatedir".split()
+)
+_SHARED_VERBS = frozenset("auth get member role user watch".split())
+_V3_VERBS = frozenset(
+    "alarm check compaction defrag del elect endpoint lease lock make-mirror move-leader put "
+    "snapshot txn version".split()
+)
+V2_GLOBAL_FLAGS = frozenset(
+    "C ca-file cert-file endpoint key-file no-sync o output peers timeout total-timeout u "
+    "username".split()
+)
+"""Before the verb, these flags select v2 by themselves."""
+_V2_FLAGS = frozenset("after-index forever path quorum recursive roles sort".split())
+_V3_FLAGS = frozenset(
+    "cacert cert command-timeout consistency count-only from-key key keys-only limit peer-urls "
+    "prefix prev-kv print-value-only rev sort-by user w write-out".split()
+)
+
+_V2_SIGNS = re.compile(r":4001\b|/v2/keys\b|\betcd2\.service\b|\bETCDCTL_(?:PEERS|CA_FILE)=")
+_CALL = re.compile(r"(?<![\w./-])(?:/usr/bin/|/bin/)?etcdctl[ \t]+(?=([^;&|`)\n]{0,500})(.?))")
+_COMMAND_START = re.compile(r"[;&|`\n]|\$\(")
+_ELSEWHERE = re.compile(r"\b(?:docker|podman|rkt|kubectl|ssh|echo)\s")
+"""Commands after which `etcdctl` is another machine's or container's program, or mere text."""
+_CAPTURE = re.compile(r"(?:`|\$\()\s*\Z")
+_COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_SCRIPT = re.compile(r"(?<![\w.$/-])/[\w./-]+")
+_SOURCED = re.compile(r"""(?:^|[\s;&"'])(?:source|\.)[ \t]+["']?([/$%][^\s;&|"']*)""")
+_CONTEXT = 500
+
+
+class _Call(NamedTuple):
+    verb: str
+    global_flags: frozenset[str]
+    flags: frozenset[str]
+    uses_value: bool
+    """Whether the output of `get /PATH` is taken as the value. v3 also prints the key."""
+
+
+def hint(unit: str, read: Callable[[str], str | None]) -> str:
+    """Return advice for the text of a unit and its drop-ins, or "".
+
+    `read` returns the text of a file on the unit's machine, or None if it is not known.
+    """
+    entries = [entry for entry in unit_file.entries(unit) if entry.key != "Description"]
+    code = "\n".join(entry.value for entry in entries if entry.key.startswith("Exec"))
+    scripts = (read(path) or "" for path in dict.fromkeys(_SCRIPT.findall(code)))
+    code = "\n".join((code, *(_uncommented(text) for text in scripts if text.startswith("#!"))))
+    calls = list(_calls(code))
+    verbs = {c.verb for c in calls if not c.global_flags & V2_GLOBAL_FLAGS} & _SHARED_VERBS
+    if not verbs or any(call.verb in _V3_VERBS or call.flags & _V3_FLAGS for call in calls):
+        return ""
+    text = "\n".join((*(entry.line for entry in entries), code))
+    files = [entry.value.removeprefix("-") for entry in entries if entry.key == "EnvironmentFile"]
+    if VARIABLE in text or any(_may_set(path, read) for path in (*files, *_SOURCED.findall(code))):
+        return ""
+    if not (_V2_SIGNS.search(text) or any(map(_is_v2, calls))):
+        return ""
+    commands = " and ".join(f"`etcdctl {verb}`" for verb in sorted(verbs))
+    return (
+        f"it was written for etcd's v2 API, but the default for {commands} is v3: "
+        f"add Environment={VARIABLE}=2 to [Service]"
+    )
+
+
+def _uncommented(text: str) -> str:
+    return _COMMENT.sub("", text).replace("\\\n", " ")
+
+
+def _may_set(path: str, read: Callable[[str], str | None]) -> bool:
+    text = read(path) if path else ""
+    return path not in ADDRESS_FILES if text is None else VARIABLE in _uncommented(text)
+
+
+def _is_v2(call: _Call) -> bool:
+    return call.verb in V2_VERBS or call.uses_value or bool(call.flags & (_V2_FLAGS | V2_GLOBAL_FLAGS))
+
+
+def _calls(code: str) -> Iterator[_Call]:
+    for match in _CALL.finditer(code):
+        before = code[max(match.start() - _CONTEXT, 0) : match.start()]
+        if _ELSEWHERE.search(_COMMAND_START.split(before)[-1]):
+            continue
+        words = [word.strip("\"'") for word in match[1].split()]
+        verbs = (w for w in words if w in V2_VERBS or w in _SHARED_VERBS or w in _V3_VERBS)
+        if verb := next(verbs, ""):
+            at = words.index(verb)
+            is_path = any(word.startswith("/") for word in words[at + 1 : at + 2])
+            is_captured = _CAPTURE.search(before) is not None and match[2] in ("`", ")")
+            uses_value = verb == "get" and is_path and is_captured
+            yield _Call(verb, _flags(words[:at]), _flags(words), uses_value)
+
+
+def _flags(words: list[str]) -> frozenset[str]:
+    return frozenset(word.lstrip("-").partition("=")[0] for word in words if word.startswith("-"))
