@@ -17,16 +17,17 @@ VARIABLE = "ETCDCTL_API"
 ADDRESS_FILES = ("/etc/environment", "/etc/network-environment", "/run/metadata/coreos")
 """Environment files that units read for the machine's addresses."""
 
-V2_VERBS = frozenset(
-    "backup cluster-health exec-watch import ls mk mkdir rm rmdir set setdir update updatedir".split()
+_V2_VERBS = frozenset(
+    "backup cluster-health exec-watch import ls mk mkdir rm rmdir set setdir update "
+    "updatedir".split()
 )
 _SHARED_VERBS = frozenset("auth get member role user watch".split())
 _V3_VERBS = frozenset(
     "alarm check compaction defrag del elect endpoint lease lock make-mirror move-leader put "
     "snapshot txn version".split()
 )
-V2_GLOBAL_FLAGS = frozenset(
-    "C ca-file cert-file endpoint key-file no-sync o output peers timeout total-timeout u "
+_V2_GLOBAL_FLAGS = frozenset(
+    "C D ca-file cert-file endpoint key-file no-sync o output peers timeout total-timeout u "
     "username".split()
 )
 """Before the verb, these flags select v2 by themselves."""
@@ -50,7 +51,8 @@ _CONTEXT = 500
 
 class _Call(NamedTuple):
     verb: str
-    global_flags: frozenset[str]
+    selects_v2: bool
+    """Whether etcdctl chooses v2 for this command line without the variable."""
     flags: frozenset[str]
     uses_value: bool
     """Whether the output of `get /PATH` is taken as the value. v3 also prints the key."""
@@ -66,14 +68,15 @@ def hint(unit: str, read: Callable[[str], str | None]) -> str:
     scripts = (read(path) or "" for path in dict.fromkeys(_SCRIPT.findall(code)))
     code = "\n".join((code, *(_uncommented(text) for text in scripts if text.startswith("#!"))))
     calls = list(_calls(code))
-    verbs = {c.verb for c in calls if not c.global_flags & V2_GLOBAL_FLAGS} & _SHARED_VERBS
+    verbs = {call.verb for call in calls if not call.selects_v2}
     if not verbs or any(call.verb in _V3_VERBS or call.flags & _V3_FLAGS for call in calls):
         return ""
     text = "\n".join((*(entry.line for entry in entries), code))
     files = [entry.value.removeprefix("-") for entry in entries if entry.key == "EnvironmentFile"]
     if VARIABLE in text or any(_may_set(path, read) for path in (*files, *_SOURCED.findall(code))):
         return ""
-    if not (_V2_SIGNS.search(text) or any(map(_is_v2, calls))):
+    is_evident = any(call.selects_v2 or call.uses_value or call.flags & _V2_FLAGS for call in calls)
+    if not (is_evident or _V2_SIGNS.search(text)):
         return ""
     commands = " and ".join(f"`etcdctl {verb}`" for verb in sorted(verbs))
     return (
@@ -91,23 +94,24 @@ def _may_set(path: str, read: Callable[[str], str | None]) -> bool:
     return path not in ADDRESS_FILES if text is None else VARIABLE in _uncommented(text)
 
 
-def _is_v2(call: _Call) -> bool:
-    return call.verb in V2_VERBS or call.uses_value or bool(call.flags & (_V2_FLAGS | V2_GLOBAL_FLAGS))
-
-
 def _calls(code: str) -> Iterator[_Call]:
     for match in _CALL.finditer(code):
         before = code[max(match.start() - _CONTEXT, 0) : match.start()]
         if _ELSEWHERE.search(_COMMAND_START.split(before)[-1]):
             continue
         words = [word.strip("\"'") for word in match[1].split()]
-        verbs = (w for w in words if w in V2_VERBS or w in _SHARED_VERBS or w in _V3_VERBS)
+        verbs = (w for w in words if w in _V2_VERBS or w in _SHARED_VERBS or w in _V3_VERBS)
         if verb := next(verbs, ""):
             at = words.index(verb)
             is_path = any(word.startswith("/") for word in words[at + 1 : at + 2])
             is_captured = _CAPTURE.search(before) is not None and match[2] in ("`", ")")
             uses_value = verb == "get" and is_path and is_captured
-            yield _Call(verb, _flags(words[:at]), _flags(words), uses_value)
+            selects_v2 = (
+                verb in _V2_VERBS
+                or bool(_flags(words[:at]) & _V2_GLOBAL_FLAGS)
+                or words[at : at + 2] in (["user", "remove"], ["role", "remove"])
+            )
+            yield _Call(verb, selects_v2, _flags(words), uses_value)
 
 
 def _flags(words: list[str]) -> frozenset[str]:

@@ -186,7 +186,8 @@ WITHOUT_EFFECT = {
     "expected HOST:PORT": cloud(coreos={"etcd": {"addr": "$private_ipv4"}}),
     "a.service: it was written for etcd's v2 API": service(V2_WATCH),
     "add Environment=ETCDCTL_API=2": service(
-        "ExecStart=/opt/watch", files=[file("/opt/watch", f"#!/bin/sh\n{V2_WATCH[10:]}", mode=0o755)]
+        "ExecStart=/opt/watch",
+        files=[file("/opt/watch", f"#!/bin/sh\n{V2_WATCH[10:]}", mode=0o755)],
     ),
     "uses 172.17.0.1, but this machine does not have": cloud(
         coreos={"etcd2": {"advertise-client-urls": "http://172.17.0.1:2379"}}
@@ -311,7 +312,8 @@ CORRECT = {
     "addresses of etcd 0.4": cloud(coreos={"etcd": {"addr": "$private_ipv4:4001"}}),
     **{
         f"ETCDCTL_API in {path}": service(
-            f"EnvironmentFile=-/etc/environment\n{V2_WATCH}", files=[file(path, text, overwrite=True)]
+            f"EnvironmentFile=-/etc/environment\n{V2_WATCH}",
+            files=[file(path, text, overwrite=True)],
         )
         for path, text in {
             "/etc/environment": "ETCDCTL_API=2\n",

@@ -223,7 +223,7 @@ def _is_proxy(options: Mapping[str, str]) -> bool:
     if os.path.exists(directory / "member" / "identity"):
         return False
     is_set = options.get("proxy", "off").lower() not in ("off", "false")
-    return is_set or os.path.exists(directory / "proxy")
+    return is_set or os.path.exists(directory / "proxy" / "cluster")
 
 
 def _has_data(directory: Path) -> bool:

@@ -50,6 +50,7 @@ def test_proxy_leads_to_the_lock_but_is_no_member(tmp_path, fell_back):
     unit = f"{ACTIVE}{DROP_IN}Environment=ETCD_DATA_DIR={tmp_path} {setting}\n"
     if fell_back:
         (tmp_path / "proxy").mkdir()
+        (tmp_path / "proxy/cluster").touch()
     assert found(unit) == discovery.EtcdSetup(Connection(LOCAL))
     (tmp_path / "member").mkdir()
     (tmp_path / "member/identity").touch()
@@ -57,7 +58,8 @@ def test_proxy_leads_to_the_lock_but_is_no_member(tmp_path, fell_back):
 
 
 def test_member_with_tls_and_the_address_of_etcd_0_4():
-    unit = f"{ACTIVE}Environment=ETCD_ADDR=a:4001 ETCD_CERT_FILE=/c ETCD_KEY_FILE=/k ETCD_CA_FILE=/ca\n"
+    files = "ETCD_CERT_FILE=/c ETCD_KEY_FILE=/k ETCD_CA_FILE=/ca"
+    unit = f"{ACTIVE}Environment=ETCD_ADDR=a:4001 {files}\n"
     assert found(unit).member == Connection(("https://a:4001",), "/ca", "/c", "/k")
 
 

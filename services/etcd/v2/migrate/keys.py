@@ -133,17 +133,11 @@ async def read(etcd: Client, items: Sequence[Item]) -> Stored:
 
 async def reserve_in_order_names(etcd: Client, items: Iterable[Item]) -> None:
     """Make the names of future in-order keys sort after the imported ones."""
-    highest = max((int(i.name) for i in items if _IN_ORDER_NAME.fullmatch(i.name)), default=0)
-    key = layout.IN_ORDER_OFFSET
-    while highest:
-        current = await etcd.kv.get(key)
-        value, seen = (
-            (current.kvs[0].value, current.kvs[0].mod_revision) if current.kvs else (b"", 0)
-        )
-        offset = highest - current.header.revision
-        if offset <= layout.in_order_offset(value):
-            return
-        txn = Txn().when(Compare.mod_revision(key).equals(seen)).then(Put(key, b"%d" % offset))
+    highest = max((i.name for i in items if _IN_ORDER_NAME.fullmatch(i.name)), default=b"")
+    if highest:  # Names have one length, so they compare as their numbers do.
+        key, put = layout.SEQUENCE, Put(layout.SEQUENCE, highest)
+        if_absent = Txn().when(Compare.version(key).equals(0)).then(put)
+        txn = Txn().when(Compare.value(key).less(highest)).then(put).otherwise(if_absent)
         await etcd.kv.do(txn, repeatable=True)
 
 
