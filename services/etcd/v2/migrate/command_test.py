@@ -64,12 +64,16 @@ def old(tmp_path_factory):
         with_client(ClientConfig(running.endpoints), change_members)
         run_workload(endpoint, 2, 200)
         for path, account in ACCOUNTS.items():
-            assert send(endpoint, "PUT", f"/v2/auth/{path}", json.dumps(account), JSON).status == 201
+            assert (
+                send(endpoint, "PUT", f"/v2/auth/{path}", json.dumps(account), JSON).status == 201
+            )
         for path in ("/_hidden/key?value=1", "/empty?dir=true", "/brief?dir=true&ttl=3600"):
             send(endpoint, "PUT", f"/v2/keys{path}")
         send(endpoint, "PUT", "/v2/keys/brief/in/side?value=1")
         send(endpoint, "POST", "/v2/keys/queue?value=first")
-        while any(not n.get("ttl", 0) for n in listing(endpoint, "/").values() if "expiration" in n):
+        while any(
+            not n.get("ttl", 0) for n in listing(endpoint, "/").values() if "expiration" in n
+        ):
             time.sleep(0.1)
         (directory / "keys.json").write_bytes(send(endpoint, "GET", "/v2/keys?recursive=true").body)
         nodes = listing(endpoint, *PATHS)
