@@ -125,7 +125,11 @@ def _same_body(expected: bytes, got: bytes, request: Request) -> bool:
 
 
 def _same_events(expected: bytes, got: bytes, request: Request) -> bool:
-    """Compare byte for byte. Upstream's stream stalls after an event from the history."""
+    """Compare byte for byte, except for two bugs in upstream's streams.
+
+    They repeat the deletion of the watched node, and stall after an event from the history.
+    """
+    expected = b"".join(dict.fromkeys(expected.splitlines(keepends=True)))
     if expected and "stream=" in request.target and "waitIndex=" in request.target:
         return got.startswith(expected)
     return got == expected
