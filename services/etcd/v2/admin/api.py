@@ -5,9 +5,8 @@ As upstream, a request is checked in this order: path, method, credentials, body
 
 from __future__ import annotations
 
-import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 
 from services.etcd.api.errors import EtcdError
 from services.etcd.api.raw_text import decode_raw
@@ -35,7 +34,7 @@ from services.lib.transport.http import HttpRequest, HttpResponse, text_response
 
 log = logging.getLogger("strake.etcd.v2")
 
-_Action = Callable[[HttpRequest, Caller], Coroutine[None, None, HttpResponse]]
+_Action = Callable[[HttpRequest, Caller], Awaitable[HttpResponse]]
 
 _TEXT_TYPE = ("content-type", "text/plain; charset=utf-8")
 _MEMBER_METHODS = ("GET", "POST", "DELETE", "PUT")
@@ -60,10 +59,9 @@ class AdminApi:
             "leader": raft.followers,
             "store": store.stats,
         }
-        self._running: set[asyncio.Task[HttpResponse]] = set()
 
     async def handle(self, request: HttpRequest) -> HttpResponse:
-        """Handle a request whose path is clean."""
+        """Handle a request whose path is clean. Cancelling this can leave a change half made."""
         return await _catching(request, self._route(request))
 
     async def _route(self, request: HttpRequest) -> HttpResponse:
@@ -105,11 +103,7 @@ class AdminApi:
             caller = await self._authenticator.identify(request)
             if not caller.is_admin:
                 raise unauthorized()
-        # A change of several entries must finish even if the client disconnects.
-        task = asyncio.create_task(_catching(request, action(request, caller)))
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
-        response = await asyncio.shield(task)
+        response = await _catching(request, action(request, caller))
         return HttpResponse(
             response.status, (*response.headers, self._cluster_header), response.body
         )
