@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 
 from services.etcd.auth.model import OPEN_END
@@ -40,6 +40,14 @@ class KeySet:
                 return
         self._begins.append(begin)
         self._ends.append(end)
+
+    def overlaps(self, begin: bytes, end: bytes) -> bool:
+        """Return whether the set contains any key in `[begin, end)`."""
+        at = bisect_left(self._begins, end) - 1
+        if at < 0:
+            return False
+        limit = self._ends[at]
+        return limit is None or begin < limit
 
     def covers(self, key: bytes, range_end: bytes = b"") -> bool:
         """Return whether the set contains every key in the requested range.

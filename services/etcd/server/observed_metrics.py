@@ -15,9 +15,9 @@ DISK_BUCKETS = buckets(0.001, 14)
 _TRANSFER = buckets(0.1, 10)
 _HASH = buckets(0.01, 15)
 
-_V2 = "Always zero: this implementation has no v2 store."
+_V2 = "Zero, because this member runs without --enable-v2."
 _BBOLT = "Always zero: this implementation has no bbolt backend."
-_PROXY = "Always zero: this implementation has no gRPC proxy."
+_PROXY = "Always zero in a member: see /proxy/metrics of `etcd grpc-proxy`."
 
 
 def register(registry: Registry) -> None:

@@ -3,6 +3,7 @@
     api          the router of the endpoints below
     members      /v2/members and /v2/machines
     stats        /v2/stats/self, /v2/stats/leader and /v2/stats/store
+    metrics      the figures of /v2/stats/store for Prometheus
     auth_switch  /v2/auth/enable
     users        /v2/auth/users
     roles        /v2/auth/roles

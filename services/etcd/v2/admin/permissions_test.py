@@ -189,6 +189,23 @@ def test_deleting_a_key_spares_the_v3_keys_below_it(server):
     assert server.v3("kv/range", key=b64("/above/k"))["count"] == "1"
 
 
+def test_a_v3_range_that_covers_the_metadata_gives_no_power_over_other_keys(server):
+    who = server.user("late")
+    perm = {"permType": "READWRITE", "key": b64("m"), "range_end": b64("\0")}
+    server.v3("auth/role/grant", name="late", perm=perm)
+    server.keys("PUT", "/lock?value=x&ttl=1000")
+    expiry = {"key": b64("~etcd-v2/key/secret"), "value": b64("set 0 1 0")}
+    nested = [{"request_txn": {"failure": [{"request_put": expiry}]}}]
+    for refused in (
+        server.v3("kv/put", who, **expiry),
+        server.v3("kv/txn", who, success=nested),
+        server.v3("kv/deleterange", who, key=b64("z"), range_end=b64("\0")),
+    ):
+        assert refused["error"] == "etcdserver: permission denied"
+    assert "error" not in server.v3("kv/put", who, key=b64("n"), value=expiry["key"])
+    assert server.v3("kv/deleterange", who, key=b64("m"), range_end=b64("~"))["deleted"] == "1"
+
+
 def test_a_trailing_slash_does_not_reach_the_parent(server):
     who = server.user("slash", read=["/secret/*"], write=["/secret/*"])
     for method, query in (("GET", ""), ("PUT", "value=x"), ("DELETE", "recursive=true")):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import re
+from collections import Counter
 
 import pytest
 
@@ -202,3 +203,30 @@ def test_enabled_authentication(same):
     assert same("DELETE", "auth/enable", None, root) == 200
     for path in ("users/root", "users/u", "roles/r", "roles/guest"):
         assert same("DELETE", f"auth/{path}") == 200
+
+
+def test_store_statistics_and_metrics_count_alike(endpoints):
+    def figures(endpoint):
+        text = send(endpoint, "GET", "/metrics").body.decode()
+        metrics = re.findall(r"^(etcd_debugging_store_\S+) (\S+)$", text, re.MULTILINE)
+        counted = Counter({name: float(value) for name, value in metrics})
+        counted.update(send(endpoint, "GET", "/v2/stats/store").json())
+        return counted
+
+    requests = (
+        ("PUT", "s?value=1"), ("PUT", "s/x"), ("PUT", "s?prevExist=false"), ("POST", "q"),
+        ("PUT", "s?prevExist=true&value=2"), ("PUT", "s?prevValue=1"), ("DELETE", "s?prevValue=1"),
+        ("PUT", "s?prevValue=2&value=3"), ("DELETE", "s"), ("DELETE", "s"),
+        ("GET", "q?recursive=true"), ("GET", "s?recursive=true"),
+        ("GET", "s?wait=true&waitIndex=2"),
+    )  # fmt: skip
+    increases = []
+    for endpoint in endpoints:
+        before = figures(endpoint)
+        for method, path in requests:
+            send(endpoint, method, f"/v2/keys/{path}")
+        increase = figures(endpoint) - before
+        # Upstream also counts its own lookups of whether authentication is enabled.
+        increases.append({k: v for k, v in increase.items() if not re.search('^gets|"get"', k)})
+    assert increases[0] == increases[1]
+    assert increases[0]["setsFail"] == 1
