@@ -19,6 +19,7 @@ from services.etcd.api.state_machine import StateMachine
 from services.etcd.mvcc.errors import CorruptDumpError
 from services.etcd.raft.model import ConfState, HardState
 from services.etcd.server.config import Config
+from services.etcd.server.discovery_protocol import discover
 from services.etcd.server.discovery_srv import find_members
 from services.etcd.server.errors import BootstrapError, PeerError
 from services.etcd.server.ids import cluster_id, member_id
@@ -75,10 +76,7 @@ async def prepare(
     config = find_members(config)
     if config.join_existing:
         return await _join(config, data, machine, fetch_members)
-    if config.extra["discovery"]:
-        # Imported lazily, because only discovery needs an HTTP client.
-        from services.etcd.server.discovery_url import discover
-
+    if config.uses_discovery:
         config = await discover(config)
     return await _create_cluster(config, data, machine, fetch_members)
 

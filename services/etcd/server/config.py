@@ -64,6 +64,8 @@ class Config:
     initial_cluster: Mapping[str, tuple[str, ...]]
     token: str
     join_existing: bool
+    falls_back_to_proxy: bool
+    """Whether to run as a proxy if discovery finds the cluster full."""
     heartbeat: float
     election: float
     snapshot_count: int
@@ -74,6 +76,11 @@ class Config:
     peer_tls: TlsFiles
     extra: Mapping[str, Any]
     """All flag values by field name, for settings that are used in only one place."""
+
+    @property
+    def uses_discovery(self) -> bool:
+        """Whether a discovery service lists the initial members."""
+        return bool(self.extra["discovery"] or self.extra["discovery_token"])
 
 
 def configure(parsed: ParsedFlags) -> Config:
@@ -110,8 +117,9 @@ def configure(parsed: ParsedFlags) -> Config:
             if "initial_cluster" in parsed.given
             else {name or BY_NAME["name"].default: advertised}
         ),
-        token=v["discovery"] or v["initial_cluster_token"],
+        token=v["discovery"] or v["discovery_token"] or v["initial_cluster_token"],
         join_existing=v["initial_cluster_state"] == "existing",
+        falls_back_to_proxy=parsed.falls_back_to_proxy,
         heartbeat=heartbeat / 1000,
         election=election / 1000,
         snapshot_count=max(1, v["snapshot_count"]),
@@ -144,6 +152,9 @@ def parse_cluster(text: str) -> dict[str, tuple[str, ...]]:
 _LISTENING = ("peer", "client", "client-http", "metrics")
 _ADVERTISED = ("initial-advertise-peer-urls", "advertise-client-urls")
 
+_BOOTSTRAP_METHODS = ("initial_cluster", "discovery", "discovery_endpoints", "discovery_srv")
+_V3_DISCOVERY = ("endpoints", "token", "cert", "key", "cacert", "user", "password")
+
 
 def _check_urls(v: Mapping[str, Any]) -> None:
     checks = {f"listen-{side}-urls": check_bindable for side in _LISTENING}
@@ -155,7 +166,7 @@ def _check_urls(v: Mapping[str, Any]) -> None:
 
 
 def _check_discovery(v: Mapping[str, Any]) -> None:
-    methods = [name for name in ("initial_cluster", "discovery", "discovery_srv") if v[name]]
+    methods = [name for name in _BOOTSTRAP_METHODS if v[name]]
     if len(methods) > 1:
         flags = " and ".join(f"--{name.replace('_', '-')}" for name in methods)
         raise OptionError(f"{flags} are mutually exclusive")
@@ -163,6 +174,14 @@ def _check_discovery(v: Mapping[str, Any]) -> None:
         raise OptionError(
             f"--discovery {v['discovery']!r} is not an http or https URL", "use https://HOST/TOKEN"
         )
+    v3 = [f"--discovery-{name}" for name in _V3_DISCOVERY if v[f"discovery_{name}"]]
+    if v3 and (v["discovery"] or v["discovery_proxy"]):
+        raise OptionError(
+            "both v2 discovery settings (--discovery, --discovery-proxy) and v3 discovery settings "
+            f"({', '.join(v3)}) are set"
+        )
+    if bool(v["discovery_token"]) != bool(v["discovery_endpoints"]):
+        raise OptionError("both --discovery-token and --discovery-endpoints must be set")
 
 
 def _compaction(mode: str, retention: str) -> Compaction:

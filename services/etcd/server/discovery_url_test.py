@@ -14,7 +14,7 @@ import pytest
 
 from qa.faults.processes import LocalCluster, Member, Program, our_server
 from services.etcd.server.config import Config, configure
-from services.etcd.server.discovery_url import discover
+from services.etcd.server.discovery_protocol import discover
 from services.etcd.server.errors import BootstrapError, OptionError
 from services.etcd.server.flags import parse
 from services.etcd.server.ids import member_id

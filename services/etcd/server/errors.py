@@ -17,6 +17,18 @@ class BootstrapError(ServerError):
     """The member cannot create, join or rejoin a cluster."""
 
 
+class ClusterFullError(BootstrapError):
+    """Other members have taken all places of the discovery token."""
+
+    def __init__(self, size: int, peer_urls: tuple[str, ...]) -> None:
+        super().__init__(
+            f"discovery: cluster is full, its size is {size}",
+            "add this member with etcdctl member add, or set --discovery-fallback=proxy; "
+            "each new cluster needs a new discovery token",
+        )
+        self.peer_urls = peer_urls
+
+
 class PeerError(ServerError):
     """A peer connection failed, was rejected, or violated the protocol."""
 

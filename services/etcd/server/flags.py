@@ -18,6 +18,7 @@ _SECTIONS = {
 }
 _FILE_NAMES = {
     "allowed-hostname": "client-cert-allowed-hostname",
+    "discovery-username": "discovery-user",
     "experimental-snapshot-catch-up-entries": "experimental-snapshot-catchup-entries",
     "peer-allowed-cn": "peer-cert-allowed-cn",
     "peer-allowed-hostname": "peer-cert-allowed-hostname",
@@ -35,6 +36,13 @@ class ParsedFlags:
     wants_version: bool = False
     unknown: tuple[str, ...] = ()
     """Unknown keys in the config file: typos, or settings of other etcd versions."""
+
+    @property
+    def falls_back_to_proxy(self) -> bool:
+        """Whether a full cluster leads to proxy mode. With v3 discovery, it is not the default."""
+        v = self.values
+        applies = v["discovery"] or (v["discovery_token"] and "discovery_fallback" in self.given)
+        return bool(applies) and v["discovery_fallback"] == "proxy"
 
     def ignored_settings(self) -> tuple[str, ...]:
         """Return the names of unknown settings, and of ignored settings with a changed value."""
@@ -65,7 +73,8 @@ def parse(argv: Sequence[str], environ: Mapping[str, str]) -> ParsedFlags:
     )
     given = ((BY_NAME[name], raw, f"--{name}") for name, raw in flags.items())
     parsed = _collect([*variables, *given])
-    if "listen_client_urls" in parsed.given and "advertise_client_urls" not in parsed.given:
+    missing = "listen_client_urls" in parsed.given and "advertise_client_urls" not in parsed.given
+    if missing and parsed.values["proxy"] == "off" and not parsed.falls_back_to_proxy:
         raise OptionError(
             "--advertise-client-urls is required when --listen-client-urls is set explicitly"
         )
@@ -124,6 +133,10 @@ def _read_file(path: Path) -> ParsedFlags:
     for key, value in content.items():
         if key in _SECTIONS:
             found |= {_SECTIONS[key] + name: item for name, item in (value or {}).items()}
+        elif key == "discovery-config":
+            found |= _discovery_settings(value)
+        elif key == "proxy" and isinstance(value, bool):  # YAML reads `on` and `off` as booleans
+            found[key] = "on" if value else "off"
         else:
             found[str(key)] = value
     options = {name: BY_NAME.get(_FILE_NAMES.get(name, name)) for name in found}
@@ -135,6 +148,19 @@ def _read_file(path: Path) -> ParsedFlags:
         and not (option.blank_in_file and found[name] == "")
     )
     return replace(parsed, unknown=tuple(name for name, option in options.items() if not option))
+
+
+def _discovery_settings(section: Any) -> dict[str, Any]:
+    """Flatten the nested section for v3 discovery. Its durations may be numbers of nanoseconds."""
+    found: dict[str, Any] = {}
+    for key, value in section.items() if isinstance(section, dict) else ():
+        if isinstance(value, dict):
+            found |= _discovery_settings(value)
+        elif str(key).endswith(("-timeout", "-time")) and isinstance(value, int):
+            found[f"discovery-{key}"] = f"{value}ns"
+        else:
+            found[f"discovery-{key}"] = value
+    return found
 
 
 def _as_text(value: Any) -> str:
@@ -149,7 +175,9 @@ def help_text() -> str:
     """Return the output of --help."""
     lines = [
         "Usage:",
-        "  etcd [flags]",
+        "  etcd [flags]                   Run a member, or with --proxy, a proxy.",
+        "  etcd grpc-proxy start [flags]  Run a gRPC proxy that coalesces watches and leases.",
+        "  etcd gateway start [flags]     Run a TCP proxy.",
         "",
         "Every flag can also be set by an environment variable (--data-dir: ETCD_DATA_DIR) or in a",
         "YAML file given with --config-file. With a config file, flags and variables are ignored.",

@@ -144,7 +144,7 @@ def test_config_file_overrides_flags_and_variables(tmp_path: Path) -> None:
         (["--max-txn-ops=many"], "invalid value 'many' for --max-txn-ops"),
         (["--pre-vote=perhaps"], "it must be true or false"),
         (["--initial-cluster-state=old"], "it must be one of new, existing"),
-        (["--proxy=readonly"], "--proxy is not supported"),
+        (["--experimental-enable-distributed-tracing"], "-tracing is not supported"),
     ],
 )
 def test_error_messages(argv: list[str], message: str) -> None:

@@ -1,7 +1,7 @@
 """The table of server flags, used for parsing, environment variables, the config file and help.
 
-Names, defaults and meanings are the same as in etcd 3.5. A flag that does not apply to this
-implementation is accepted and ignored, so that existing unit files and scripts keep working.
+Names, defaults and meanings are the same as in etcd 3.5, and for v3 discovery as in 3.6. A flag
+that does not apply to this implementation is accepted and ignored, so that existing units work.
 `--help` marks such flags. A flag for an unsupported feature that would be unsafe to ignore is
 rejected unless it has its default value. A test keeps `flags.md` in sync with the table.
 """
@@ -137,7 +137,7 @@ class Option:
 
 _IGNORED, _REFUSED = SupportLevel.IGNORED, SupportLevel.REFUSED
 
-MEMBER, CLUSTER, SECURITY = "Member", "Clustering", "Security"
+MEMBER, CLUSTER, PROXY, SECURITY = "Member", "Clustering", "Proxy", "Security"
 AUTH, MONITOR, LOGGING = "Auth", "Profiling and Monitoring", "Logging"
 EXPERIMENTAL, UNSAFE = "Experimental feature", "Unsafe feature"
 
@@ -179,8 +179,21 @@ OPTIONS: tuple[Option, ...] = (
     _O("initial-cluster-token", CLUSTER, "etcd-cluster", str, "Token that distinguishes clusters with the same initial members."),
     _O("advertise-client-urls", CLUSTER, "http://localhost:2379", urls, "Client URLs of this member to advertise to clients.", blank=True),
     _O("discovery", CLUSTER, "", str, "URL of the discovery service used to bootstrap the cluster."),
-    _O("discovery-fallback", CLUSTER, "proxy", choice("exit", "proxy"), "Behavior when discovery fails: exit or proxy.", _IGNORED, blank_in_file=True),
+    _O("discovery-fallback", CLUSTER, "proxy", choice("exit", "proxy"), "What to do if discovery finds the cluster full: 'proxy' or 'exit'; with v3 discovery, the default is 'exit'.", blank_in_file=True),
     _O("discovery-proxy", CLUSTER, "", str, "HTTP proxy for requests to the discovery service."),
+    _O("discovery-token", CLUSTER, "", str, "v3 discovery: the token of the cluster to bootstrap."),
+    _O("discovery-endpoints", CLUSTER, "", words, "v3 discovery: comma-separated gRPC endpoints of the discovery service."),
+    _O("discovery-dial-timeout", CLUSTER, "2s", duration, "v3 discovery: timeout for connecting."),
+    _O("discovery-request-timeout", CLUSTER, "5s", duration, "v3 discovery: timeout of a request, in addition to the dial timeout."),
+    _O("discovery-keepalive-time", CLUSTER, "2s", duration, "v3 discovery: idle time after which the service is pinged."),
+    _O("discovery-keepalive-timeout", CLUSTER, "6s", duration, "v3 discovery: time to wait for the response to a ping."),
+    _O("discovery-insecure-transport", CLUSTER, "true", boolean, "v3 discovery: use no TLS for endpoints without a scheme, unless a TLS flag is set."),
+    _O("discovery-insecure-skip-tls-verify", CLUSTER, "false", boolean, "v3 discovery: accept any server certificate; for testing only."),
+    _O("discovery-cert", CLUSTER, "", str, "v3 discovery: path to the client certificate."),
+    _O("discovery-key", CLUSTER, "", str, "v3 discovery: path to the private key for --discovery-cert."),
+    _O("discovery-cacert", CLUSTER, "", str, "v3 discovery: path to the CA bundle that verifies the service."),
+    _O("discovery-user", CLUSTER, "", str, "v3 discovery: user name, or name:password."),
+    _O("discovery-password", CLUSTER, "", str, "v3 discovery: password of --discovery-user."),
     _O("discovery-srv", CLUSTER, "", str, "DNS domain whose SRV records list the initial members."),
     _O("discovery-srv-name", CLUSTER, "", str, "Suffix of the SRV service name that is queried for --discovery-srv."),
     _O("strict-reconfig-check", CLUSTER, "true", boolean, "Reject membership changes that would cause quorum loss."),
@@ -189,18 +202,19 @@ OPTIONS: tuple[Option, ...] = (
     _O("auto-compaction-mode", CLUSTER, "periodic", choice("periodic", "revision"), "Interpret --auto-compaction-retention as a duration ('periodic') or a number of revisions ('revision').", blank=True),
     _O("enable-v2", CLUSTER, "false", boolean, "Serve the v2 API on the client URLs."),
     _O("v2-deprecation", CLUSTER, "not-yet", str, "Deprecation phase of the separate v2 store, which this server does not have.", _IGNORED, blank_in_file=True),
-    _O("proxy", CLUSTER, "off", choice("off", "readonly", "on"), "Run as a v2 proxy.", _REFUSED, blank_in_file=True),
-    _O("proxy-failure-wait", CLUSTER, "5000", number, "Milliseconds for which the v2 proxy avoids a failed endpoint.", _IGNORED),
-    _O("proxy-refresh-interval", CLUSTER, "30000", number, "Endpoint refresh interval of the v2 proxy in milliseconds.", _IGNORED),
-    _O("proxy-dial-timeout", CLUSTER, "1000", number, "Dial timeout of the v2 proxy in milliseconds.", _IGNORED),
-    _O("proxy-write-timeout", CLUSTER, "5000", number, "Write timeout of the v2 proxy in milliseconds.", _IGNORED),
-    _O("proxy-read-timeout", CLUSTER, "0", number, "Read timeout of the v2 proxy in milliseconds.", _IGNORED),
+
+    _O("proxy", PROXY, "off", choice("off", "readonly", "on"), "Forward requests to a cluster instead of joining it: 'off', 'readonly' or 'on'.", blank_in_file=True),
+    _O("proxy-failure-wait", PROXY, "5000", number, "Milliseconds for which the proxy avoids a failed endpoint."),
+    _O("proxy-refresh-interval", PROXY, "30000", number, "Milliseconds between refreshes of the proxy's member list."),
+    _O("proxy-dial-timeout", PROXY, "1000", number, "Timeout for connecting to a member in milliseconds; 0 disables it."),
+    _O("proxy-write-timeout", PROXY, "5000", number, "Timeout for sending an HTTP request in milliseconds; 0 disables it."),
+    _O("proxy-read-timeout", PROXY, "0", number, "Timeout for each read of an HTTP response in milliseconds, which also ends idle watches; 0 disables it."),
 
     _O("cert-file", SECURITY, "", str, "Path to the TLS certificate for client connections."),
     _O("key-file", SECURITY, "", str, "Path to the private key for --cert-file."),
     _O("client-cert-auth", SECURITY, "false", boolean, "Enable client certificate authentication."),
-    _O("client-cert-file", SECURITY, "", str, "Path to the client certificate for the server's connections to itself.", _IGNORED),
-    _O("client-key-file", SECURITY, "", str, "Path to the private key for --client-cert-file.", _IGNORED),
+    _O("client-cert-file", SECURITY, "", str, "Path to the certificate that a proxy presents to members; defaults to --cert-file."),
+    _O("client-key-file", SECURITY, "", str, "Path to the private key for --client-cert-file."),
     _O("client-crl-file", SECURITY, "", str, "Path to the revocation list (CRL) for client certificates."),
     _O("client-cert-allowed-hostname", SECURITY, "", words, "Comma-separated host names allowed in client certificates."),
     _O("trusted-ca-file", SECURITY, "", str, "Path to the CA bundle for client certificates; if set, clients must present a certificate."),

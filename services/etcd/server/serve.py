@@ -7,17 +7,19 @@ import logging
 import math
 import signal
 import time
-from collections.abc import Awaitable, Callable
-from typing import Any
+from collections.abc import Awaitable, Callable, Coroutine
+from itertools import chain
+from typing import Any, TypeVar
 
 from services.etcd.api.backend import Settings
 from services.etcd.api.state_machine import StateMachine
-from services.etcd.auth.tokens import TokenProvider, create_token_provider
+from services.etcd.auth.tokens import create_token_provider
 from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.store import Store
 from services.etcd.server import bootstrap, certificates, force_new_cluster, tls
 from services.etcd.server.client_ports import ClientPorts
 from services.etcd.server.config import Config
+from services.etcd.server.errors import ClusterFullError
 from services.etcd.server.listeners import bind_url
 from services.etcd.server.node import Node
 from services.etcd.server.peers.rpc_client import call_url
@@ -27,6 +29,7 @@ from services.lib.systemd.notify import sd_notify
 log = logging.getLogger("strake.etcd.server")
 
 _GRACE = 3.0
+_T = TypeVar("_T")
 
 
 def _min_lease_ttl(config: Config) -> int:
@@ -39,32 +42,73 @@ def _min_lease_ttl(config: Config) -> int:
 
 
 async def serve(config: Config) -> int:
-    """Run a member until it receives a signal, is removed or fails. Return the exit status.
+    """Run a member or a proxy until it receives a signal, is removed or fails.
 
-    The status is 0 after a signal or a removal from the cluster.
+    Return the exit status, which is 0 after a signal or a removal from the cluster.
 
     Raises ServerError, StorageError, TransportError.
     """
-    stopped = _signals()
+    stopped = stop_signal()
     config = certificates.ensure_auto_tls(config)
-    contexts = tls.peer_contexts(config.peer_tls, config.extra)
-    client_tls = tls.client_tls_config(config.client_tls, config.extra)
-    machine = StateMachine(Store(Lessor(_min_lease_ttl(config))), _tokens(config))
     data = DataDir(config.data_dir, config.wal_dir, not config.extra["unsafe_no_fsync"])
-    ports = ClientPorts(config, client_tls)
+    ports = ClientPorts(config, tls.client_tls_config(config.client_tls, config.extra))
+    discovered: tuple[str, ...] = ()
+    if not _starts_as_proxy(config, data):
+        try:
+            return await _serve_member(config, data, ports, stopped)
+        except ClusterFullError as full:
+            if not config.falls_back_to_proxy:
+                raise
+            discovered = full.peer_urls
+        log.warning("discovery cluster is full, falling back to proxy")
+        data.remove_unused_member()
+    # Imported lazily, because a member does not need it.
+    from services.etcd.proxy.http.serve import Proxy
+
+    await _unless_stopped(Proxy(config, ports).run(discovered), stopped)
+    return 0
+
+
+def _starts_as_proxy(config: Config, data: DataDir) -> bool:
+    """Decide the role. As in upstream etcd, the data directory takes precedence over the flags."""
+    asked, was_proxy = config.extra["proxy"] != "off", data.cluster_file.exists()
+    if data.exists:
+        if asked or was_proxy:
+            log.warning("%s holds a member's data; starting as a member, not a proxy", data.path)
+        return False
+    if was_proxy and not asked:
+        text = "%s belongs to a proxy; starting as a proxy (to start a member, delete %s)"
+        log.warning(text, data.path, data.cluster_file.parent)
+    return asked or was_proxy
+
+
+async def _unless_stopped(work: Coroutine[Any, Any, _T], stopped: asyncio.Future[str]) -> _T | None:
+    """Return the result of `work`, or cancel it and return None once a signal arrives."""
+    task = asyncio.create_task(work)
+    stopped.add_done_callback(lambda _: task.cancel())
+    await asyncio.wait((task,))
+    return None if task.cancelled() else task.result()
+
+
+async def _serve_member(
+    config: Config, data: DataDir, ports: ClientPorts, stopped: asyncio.Future[str]
+) -> int:
+    contexts = tls.peer_contexts(config.peer_tls, config.extra)
+    machine = new_state_machine(config)
     peer_sockets = {url: bind_url(url) for url in config.listen_peer_urls}
-    preparing = asyncio.create_task(
-        bootstrap.prepare(config, data, machine, _member_fetcher(contexts.client))
-    )
-    # Discovery can wait indefinitely for other members, so a signal must cancel it.
-    stopped.add_done_callback(lambda _: preparing.cancel())
-    await asyncio.wait((preparing,))
-    if preparing.cancelled():
+    preparing = bootstrap.prepare(config, data, machine, _member_fetcher(contexts.client))
+    try:
+        # Discovery can wait indefinitely for other members, so a signal must cancel it.
+        start_state = await _unless_stopped(preparing, stopped)
+    except ClusterFullError:
+        for sock in chain.from_iterable(peer_sockets.values()):
+            sock.close()
+        raise
+    if start_state is None:
         return 0
-    start_state = preparing.result()
     if config.extra["force_new_cluster"]:
         start_state = force_new_cluster.force_single_member(data, machine, start_state)
-    node = Node(config, _settings(config), data, machine, start_state, contexts, ports.flush)
+    node = Node(config, settings_of(config), data, machine, start_state, contexts, ports.flush)
     await node.start(peer_sockets)
     await ports.open_metrics(node)
     ends: tuple[asyncio.Future[Any], ...] = (stopped, node.ended)
@@ -104,12 +148,15 @@ def _report_ready(node: Node) -> None:
     sd_notify("READY=1")
 
 
-def _tokens(config: Config) -> TokenProvider:
+def new_state_machine(config: Config) -> StateMachine:
+    """Return an empty state machine for a member."""
     v = config.extra
-    return create_token_provider(v["auth_token"], float(v["auth_token_ttl"]), time.time)
+    tokens = create_token_provider(v["auth_token"], float(v["auth_token_ttl"]), time.time)
+    return StateMachine(Store(Lessor(_min_lease_ttl(config))), tokens)
 
 
-def _settings(config: Config) -> Settings:
+def settings_of(config: Config) -> Settings:
+    """Return the limits and options of a member's services."""
     v = config.extra
     return Settings(
         max_request_bytes=v["max_request_bytes"],
@@ -128,7 +175,7 @@ def _member_fetcher(context: Any) -> Callable[[str], Awaitable[dict[str, Any]]]:
     return fetch_members
 
 
-def _signals() -> asyncio.Future[str]:
+def stop_signal() -> asyncio.Future[str]:
     """Return a future that resolves to the name of the first SIGTERM or SIGINT received."""
     loop = asyncio.get_running_loop()
     stopped: asyncio.Future[str] = loop.create_future()

@@ -4,6 +4,7 @@
     DIR/member/snap/      snapshot files
     DIR/member/identity   the cluster ID and member ID, as JSON
     DIR/member/lock       locked while a process uses the directory
+    DIR/proxy/cluster     instead of member/, in a proxy: the cluster's peer URLs, as JSON
 
 The directories are the same as in upstream etcd, so tools that measure disk usage or wipe a member
 keep working. The file formats differ from upstream's.
@@ -11,6 +12,7 @@ keep working. The file formats differ from upstream's.
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import json
 import os
@@ -41,6 +43,7 @@ class DataDir:
     def __init__(self, path: Path, wal_dir: Path | None = None, fsync: bool = True) -> None:
         self.path, self._fsync = path, fsync
         self.member = path / "member"
+        self.cluster_file = path / "proxy" / "cluster"
         self._wal_dir = wal_dir or self.member / "wal"
         self._lock: int | None = None
 
@@ -65,6 +68,16 @@ class DataDir:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         for directory in (self.path.parent, self.path, self.member):
             files.sync_directory(directory)
+
+    def remove_unused_member(self) -> None:
+        """Unlock, and remove what `prepare` and `lock` created, unless it holds any data."""
+        with contextlib.suppress(OSError):
+            (self.member / "snap").rmdir()
+            (self.member / "lock").unlink()
+            if self._wal_dir.parent == self.member:
+                self._wal_dir.rmdir()
+            self.member.rmdir()
+        self.unlock()
 
     def lock(self) -> None:
         """Lock the directory against other processes, until `unlock` or process exit."""

@@ -1,0 +1,70 @@
+"""The TLS settings with which the proxy connects to the members' client URLs."""
+
+from __future__ import annotations
+
+import contextlib
+import ssl
+from functools import cached_property
+from pathlib import Path
+
+from services.etcd.server.config import Config
+from services.etcd.server.errors import OptionError
+from services.lib.tls import client_context
+from services.lib.transport.peer import Peer
+
+
+class Credentials:
+    """The proxy's certificate and the CA that it trusts.
+
+    As in upstream etcd, the peer settings stand in for client settings that are missing. The
+    constructor raises OptionError.
+    """
+
+    def __init__(self, config: Config) -> None:
+        client, peer, v = config.client_tls, config.peer_tls, config.extra
+        if bool(v["client_cert_file"]) != bool(v["client_key_file"]):
+            raise OptionError("--client-cert-file and --client-key-file must be given together")
+        self.certificate: str = v["client_cert_file"] or client.certificate
+        self.key: str = v["client_key_file"] or client.key
+        self.ca = client.trusted_ca or ("" if client.is_set else peer.trusted_ca)
+        if not self.certificate:
+            self.certificate = peer.dial_certificate or peer.certificate
+            self.key = peer.dial_key or peer.key
+        self.skip_verify: bool = v["auto_tls"] and not self.ca
+        if self.certificate or self.ca:
+            self.context()  # report invalid files at startup
+
+    def context(self) -> ssl.SSLContext:
+        """Return the context for a new connection. A renewed certificate takes effect here."""
+        context = self._context
+        if self.certificate:
+            with contextlib.suppress(OSError):
+                context.load_cert_chain(self.certificate, self.key)
+        return context
+
+    def identifies(self, client: Peer) -> bool:
+        """Return whether a member may take the proxy's certificate as proof of who `client` is."""
+        return bool(client.common_name and self.certificate) and client.common_name == self._name
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        try:
+            context = client_context(ca_file=self.ca, cert_file=self.certificate, key_file=self.key)
+        except OSError as error:
+            paths = ", ".join(filter(None, (self.certificate, self.key, self.ca)))
+            raise OptionError(
+                f"cannot set up TLS from {paths}: {error}", "check the PEM files"
+            ) from error
+        if self.skip_verify:
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+        return context
+
+    @cached_property
+    def _name(self) -> str:
+        # Imported lazily, because it is slow to load and few clients have certificates.
+        from cryptography import x509
+
+        subject = x509.load_pem_x509_certificate(Path(self.certificate).read_bytes()).subject
+        names = subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+        return str(names[0].value) if names else ""

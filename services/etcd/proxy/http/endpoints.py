@@ -1,0 +1,53 @@
+"""The client URLs to which requests are forwarded, and which of them have failed recently."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Sequence
+
+log = logging.getLogger("strake.etcd.proxy")
+
+
+class Endpoints:
+    """An ordered list of URLs. A URL that fails is left out for `failure_wait` seconds."""
+
+    def __init__(
+        self,
+        failure_wait: float,
+        urls: Sequence[str] = (),
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._failure_wait, self._clock = failure_wait, clock
+        self._retry_at = dict.fromkeys(urls, 0.0)
+
+    @property
+    def urls(self) -> list[str]:
+        """All URLs, including those that have failed."""
+        return list(self._retry_at)
+
+    def available(self) -> list[str]:
+        """Return the URLs to try, in order."""
+        now = self._clock()
+        return [url for url, retry_at in self._retry_at.items() if retry_at <= now]
+
+    def failed(self, url: str, reason: str) -> None:
+        """Leave out a URL for a while. Afterwards it comes last, so that clients stay put."""
+        if url not in self._retry_at:
+            return
+        if url in self.available():
+            log.warning(
+                "marked endpoint unavailable", extra={"fields": {"endpoint": url, "error": reason}}
+            )
+        del self._retry_at[url]
+        self._retry_at[url] = self._clock() + self._failure_wait
+
+    def update(self, urls: Sequence[str]) -> None:
+        """Replace the URLs. Those that remain keep their order.
+
+        If every URL has failed, all of them get another chance.
+        """
+        kept = {url: retry_at for url, retry_at in self._retry_at.items() if url in urls}
+        self._retry_at = kept | {url: 0.0 for url in urls if url not in kept}
+        if not self.available():
+            self._retry_at = dict.fromkeys(self._retry_at, 0.0)

@@ -1,0 +1,130 @@
+"""Forwarding of gRPC calls to a member. Messages are passed on without being parsed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+
+import grpc.aio
+
+from services.etcd.client.config import ClientConfig, Tls
+from services.etcd.client.endpoints import Endpoint
+from services.etcd.client.errors import ConfigError
+from services.etcd.client.links import Link
+from services.etcd.proxy.http.credentials import Credentials
+from services.etcd.proxy.http.endpoints import Endpoints
+from services.etcd.proxy.http.forwarder import LOOP, no_endpoints, no_response
+from services.etcd.proxy.http.metrics import Metrics
+from services.lib.transport.errors import CallEnded, GrpcError, Status
+from services.lib.transport.stream_calls import StreamCall
+
+_FORWARDED = ("token", "authorization", "hasleader", "client-api-version", "via")
+"""The metadata that members and other proxies read."""
+_IGNORE_COMMON_NAME = ("grpcgateway-accept", "application/grpc")
+"""Metadata that keeps a member from taking the proxy's certificate for the caller's."""
+_LOOP_DETECTED = "httpproxy: proxy loop detected"
+
+
+class GrpcRelay:
+    """Forwards calls to the first available endpoint. `name` is as in `HttpProxy`."""
+
+    def __init__(
+        self,
+        name: str,
+        credentials: Credentials,
+        endpoints: Endpoints,
+        dial_timeout: float | None,
+        metrics: Metrics,
+    ) -> None:
+        self._name, self._credentials = name, credentials
+        self._endpoints, self._metrics = endpoints, metrics
+        ca, certificate, key = (
+            Path(file) if file else None
+            for file in (credentials.ca, credentials.certificate, credentials.key)
+        )
+        self._config = ClientConfig(
+            tls=Tls(ca, certificate, key, skip_verify=credentials.skip_verify),
+            dial_timeout=dial_timeout or 120.0,
+        )
+        self._links: Mapping[str, Link] = {}
+
+    async def forward(self, call: StreamCall, request: bytes | None) -> None:
+        """Forward a call, given its request, or None if the client streams its requests.
+
+        Once a call has reached a member, it is not tried elsewhere. gRPC clients retry by
+        themselves where that is safe. Raises GrpcError.
+        """
+        if ("via", self._name) in call.metadata:
+            raise GrpcError(Status.UNAVAILABLE, _LOOP_DETECTED)
+        self._metrics.received("POST")
+        await self._update_links()
+        urls = self._endpoints.available()
+        for url in urls:
+            reason = await self._attempt(url, call, request)
+            if not reason:
+                return
+            self._endpoints.failed(url, reason)
+            self._metrics.attempt_failed("POST")
+            if reason == LOOP and request is None:
+                break  # some of the client's requests have been consumed
+        self._metrics.gave_up("POST", bool(urls))
+        error = no_response(len(urls)) if urls else no_endpoints()
+        raise GrpcError(Status.UNAVAILABLE, f"httpproxy: {error.message}")
+
+    async def close(self) -> None:
+        """Close all connections."""
+        for link in self._links.values():
+            await link.close()
+
+    async def _update_links(self) -> None:
+        """Create links for new endpoints, and close those of members that have left."""
+        old, links = self._links, {}
+        for url in self._endpoints.urls:
+            with contextlib.suppress(ConfigError):
+                links[url] = old.get(url) or Link(Endpoint.parse(url), self._config)
+        self._links = links
+        for url in old.keys() - links.keys():
+            await old[url].close()
+
+    async def _attempt(self, url: str, call: StreamCall, request: bytes | None) -> str:
+        """Forward the call to `url`. If it did not reach a member, return the reason."""
+        loop, began = asyncio.get_running_loop(), time.monotonic()
+        link = self._links.get(url)
+        if link is None or not await link.connected(loop.time() + self._config.dial_timeout):
+            return "cannot connect for gRPC"
+        metadata = [*(item for item in call.metadata if item[0] in _FORWARDED), ("via", self._name)]
+        if not self._credentials.identifies(call.peer):
+            metadata.append(_IGNORE_COMMON_NAME)
+        path, sent = call.method.path, tuple(metadata)
+        outgoing: grpc.aio.StreamStreamCall[bytes, bytes] | grpc.aio.UnaryStreamCall[bytes, bytes]
+        if request is None:
+            outgoing = link.channel.stream_stream(path)(_requests(call), metadata=sent)
+        else:
+            outgoing = link.channel.unary_stream(path)(request, metadata=sent)
+        try:
+            responded = False
+            async for response in outgoing:
+                if not responded:
+                    responded = True
+                    self._metrics.handled("POST", 200, time.monotonic() - began)
+                await call.send(response)
+        except grpc.aio.AioRpcError as error:
+            if error.details() == _LOOP_DETECTED:
+                return LOOP
+            raise GrpcError(Status(error.code().value[0]), error.details() or "") from None
+        except asyncio.CancelledError:
+            # If the client is still there, the link was closed, and it should try again.
+            call.fail(Status.UNAVAILABLE, "httpproxy: the member has left the cluster")
+            raise
+        finally:
+            outgoing.cancel()  # also when the client has gone, or its deadline has passed
+        return ""
+
+
+async def _requests(call: StreamCall) -> AsyncIterator[bytes]:
+    with contextlib.suppress(CallEnded):
+        async for message in call:
+            yield message

@@ -1,0 +1,119 @@
+"""The proxy's HTTP handler. Statuses and error texts are those of upstream etcd's v2 proxy."""
+
+from __future__ import annotations
+
+import json
+import re
+import string
+import time
+from dataclasses import replace
+from http import HTTPStatus
+from urllib.parse import quote_from_bytes, unquote_to_bytes
+
+from services.etcd.proxy.http.connections import Connections
+from services.etcd.proxy.http.credentials import Credentials
+from services.etcd.proxy.http.endpoints import Endpoints
+from services.etcd.proxy.http.forwarder import ForwardError, Forwarder, Outgoing, end_to_end
+from services.etcd.proxy.http.metrics import Metrics
+from services.etcd.proxy.http.read_only import is_http_read
+from services.etcd.server.http_access import AccessRules, host_name, with_access_control
+from services.etcd.v2.responses import message_response, method_not_allowed
+from services.lib.transport.http import HttpRequest, HttpResponse, call_handler, text_response
+
+_METHOD = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
+
+
+class HttpProxy:
+    """Serves the proxy's own routes and forwards all other requests.
+
+    `name` identifies this proxy in Via headers, where it reveals a forwarding loop.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        read_only: bool,
+        rules: AccessRules,
+        credentials: Credentials,
+        endpoints: Endpoints,
+        connections: Connections,
+        metrics: Metrics,
+    ) -> None:
+        self._name, self._read_only, self._credentials = name, read_only, credentials
+        self._endpoints, self._metrics = endpoints, metrics
+        self._forwarder = Forwarder(
+            endpoints, connections, lambda request: metrics.attempt_failed(request.method)
+        )
+        self._guarded = with_access_control(rules, lambda: False, self._route)
+
+    async def handle(self, request: HttpRequest) -> HttpResponse:
+        """Handle a request to a client URL."""
+        if self._read_only and not is_http_read(request.method, request.target):
+            return HttpResponse(501)
+        return await call_handler(self._guarded, request)
+
+    async def handle_monitoring(self, request: HttpRequest) -> HttpResponse:
+        """Handle a request to a metrics URL."""
+        if request.target.partition("?")[0] in ("/metrics", "/health", "/livez", "/readyz"):
+            return await self._route(request)
+        return text_response(404, "404 page not found")
+
+    async def _route(self, request: HttpRequest) -> HttpResponse:
+        if request.path == "/metrics":
+            kind = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
+            return HttpResponse(200, (kind,), self._metrics.registry.render().encode())
+        if request.path == "/v2/config/local/proxy":
+            if request.method != "GET":
+                return method_not_allowed("GET")
+            text = json.dumps({"endpoints": self._endpoints.available()}, separators=(",", ":"))
+            return text_response(200, text)
+        if not _METHOD.fullmatch(request.method):  # HTTP/2 allows any text here
+            return text_response(400, "400 Bad Request")
+        if any(name == "via" and self._name in value for name, value in request.headers):
+            return message_response(HTTPStatus.LOOP_DETECTED, "httpproxy: proxy loop detected")
+        return await self._forward(request)
+
+    async def _forward(self, request: HttpRequest) -> HttpResponse:
+        method, metrics, began = request.method, self._metrics, time.monotonic()
+        metrics.received(method)
+        body = await request.body.read()
+        target = quote_from_bytes(request.target.encode("latin-1"), string.punctuation)
+        repeatable = is_repeatable(method, target, body)
+        outgoing = Outgoing(method, target, self._headers(request), body, repeatable)
+        try:
+            response = await self._forwarder.send(outgoing)
+        except ForwardError as error:
+            metrics.gave_up(method, error.status == HTTPStatus.BAD_GATEWAY)
+            return message_response(error.status, f"httpproxy: {error.message}")
+        metrics.handled(method, response.status, time.monotonic() - began)
+        # The proxy adds its own CORS headers, and browsers reject duplicates.
+        headers = tuple(h for h in response.headers if not h[0].startswith("access-control-"))
+        return replace(response, headers=headers)
+
+    def _headers(self, request: HttpRequest) -> dict[str, str]:
+        received: dict[str, str] = {}
+        for name, value in request.headers:
+            _append(received, name, value.encode("latin-1").decode(errors="replace"))
+        headers = end_to_end(received)
+        headers.pop("expect", None)
+        _append(headers, "via", f"{request.version} {self._name}")
+        if ":" in request.peer.address:
+            _append(headers, "x-forwarded-for", host_name(request.peer.address))
+        if not self._credentials.identifies(request.peer):
+            headers["x-etcd-ignore-common-name"] = "true"
+        return headers
+
+
+def is_repeatable(method: str, target: str, body: bytes) -> bool:
+    """Return whether a request has the same outcome if it is applied twice.
+
+    Among the writes, only a v2 set without conditions does. A repeated compare-and-swap or delete
+    would report a failure although it succeeded.
+    """
+    if method == "PUT" and target.startswith("/v2/keys/"):
+        return b"prev" not in unquote_to_bytes(target.partition("?")[2].encode() + body)
+    return method == "HEAD" or is_http_read(method, target)
+
+
+def _append(headers: dict[str, str], name: str, value: str) -> None:
+    headers[name] = f"{headers[name]}, {value}" if name in headers else value
