@@ -26,6 +26,7 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "etcd": Program("services.etcd.entry_point", "Run an etcd member.", True),
         "etcdutl": Program("services.etcd.utl.__main__", "Inspect and restore etcd data offline."),
         "etcdctl": Program("services.etcd.ctl.__main__", "The command-line client for etcd."),
+        "discovery": Program("services.etcd.discovery.__main__", "Run an etcd discovery service."),
         "fleetctl": Program("services.fleet.ctl.__main__", "The command-line client for fleet."),
         "locksmithctl": Program(
             "services.update.locksmith.ctl.__main__", "Manage the reboot lock."

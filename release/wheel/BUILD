@@ -16,6 +16,7 @@ python_tests(
                 "release:version",
                 "services/etcd/client",
                 "services/etcd/ctl",
+                "services/etcd/discovery",
                 "services/etcd/server",
                 "services/etcd/utl",
                 "services/fleet/ctl",

@@ -32,8 +32,9 @@ _GC_THRESHOLDS = (50_000, 20, 1_000_000)
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the server and return its exit status."""
+    arguments = list(sys.argv[1:] if argv is None else argv)
     try:
-        parsed = parse(sys.argv[1:] if argv is None else argv, os.environ)
+        parsed = _parse(arguments)
         if parsed.wants_version:
             version = f"etcd Version: {VERSION}\nImplementation: Strake\nPython: {_python()}\n"
             print(version, end="", flush=True)
@@ -55,20 +56,32 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 1
 
 
+def _parse(arguments: Sequence[str]) -> ParsedFlags:
+    if os.environ.get("ETCD_LEGACY_SETTINGS") == "true":  # set by the image's /usr/bin/etcd
+        from services.etcd.server import legacy_settings
+
+        return legacy_settings.parse(arguments, os.environ)
+    return parse(arguments, os.environ)
+
+
 def _run(parsed: ParsedFlags) -> int:
     # Imported lazily, because --help and --version do not need these modules.
     from services.etcd.server import logs
     from services.etcd.server.config import configure
     from services.etcd.server.log_rotation import read_rotation
     from services.etcd.server.serve import serve
+    from services.lib import compiled
 
     config = configure(parsed)
     v = config.extra
     rotation = read_rotation(v["log_rotation_config_json"]) if v["enable_log_rotation"] else None
     logs.configure(v["log_level"], v["log_format"], v["log_outputs"].split(","), rotation)
+    log = logging.getLogger(f"{logs.ROOT}.server")
+    modules = "with compiled modules" if compiled.is_active() else "without compiled modules"
+    log.info("running on %s, %s", _python(), modules)
     if ignored := parsed.ignored_settings():
         text = "ignoring settings that have no effect in this implementation: %s"
-        logging.getLogger(f"{logs.ROOT}.server").warning(text, ", ".join(ignored))
+        log.warning(text, ", ".join(ignored))
     sys.setswitchinterval(_SWITCH_SECONDS)
     gc.set_threshold(*_GC_THRESHOLDS)
     try:

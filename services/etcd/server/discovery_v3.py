@@ -18,7 +18,7 @@ from services.etcd.client.config import Credentials, Tls
 from services.etcd.client.errors import AuthError, ConfigError, EtcdError, ServerError
 from services.etcd.server.errors import BootstrapError
 
-_REJECTED = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.FAILED_PRECONDITION)
+_REJECTED = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED)
 
 
 class V3Service:
@@ -87,6 +87,8 @@ def _translated_errors() -> Iterator[None]:
     except EtcdError as error:
         rejected = isinstance(error, ServerError) and error.status in _REJECTED
         if rejected or isinstance(error, AuthError | ConfigError):
-            hint = error.hint or "check --discovery-token, --discovery-user and --discovery-password"
+            hint = (
+                error.hint or "check --discovery-token, --discovery-user and --discovery-password"
+            )
             raise BootstrapError(f"discovery: {error.message}", hint) from error
         raise OSError(f"{error.message} ({error.hint})" if error.hint else error.message) from error

@@ -16,12 +16,16 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
 from services.etcd.storage.errors import DataDirError
 from services.etcd.storage.files import PosixFiles
 from services.lib import files
+
+_UPSTREAM_WAL = re.compile(rb".{8}\x08\x04", re.DOTALL)
+"""The start of an upstream segment: a record's length, and the record type for a checksum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +63,12 @@ class DataDir:
                 f"{self.path} was written by upstream etcd, whose data directory is not supported",
                 "save a snapshot from upstream etcd (etcdctl snapshot save) and restore it",
                 command="./strake run etcdutl snapshot restore FILE --data-dir NEW",
+            )
+        if not self.exists and any(map(_has_upstream_wal, (self._wal_dir, self.path / "wal"))):
+            raise DataDirError(
+                f"{self.path} was written by upstream etcd, whose data directory is not supported",
+                "move it away, start with an empty directory, and import the v2 keys",
+                command="etcdctl import --snap OLD_DIR",
             )
 
     def prepare(self) -> None:
@@ -120,3 +130,12 @@ class DataDir:
         ids = {"cluster": f"{identity.cluster:x}", "member": f"{identity.member:x}"}
         text = json.dumps({**ids, "name": identity.name})
         files.write(self.member / "identity", f"{text}\n".encode())
+
+
+def _has_upstream_wal(directory: Path) -> bool:
+    """Return whether a directory has a WAL segment of upstream etcd, such as etcd 2 leaves."""
+    for path in directory.glob("*-*.wal"):
+        with path.open("rb") as file:
+            if _UPSTREAM_WAL.match(file.read(10)):
+                return True
+    return False

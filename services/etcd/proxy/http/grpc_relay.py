@@ -7,6 +7,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
+from typing import Any
 
 import grpc.aio
 
@@ -19,6 +20,7 @@ from services.etcd.proxy.http.endpoints import Endpoints
 from services.etcd.proxy.http.forwarder import LOOP, no_endpoints, no_response
 from services.etcd.proxy.http.metrics import Metrics
 from services.lib.transport.errors import CallEnded, GrpcError, Status
+from services.lib.transport.grpc import Metadata
 from services.lib.transport.stream_calls import StreamCall
 
 _FORWARDED = ("token", "authorization", "hasleader", "client-api-version", "via")
@@ -98,12 +100,7 @@ class GrpcRelay:
         metadata = [*(item for item in call.metadata if item[0] in _FORWARDED), ("via", self._name)]
         if not self._credentials.identifies(call.peer):
             metadata.append(_IGNORE_COMMON_NAME)
-        path, sent = call.method.path, tuple(metadata)
-        outgoing: grpc.aio.StreamStreamCall[bytes, bytes] | grpc.aio.UnaryStreamCall[bytes, bytes]
-        if request is None:
-            outgoing = link.channel.stream_stream(path)(_requests(call), metadata=sent)
-        else:
-            outgoing = link.channel.unary_stream(path)(request, metadata=sent)
+        outgoing = _start(link.channel, call, request, tuple(metadata))
         try:
             responded = False
             async for response in outgoing:
@@ -122,6 +119,13 @@ class GrpcRelay:
         finally:
             outgoing.cancel()  # also when the client has gone, or its deadline has passed
         return ""
+
+
+def _start(channel: Any, call: StreamCall, request: bytes | None, metadata: Metadata) -> Any:
+    """Start the outgoing call. Without serializers, a channel sends and receives bytes."""
+    if request is None:
+        return channel.stream_stream(call.method.path)(_requests(call), metadata=metadata)
+    return channel.unary_stream(call.method.path)(request, metadata=metadata)
 
 
 async def _requests(call: StreamCall) -> AsyncIterator[bytes]:

@@ -13,7 +13,7 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 from services.etcd.proxy.http.connections import Connections
 from services.etcd.proxy.http.credentials import Credentials
 from services.etcd.proxy.http.endpoints import Endpoints
-from services.etcd.proxy.http.forwarder import ForwardError, Forwarder, Outgoing, end_to_end
+from services.etcd.proxy.http.forwarder import Forwarder, ForwardError, Outgoing, end_to_end
 from services.etcd.proxy.http.metrics import Metrics
 from services.etcd.proxy.http.read_only import is_http_read
 from services.etcd.server.http_access import AccessRules, host_name, with_access_control
@@ -97,10 +97,10 @@ class HttpProxy:
         headers = end_to_end(received)
         headers.pop("expect", None)
         _append(headers, "via", f"{request.version} {self._name}")
-        if ":" in request.peer.address:
-            _append(headers, "x-forwarded-for", host_name(request.peer.address))
+        # With this header, a member does not take the proxy's certificate for the client's.
         if not self._credentials.identifies(request.peer):
-            headers["x-etcd-ignore-common-name"] = "true"
+            address = request.peer.address
+            _append(headers, "x-forwarded-for", host_name(address) if ":" in address else "unknown")
         return headers
 
 

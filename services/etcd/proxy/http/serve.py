@@ -110,7 +110,9 @@ class Proxy:
             Server(MethodTable(()), http.handle_monitoring, limits),
         )
         for url in self._config.listen_client_urls:
-            log.info("v2 proxy started listening on client requests", extra={"fields": {"host": url}})
+            log.info(
+                "v2 proxy started listening on client requests", extra={"fields": {"host": url}}
+            )
         log.info("ready to serve client requests")
         sd_notify("READY=1")
 

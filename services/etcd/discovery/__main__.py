@@ -1,0 +1,44 @@
+"""The `discovery` program: `python -m services.etcd.discovery`.
+
+Exit status: 0 after a shutdown signal, 1 if the service fails, and 2 for a usage error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Sequence
+
+from services.etcd.discovery.settings import help_text, parse
+from services.etcd.server import logs
+from services.etcd.server.errors import OptionError
+from services.lib.errors import StrakeError
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the service and return its exit status."""
+    arguments = list(sys.argv[1:] if argv is None else argv)
+    # With a value, -h is short for --host.
+    if "--help" in arguments or arguments[-1:] == ["-h"]:
+        print(help_text(), end="")
+        return 0
+    try:
+        settings = parse(arguments, os.environ)
+        # Imported lazily, because --help does not need the server.
+        from services.etcd.discovery.serve import serve
+
+        logs.configure("info", "console", ["stderr"])
+        asyncio.run(serve(settings))
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 2 if isinstance(error, OptionError) else 1
+    except OSError as error:
+        where = error.filename or "system call failed"
+        print(f"error: {where}: {error.strerror or error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
