@@ -67,7 +67,7 @@ async def prepare(
     data.wal().remove_temp_files()
     data.snap().remove_temp_files()
     if data.exists:
-        start_state = resume(config, data, machine)
+        start_state = resume(data, machine)
         if not machine.cluster.members:
             # The member joined, but stopped before it received the membership from the leader.
             _add_members(await _fetch_from_peers(find_members(config), fetch_members), machine)
@@ -229,7 +229,7 @@ async def _fetch_from_peers(config: Config, fetch_members: FetchMembers) -> dict
 # --- restarting an existing member
 
 
-def resume(config: Config, data: DataDir, machine: StateMachine) -> StartState:
+def resume(data: DataDir, machine: StateMachine) -> StartState:
     """Restore the member from the snapshot and WAL in its data directory."""
     identity = data.identity()
     files = data.wal()

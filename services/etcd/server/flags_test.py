@@ -204,3 +204,15 @@ def test_invalid_configurations(argv: list[str], message: str) -> None:
 )
 def test_automatic_compaction(argv: list[str], expected: Compaction) -> None:
     assert configure(parse(argv, {})).compaction == expected
+
+
+@pytest.mark.parametrize("flag", ["--proxy=on", "--discovery=http://h:1/token"])
+def test_a_possible_proxy_need_not_advertise(flag: str) -> None:
+    assert parse([flag, "--listen-client-urls=http://localhost:1"], {}).given
+
+
+def test_an_unquoted_proxy_mode_in_a_file(tmp_path: Path) -> None:
+    path = tmp_path / "etcd.conf.yml"
+    for mode in ("on", "off"):
+        path.write_text(f"proxy: {mode}\n")
+        assert parse([f"--config-file={path}"], {}).values["proxy"] == mode
