@@ -48,7 +48,9 @@ class ClusterStore:
             if not waits and not isinstance(response.body, bytes):
                 response.body = b"".join([part async for part in response.body])
         except TransportError as error:
-            raise StoreError(f"cannot reach the cluster: {error.message}", "check --etcd") from error
+            raise StoreError(
+                f"cannot reach the cluster: {error.message}", "check --etcd"
+            ) from error
         return response
 
     def close(self) -> None:

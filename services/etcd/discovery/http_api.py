@@ -74,7 +74,9 @@ class HttpApi:
             return text_response(404, "404 page not found")
         reply = self._serve("token", self._token, request)
         # A write takes several steps, which must not stop halfway if the client disconnects.
-        return shielded(reply) if request.method == "PUT" else reply
+        if request.method == "PUT":
+            return shielded(reply)
+        return reply
 
     async def _serve(
         self,

@@ -7,7 +7,7 @@ import pytest
 
 from services.etcd.proxy.http.connections import Connections, Timeouts
 from services.etcd.proxy.http.endpoints import Endpoints
-from services.etcd.proxy.http.forwarder import ForwardError, Forwarder, Outgoing
+from services.etcd.proxy.http.forwarder import Forwarder, ForwardError, Outgoing
 from services.etcd.proxy.http.handler import is_repeatable
 from services.lib.tls import client_context
 from services.lib.transport.errors import TransportError
@@ -30,7 +30,9 @@ async def forwarding_to(*replies):
         return await asyncio.start_server(serve, "127.0.0.1", 0)
 
     servers = [await start(reply) for reply in replies]
-    endpoints = Endpoints(60, [f"http://127.0.0.1:{s.sockets[0].getsockname()[1]}" for s in servers])
+    endpoints = Endpoints(
+        60, [f"http://127.0.0.1:{s.sockets[0].getsockname()[1]}" for s in servers]
+    )
     connections = Connections(client_context, Timeouts(5, 5, 0.3 if SILENT in replies else 30))
     yield Forwarder(endpoints, connections)
     connections.close()

@@ -93,7 +93,9 @@ def test_v3_over_the_gateway_and_grpc(nodes):
             assert json.loads(response.readline())["result"]["created"]
             assert etcdctl(proxy, "put", "k", "v").stdout == "OK\n"
             assert json.loads(response.readline())["result"]["events"][0]["kv"]["value"] == "dg=="
-    with subprocess.Popen(etcdctl_argv(proxy, "watch", "--rev=1", "k"), stdout=subprocess.PIPE) as p:
+    with subprocess.Popen(
+        etcdctl_argv(proxy, "watch", "--rev=1", "k"), stdout=subprocess.PIPE
+    ) as p:
         event = p.stdout.readline()
         p.kill()
     assert event == b"PUT\n"
