@@ -3,8 +3,8 @@
 A transaction must name its key before its revision is known. A member therefore proposes its POSTs
 in batches: after a read barrier, it numbers them from the next revision on. Each one writes its
 name to `SEQUENCE`, and requires that no other in-order key was created since the barrier or since
-the preceding name. So names increase in commit order, and never exceed the revision. A name equals
-the revision unless other writes come between.
+the preceding name. So names increase in commit order. A name equals the revision unless other writes
+come between, or an import has raised `SEQUENCE` beyond the revision.
 
 Batches from different members conflict, and the leader would nearly always win. A member that keeps
 losing writes a key under `TURNS`. While such keys exist, members propose in order of arrival.
@@ -22,8 +22,9 @@ from services.etcd.api.results import Result
 from services.etcd.auth.model import AuthInfo
 from services.etcd.mvcc.query import RangeQuery
 from services.etcd.mvcc.record import create_revision, key_of
-from services.etcd.v2.store.layout import SEQUENCE, TURNS
+from services.etcd.v2.store.layout import SEQUENCE, TURNS, read_sequence
 from services.etcd.v2.store.transaction import Transaction
+from services.etcd.v2.store.tree import Tree
 from services.etcd.v2.store.writer import PendingWrite, Writer
 
 _MAX_BATCH = 1000
@@ -86,18 +87,19 @@ class Sequencer:
                 lost.append(write)
 
         tree = self._writer.tree()
-        number = tree.revision + 1
+        sequence, previous = tree.record(SEQUENCE), b""
+        number = max(tree.revision, read_sequence(sequence))
         for write in batch:
-            name = b"%020d" % number
-            plan = write.plan(tree, write.request.path + b"/" + name)
+            free = _next_free(tree, write.request.path, number)
+            plan = write.plan(tree, write.request.path + b"/%020d" % free)
             if plan is None:
                 continue
-            if number == tree.revision + 1:
-                plan.txn.require_unchanged(SEQUENCE, tree.record(SEQUENCE))
+            if previous:
+                plan.txn.require_value(SEQUENCE, previous)
             else:
-                plan.txn.require_value(SEQUENCE, b"%020d" % (number - 1))
-            plan.txn.put(SEQUENCE, name)
-            number += 1
+                plan.txn.require_unchanged(SEQUENCE, sequence)
+            number, previous = free, b"%020d" % free
+            plan.txn.put(SEQUENCE, previous)
             outstanding += 1
             write.propose(plan, partial(applied, write))
         if outstanding:
@@ -139,3 +141,11 @@ class Sequencer:
         result: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         self._writer.propose(txn, info, lambda r: None if result.done() else result.set_result(r))
         return (await result).error_code is None
+
+
+def _next_free(tree: Tree, directory: bytes, number: int) -> int:
+    """Return the first number after `number` that no client has used as a name in the directory."""
+    number += 1
+    while tree.node(directory + b"/%020d" % number) is not None:
+        number += 1
+    return number

@@ -42,7 +42,7 @@ async def test_slow_members_get_their_turn_and_names_increase(seed):
                 follower.apply()
         await asyncio.sleep(0.001)
     assert all(slow)
-    while not all(calls) or any(key.startswith(layout.TURNS) for key in leader.keys()):
+    while not all(calls) or layout.TURNS in b"".join(leader.keys()):
         await cluster.settle()
 
     events = sorted((event for (event,) in calls), key=lambda event: event.index)
@@ -65,3 +65,10 @@ async def test_the_turn_of_a_failed_member_is_ended():
     while not outcomes:
         await cluster.settle()
     assert number(outcomes[0]) == outcomes[0].index
+
+
+@in_loop
+async def test_names_continue_after_an_import_and_skip_those_that_are_taken():
+    cluster = Cluster()
+    cluster.v3_put(layout.SEQUENCE, b"/q/%020d" % 501, value=b"%020d" % 500)
+    assert [number(await cluster.write("POST", b"/q")) for _ in range(2)] == [502, 503]

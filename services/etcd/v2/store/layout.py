@@ -108,6 +108,12 @@ def read_deletion(record: bytes) -> Deletion | None:
     return Deletion(_DELETE_ACTIONS[fields[0]], written, fields[2] == b"dir", fields[3])
 
 
+def read_sequence(record: bytes | None) -> int:
+    """Parse the record of `SEQUENCE`. Return 0 if there is no valid one."""
+    name = b"" if record is None else value(record)
+    return int(name) if len(name) == 20 and name.isdigit() and name.startswith(b"0") else 0
+
+
 def _int64(text: bytes) -> int:
     number = int(text)
     if not -_INT64 <= number < _INT64:

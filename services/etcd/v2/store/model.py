@@ -72,6 +72,7 @@ class Write:
 
     __slots__ = (
         "dir",
+        "may_expire_children",
         "method",
         "path",
         "prev_exist",
@@ -96,6 +97,7 @@ class Write:
         prev_exist: bool | None = None,
         prev_value: bytes = b"",
         prev_index: int = 0,
+        may_expire_children: bool = True,
     ) -> None:
         self.method: Final = method
         self.path: Final = clean(path)
@@ -107,6 +109,8 @@ class Write:
         self.prev_exist: Final = prev_exist
         self.prev_value: Final = prev_value
         self.prev_index: Final = prev_index
+        self.may_expire_children: Final = may_expire_children
+        """Whether the sender may give a directory a TTL, which deletes everything below it."""
 
     @property
     def action(self) -> str:

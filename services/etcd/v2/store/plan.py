@@ -10,7 +10,7 @@ from typing import Final, final
 
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.mvcc.record import create_revision
-from services.etcd.v2.store.errors import Code
+from services.etcd.v2.store.errors import Code, V2Error
 from services.etcd.v2.store.layout import DELETION, DIRS, KEYS, SILENT, Deletion, Metadata
 from services.etcd.v2.store.model import (
     COMPARE_AND_DELETE,
@@ -61,6 +61,9 @@ class Plan:
             self._delete(full)
         else:
             self._update(strict)
+        expires = request.ttl is not None and request.method != "DELETE"
+        if self.is_dir and expires and not request.may_expire_children:
+            raise V2Error(Code.UNAUTHORIZED, "Insufficient credentials")
         self._check_size()
 
     # --- set and create

@@ -201,6 +201,15 @@ async def test_a_response_survives_a_compaction_in_the_same_batch():
 
 
 @in_loop
+async def test_the_ttl_of_a_directory_needs_permission_for_its_children():
+    cluster = Cluster()
+    cluster.v3_put(b"/dir/a", b"/key")
+    update = {"prev_exist": True, "ttl": 1, "may_expire_children": False}
+    assert (await cluster.write("PUT", b"/dir", **update)).code is Code.UNAUTHORIZED
+    assert (await cluster.write("PUT", b"/key", **update)).node.ttl == 1
+
+
+@in_loop
 async def test_stats_count_requests_expiries_and_watches():
     cluster = Cluster()
     assert isinstance(await cluster.write("PUT", b"/a", ttl=0), Event)
