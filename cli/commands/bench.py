@@ -72,7 +72,12 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
 
 @bench.command()
 @click.option(
-    "--seconds", default=3, show_default=True, type=click.IntRange(1), help="Duration of each run."
+    "--quick",
+    is_flag=True,
+    help="Only run the cases that have a target, without TLS, a million keys or leader loss.",
+)
+@click.option(
+    "--seconds", type=click.IntRange(1), help="Duration of each run.  [default: 3; 2 with --quick]"
 )
 @click.option(
     "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Runs per case."
@@ -88,11 +93,11 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
     "--streams",
     multiple=True,
     type=click.IntRange(1),
-    help="Only run the cases with this many concurrent streams; may be repeated.",
+    help="Only run the cases with this many streams or connections; may be repeated.",
 )
-@click.option("--tls/--no-tls", default=True, help="Also measure a single node with TLS.")
-@click.option("--million/--no-million", default=True, help="Also measure with a million keys.")
-@click.option("--loss/--no-loss", default=True, help="Also measure recovery from leader loss.")
+@click.option("--tls/--no-tls", default=None, help="Also measure a single node with TLS.")
+@click.option("--million/--no-million", default=None, help="Also measure with a million keys.")
+@click.option("--loss/--no-loss", default=None, help="Also measure recovery from leader loss.")
 @click.option(
     "--beside",
     type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
@@ -100,45 +105,54 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
 )
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def etcd(
-    seconds: int,
+    quick: bool,
+    seconds: int | None,
     rounds: int,
     sizes: tuple[int, ...],
     streams: tuple[int, ...],
-    tls: bool,
-    million: bool,
-    loss: bool,
+    tls: bool | None,
+    million: bool | None,
+    loss: bool | None,
     beside: Path | None,
     as_json: bool,
 ) -> None:
-    """Compare Strake's etcd with Debian's: throughput, memory, restart and leader failover.
+    """Compare the image's etcd with Debian's: throughput, memory, restart and leader failover.
 
     \b
     ./strake bench etcd
+    ./strake bench etcd --quick
     ./strake bench etcd --nodes 1 --streams 64 --no-tls --no-million --no-loss
     ./strake bench etcd --beside ../before --rounds 9
 
-    The two servers run alternately, and both acknowledge a write only after fdatasync. Results are
-    costs as a percentage of upstream etcd's: 50 % means twice the requests per second. With
-    --beside, a case meets its target if it costs no more than the other checkout's slowest round.
+    The image's root file system is built first, and its etcd runs on this host with the image's
+    Python, libraries and compiled modules. The two servers run alternately, and both acknowledge a
+    write only after fdatasync. Results are costs as a percentage of upstream etcd's: 50 % means
+    twice the requests per second.
+
+    With --beside, both checkouts run their server as `./strake run etcd` does, and a case meets its
+    target if it costs no more than the other checkout's slowest round.
     """
+    from cli.commands.try_setup import containers
     from cli.compiled import prepare
     from cli.protos import activate
 
     activate(repo_root(), cache_dir())
-    prepare(repo_root(), cache_dir())
-    from qa.bench.etcd.suite import Suite, run
+    from qa.bench.etcd.suite import Checkout, Image, Suite, run
 
+    if beside is not None:
+        prepare(repo_root(), cache_dir())
+    subject: Image | Checkout = Image(containers().tree) if beside is None else Checkout(beside)
     suite = Suite(
-        seconds=seconds,
+        seconds=seconds or (2 if quick else 3),
         rounds=rounds,
         sizes=sizes or (1, 3),
         streams=frozenset(streams),
-        tls=tls,
-        million_keys=million,
-        leader_loss=loss,
-        baseline_checkout=beside,
+        targets_only=quick,
+        tls=not quick if tls is None else tls,
+        million_keys=not quick if million is None else million,
+        leader_loss=not quick if loss is None else loss,
     )
-    rows = run(suite, cache_dir() / "bench" / "etcd", _log)
+    rows = run(suite, subject, cache_dir() / "bench" / "etcd", _log)
     if as_json:
         click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
     else:

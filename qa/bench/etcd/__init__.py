@@ -1,6 +1,7 @@
 """Benchmarks of our etcd server against upstream etcd: `./strake bench etcd`.
 
     suite        the entry point, which selects and runs the benchmarks
+    image        our server as the image carries it
     compare      throughput, memory, restart and failover benchmarks, with their limits
     load         one h2load run, with the servers' CPU time
     fanout       watch fan-out: many watches on one key

@@ -19,7 +19,15 @@ from statistics import median
 from qa.bench import Row
 from qa.bench.etcd.fanout import fan_out
 from qa.bench.etcd.fill import fill
-from qa.bench.etcd.load import Sample, measure, resident_bytes
+from qa.bench.etcd.load import (
+    V2_READ,
+    V2_WRITE,
+    LoadError,
+    Sample,
+    measure,
+    resident_bytes,
+    serves_v2,
+)
 from qa.faults.processes import LocalCluster, Member, Program, wait_healthy
 from qa.faults.stubs import Stub, channel
 from services.etcd.api import rpc_pb2
@@ -38,7 +46,7 @@ _PUTS = 50
 class Case:
     """A throughput case: a request type at a given concurrency.
 
-    `streams` is the number of concurrent streams or, for `WATCH`, of watches on one key. `factor`
+    `streams` is the number of concurrent requests or, for `WATCH`, of watches on one key. `factor`
     is the required throughput relative to upstream etcd, if there is a requirement.
     """
 
@@ -49,14 +57,20 @@ class Case:
     @property
     def name(self) -> str:
         """The label in the result table."""
-        return f"{self.kind}, {self.streams}{'' if self.kind == WATCH else ' streams'}"
+        unit = "" if self.kind == WATCH else " connections" if self.is_v2 else " streams"
+        return f"{self.kind}, {self.streams}{unit}"
+
+    @property
+    def is_v2(self) -> bool:
+        """Whether the case uses the v2 API."""
+        return self.kind in (V2_READ, V2_WRITE)
 
 
 CASES = (
-    Case("put", 1, 1.0),
-    Case("put", 16, 1.0),
-    Case("put", 64, 1.3),
-    Case("put", 256, 1.5),
+    Case("put", 1, 2.0),
+    Case("put", 16, 2.0),
+    Case("put", 64, 2.0),
+    Case("put", 256, 2.0),
     Case("range", 1),
     Case("range", 16),
     Case("range", 64, 1.0),
@@ -66,6 +80,7 @@ CASES = (
     Case("mixed", 64),
     Case("mixed", 256),
     Case(WATCH, 1000),
+    *(Case(kind, count, 1.5) for kind in (V2_WRITE, V2_READ) for count in (1, 64, 256)),
 )
 
 
@@ -77,8 +92,7 @@ class Settings:
     """The command that runs h2load."""
     seconds: int = 3
     rounds: int = 3
-    streams: frozenset[int] = frozenset()
-    """The stream counts to run. Empty means all."""
+    cases: tuple[Case, ...] = CASES
     tls: tuple[Path, Path] | None = None
     """The server's certificate and key, if clients connect with TLS."""
     limit_from_baseline: bool = False
@@ -94,7 +108,8 @@ def throughput(
 ) -> list[Row]:
     """Run the cases on clusters of `members` nodes. `programs` is ours, then the baseline."""
     shutil.rmtree(work, ignore_errors=True)
-    flags, certificate = _tls_flags(settings), settings.tls[0] if settings.tls else None
+    flags = ["--enable-v2=true", *_tls_flags(settings)]
+    certificate = settings.tls[0] if settings.tls else None
     with ExitStack() as stack:
         clusters = [
             stack.enter_context(LocalCluster(p, work / p.name, members, flags, certificate))
@@ -102,10 +117,13 @@ def throughput(
         ]
         leaders = [_leader(cluster) for cluster in clusters]
         rows: list[Row] = []
-        for case in CASES:
-            if settings.streams and case.streams not in settings.streams:
+        for case in settings.cases:
+            if settings.tls and (case.kind == WATCH or case.is_v2):
                 continue
-            if case.kind == WATCH and settings.tls:
+            if case.is_v2 and not all(serves_v2(leader.client_url) for leader in leaders):
+                if not settings.limit_from_baseline:
+                    raise LoadError("a server does not serve the v2 API with --enable-v2")
+                progress(f"skipping {case.name}: the other checkout has no v2 API")
                 continue
             progress(f"{members} members: {case.name}")
             results = _rounds(case, clusters, leaders, settings, work)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import re
+import urllib.error
+import urllib.request
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -23,6 +25,11 @@ REQUESTS = {
     "serializable range": ("/etcdserverpb.KV/Range", _RANGE + b"\x38\x01"),
 }
 """The gRPC path and encoded message of each request type. Keys have 19 bytes, values 256."""
+
+V2_READ, V2_WRITE = "v2 read", "v2 write"
+"""The request types of the v2 API. They use HTTP/1.1, without pipelining."""
+_V2_PATH = "/v2/keys/bench/v2-00000001"
+_V2_FORM = b"value=" + b"v" * 256
 
 _FINISHED = re.compile(r"finished in [\d.]+\w+, ([\d.]+) req/s")
 _DONE = re.compile(r"(\d+) succeeded, (\d+) failed, (\d+) errored")
@@ -52,6 +59,19 @@ def resident_bytes(pid: int) -> int:
         if line.startswith("VmRSS:"):
             return int(line.split()[1]) * 1024
     raise LoadError(f"process {pid} reports no VmRSS")
+
+
+def serves_v2(url: str) -> bool:
+    """Return whether a server has the v2 API, by writing the key that the v2 requests use."""
+    try:
+        urllib.request.urlopen(
+            urllib.request.Request(url + _V2_PATH, _V2_FORM, method="PUT"), timeout=30
+        ).close()
+    except urllib.error.HTTPError as error:
+        if error.code != 404:
+            raise LoadError(f"a v2 write to {url} failed: {error}") from error
+        return False
+    return True
 
 
 def measure(
@@ -89,24 +109,36 @@ def _h2load(
     h2load: Sequence[str], url: str, kind: str, streams: int, seconds: int, directory: Path
 ) -> tuple[float, int]:
     """Run h2load once, and return the request rate and the number of successful requests."""
-    path, message = REQUESTS[kind]
     body = directory / f"{kind.replace(' ', '-')}.bin"
-    body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
-    connections, each = SHAPES.get(streams, (max(1, streams // 8), min(streams, 8)))
-    text = run(
-        [
-            *h2load,
-            f"--duration={seconds}",
-            f"--clients={connections}",
-            f"--max-concurrent-streams={each}",
-            f"--data={body}",
-            "--header=content-type: application/grpc",
-            "--header=te: trailers",
-            url + path,
-        ],
-        timeout=seconds + 120,
-    ).text
+    request = _v2_arguments if kind in (V2_READ, V2_WRITE) else _grpc_arguments
+    arguments = request(url, kind, streams, body)
+    text = run([*h2load, f"--duration={seconds}", *arguments], timeout=seconds + 120).text
     rate, done = _FINISHED.search(text), _DONE.search(text)
     if rate is None or done is None or int(done[1]) == 0 or int(done[2]) + int(done[3]):
         raise LoadError(f"{kind} with {streams} streams failed against {url}", text[-300:])
     return float(rate[1]), int(done[1])
+
+
+def _grpc_arguments(url: str, kind: str, streams: int, body: Path) -> list[str]:
+    """Write a gRPC request's body, and return h2load's arguments for it."""
+    path, message = REQUESTS[kind]
+    body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
+    connections, each = SHAPES.get(streams, (max(1, streams // 8), min(streams, 8)))
+    return [
+        f"--clients={connections}",
+        f"--max-concurrent-streams={each}",
+        f"--data={body}",
+        "--header=content-type: application/grpc",
+        "--header=te: trailers",
+        url + path,
+    ]
+
+
+def _v2_arguments(url: str, kind: str, connections: int, body: Path) -> list[str]:
+    """Write a v2 request's body, if it has one, and return h2load's arguments for it."""
+    arguments = ["--h1", f"--clients={connections}", url + _V2_PATH]
+    if kind == V2_READ:
+        return arguments
+    body.write_bytes(_V2_FORM)
+    form = "--header=content-type: application/x-www-form-urlencoded"
+    return ["--header=:method: PUT", form, f"--data={body}", *arguments]

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from qa.bench import Row
 from qa.bench.etcd.certificate import write_certificate
-from qa.bench.etcd.compare import Settings, leader_loss, million_keys, throughput
-from qa.faults.processes import from_checkout, from_work_tree, upstream
+from qa.bench.etcd.compare import CASES, Settings, leader_loss, million_keys, throughput
+from qa.bench.etcd.image import from_image
+from qa.faults.processes import Program, from_checkout, from_work_tree, upstream
 from tools.debian import lock, toolstree
 from tools.vm.programs import Programs
 from tools.workspace import repo_root, store_dir
@@ -26,14 +27,31 @@ class Suite:
     rounds: int = 3
     sizes: tuple[int, ...] = (1, 3)
     streams: frozenset[int] = frozenset()
+    """The stream counts to run. Empty means all."""
+    targets_only: bool = False
+    """Whether to leave out the throughput cases that have no target."""
     tls: bool = True
     million_keys: bool = True
     leader_loss: bool = True
-    baseline_checkout: Path | None = None
-    """Another checkout of Strake to use as the baseline instead of upstream etcd."""
 
 
-def run(suite: Suite, work: Path, progress: Callable[[str], None]) -> list[Row]:
+@dataclass(frozen=True, slots=True)
+class Image:
+    """Compare the etcd in an image's root.tar with upstream etcd."""
+
+    archive: Path
+
+
+@dataclass(frozen=True, slots=True)
+class Checkout:
+    """Compare this checkout with another one. Each runs its server with `./strake run`."""
+
+    other: Path
+
+
+def run(
+    suite: Suite, subject: Image | Checkout, work: Path, progress: Callable[[str], None]
+) -> list[Row]:
     """Run the selected benchmarks. The directory `work` is deleted before and after the run.
 
     Raises:
@@ -44,13 +62,21 @@ def run(suite: Suite, work: Path, progress: Callable[[str], None]) -> list[Row]:
     """
     packages = lock.load(repo_root() / "os/packages/packages.lock").subset(_PACKAGE_SET)
     tree = toolstree.materialise(packages, store_dir())
-    baseline = from_checkout(suite.baseline_checkout) if suite.baseline_checkout else upstream(tree)
-    programs, h2load = (from_work_tree(), baseline), Programs(tree).argv("h2load")
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir(parents=True)
-    limit_from_baseline = suite.baseline_checkout is not None
+    programs = _programs(subject, tree, work)
+    cases = tuple(
+        case
+        for case in CASES
+        if (not suite.streams or case.streams in suite.streams)
+        and (case.factor or not suite.targets_only)
+    )
     settings = Settings(
-        h2load, suite.seconds, suite.rounds, suite.streams, limit_from_baseline=limit_from_baseline
+        Programs(tree).argv("h2load"),
+        suite.seconds,
+        suite.rounds,
+        cases,
+        limit_from_baseline=isinstance(subject, Checkout),
     )
     rows: list[Row] = []
     for size in suite.sizes:
@@ -64,3 +90,9 @@ def run(suite: Suite, work: Path, progress: Callable[[str], None]) -> list[Row]:
         rows += million_keys(programs, work / "million", progress)
     shutil.rmtree(work, ignore_errors=True)
     return rows
+
+
+def _programs(subject: Image | Checkout, peers: Path, work: Path) -> tuple[Program, Program]:
+    if isinstance(subject, Checkout):
+        return from_work_tree(), from_checkout(subject.other)
+    return from_image(subject.archive, work / "image"), upstream(peers)
