@@ -13,6 +13,7 @@ from release.sbom.model import Bom, Component, Role
 _TYPES = {
     Role.DISTRIBUTION: "operating-system",
     Role.PACKAGE: "library",
+    Role.WHEEL: "library",
     Role.KERNEL: "application",
     Role.OWN: "application",
     Role.TOOL: "library",
@@ -75,7 +76,7 @@ def _component(component: Component, ref: str) -> dict[str, object]:
         found["licenses"] = [{"expression": component.licence}]
     if component.purl:
         found["purl"] = component.purl
-    if component.hashes and component.role is not Role.TOOL:
+    if component.hashes and not component.is_python:
         found["hashes"] = [{"alg": "SHA-256", "content": value} for value in component.hashes]
     if properties := list(_properties(component)):
         found["properties"] = [{"name": name, "value": value} for name, value in properties]
@@ -95,7 +96,7 @@ def _component(component: Component, ref: str) -> dict[str, object]:
 
 
 def _properties(component: Component) -> Iterator[tuple[str, str]]:
-    if component.role is Role.TOOL:
+    if component.is_python:
         yield from (("wheel:sha256", value) for value in component.hashes)
     if component.source is not None:
         # Trivy matches vulnerabilities by source package. It reads these properties and ignores the

@@ -14,6 +14,8 @@ class Role(enum.Enum):
     """The distribution that the packages come from. Scanners look up vulnerabilities by it."""
     PACKAGE = "package"
     """A Debian package whose files are in the image."""
+    WHEEL = "wheel"
+    """A Python package whose files, or whose runtime library, are in the image."""
     KERNEL = "kernel"
     """The image's kernel, compiled from Debian's source package."""
     OWN = "own"
@@ -55,6 +57,11 @@ class Component:
     files: tuple[File, ...] = ()
     depends: tuple[str, ...] = ()
     source: tuple[str, str] | None = None
+
+    @property
+    def is_python(self) -> bool:
+        """Whether this is a package from a Python lock, whose `hashes` are those of its wheels."""
+        return self.role in (Role.WHEEL, Role.TOOL)
 
 
 @dataclass(frozen=True, slots=True)

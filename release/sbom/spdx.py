@@ -104,7 +104,7 @@ def _package(component: Component, identifier: str) -> dict[str, object]:
         found["sourceInfo"] = f"built package from: {' '.join(component.source)}"
     if component.homepage:
         found["homepage"] = component.homepage
-    if component.hashes and component.role is Role.TOOL:
+    if component.hashes and component.is_python:
         found["comment"] = "SHA-256 of its wheels: " + ", ".join(component.hashes)
     elif component.hashes:
         found["checksums"] = [

@@ -2,7 +2,7 @@
 
 Inputs: `tree` (root.tar, tree.json), `kernel` (kernel.json, bzImage), `brand`, `version`, and
 `locks` (hashed pip requirements and their licences). Debs: the image's packages and the kernel
-source package.
+source package. Parameter: `shipped`, the Python packages that are in the image, by lock file.
 
 Outputs:
 
@@ -36,6 +36,7 @@ from tools.sandbox import guest
 
 _SOURCE = "linux-source-"
 _LICENCE_OF_LINUX = "GPL-2.0-only WITH Linux-syscall-note"
+_WHEEL_SUPPLIER = "Python Package Index"
 _OWN_LICENCE = "Apache-2.0"
 """The licence of this repository, as in its LICENSE file."""
 
@@ -64,7 +65,7 @@ def build(step: guest.Step) -> None:
             kernel(step, source.metadata, brand.vendor, distribution),
             *([distribution] if distribution else []),
             *collect.packages(package_info, locked, files),
-            *tools(step.inputs["locks"]),
+            *python_packages(step.inputs["locks"], step.params.get("shipped", {})),
         ),
         texts={k: v for one in package_info.values() for k, v in one.licences.texts.items()},
     )
@@ -118,16 +119,19 @@ def kernel(
     )
 
 
-def tools(locks: Path) -> Iterator[Component]:
-    """Yield the Python packages that were used to build, test or cut the release."""
-    seen: set[tuple[str, str]] = set()
+def python_packages(locks: Path, shipped: Mapping[str, list[str]]) -> Iterator[Component]:
+    """Yield the Python packages in the image, and those used to build, test or cut the release."""
+    found: dict[tuple[str, str], Component] = {}
     (listed,) = locks.rglob(wheel_licences.FILE)
     licences = wheel_licences.load(listed)
     for path in sorted(locks.rglob("*.lock")):
         for component in wheels.components(path.read_text(), licences):
-            if (component.name, component.version) not in seen:
-                seen.add((component.name, component.version))
-                yield component
+            key = component.name, component.version
+            if component.name in shipped.get(path.name, ()):
+                found[key] = replace(component, role=Role.WHEEL, supplier=_WHEEL_SUPPLIER)
+            else:
+                found.setdefault(key, component)
+    yield from found.values()
 
 
 def _source(step: guest.Step) -> debs.PackageInfo:

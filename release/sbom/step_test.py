@@ -42,7 +42,10 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
     (tmp_path / "kernel/kernel.json").write_text('{"version": "6.12.117-strake"}')
     (tmp_path / "kernel/bzImage").write_bytes(b"kernel")
     (tmp_path / "locks/x.lock").write_text(f"click==8.5.1 --hash=sha256:{_SHA}\n")
-    (tmp_path / "locks/licences.toml").write_text('"click==8.5.1" = "BSD-3-Clause"\n')
+    for name in ("checker", "compiler"):
+        (tmp_path / f"locks/{name}.lock").write_text(f"mypy==2.4.1 --hash=sha256:{_SHA}\n")
+    licences = '"click==8.5.1" = "BSD-3-Clause"\n"mypy==2.4.1" = "MIT"\n'
+    (tmp_path / "locks/licences.toml").write_text(licences)
     packages = (
         _package(tmp_path / "debs", "bash", "5.2-1", "bash"),
         _package(tmp_path / "debs", "linux-source-6.12", "6.12.117-1", "linux"),
@@ -52,7 +55,8 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
     inputs["version"] = ROOT / "release/version.toml"
     debs = {each["name"]: tmp_path / f"debs/{each['name']}.deb" for each in packages}
     folders = (tmp_path / "out", tmp_path / "build")
-    build(Step("t", {}, inputs, debs, packages, *folders, 1, 1))
+    params = {"shipped": {"compiler.lock": ["mypy"]}}
+    build(Step("t", params, inputs, debs, packages, *folders, 1, 1))
     unpack = {".xz": lzma.decompress}
     return {
         path.name: json.loads(unpack.get(path.suffix, bytes)(path.read_bytes()))
@@ -86,6 +90,12 @@ def test_wheels_are_listed_with_licence_and_digest(outputs: dict[str, Any]) -> N
     assert cyclonedx["properties"] == [{"name": "wheel:sha256", "value": _SHA}]
 
 
+def test_shipped_wheels_are_part_of_the_release(outputs: dict[str, Any]) -> None:
+    listed = outputs["sbom.cdx.json"]["components"]
+    scopes = [(each["name"], each["scope"]) for each in listed if "pypi" in each.get("purl", "")]
+    assert sorted(scopes) == [("click", "excluded"), ("mypy", "required")]
+
+
 def test_image_components_have_a_licence(outputs: dict[str, Any]) -> None:
     rows = outputs["sbom.spdx.json"]["packages"]
     declared = {row["name"]: row["licenseDeclared"] for row in rows}
@@ -97,7 +107,7 @@ def test_image_components_have_a_licence(outputs: dict[str, Any]) -> None:
 
 
 def test_image_components_have_a_supplier(outputs: dict[str, Any]) -> None:
-    """The supplier is an NTIA minimum element (2021). Wheels are exempt: they are not shipped."""
+    """The supplier is an NTIA minimum element (2021). Tools are exempt: they are not shipped."""
     suppliers = {row["name"]: row["supplier"] for row in outputs["sbom.spdx.json"]["packages"]}
     for name in ("strake-image", "strake-brand", "linux"):
         assert suppliers[name] == "Organization: The Strake project"
