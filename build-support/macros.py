@@ -11,6 +11,7 @@ IMAGE_SERVICES = (
     "services/config",
     "services/config/cloud",
     "services/etcd/ctl",
+    "services/etcd/entry_point.py:package",
     "services/etcd/server",
     "services/etcmerge",
     "services/fleet/agent",
@@ -84,6 +85,8 @@ def release_sbom(tree, kernel, brand, debs, version="release:version"):
         tools="os/packages:mkimage",
         debs=[*debs, "os/packages:source"],
         dependencies=[tree, kernel, brand, version, "3rdparty/python:locks"],
+        # The compiled modules contain mypyc's runtime library, which is part of mypy.
+        params={"shipped": {"default.lock": IMAGE_WHEELS, "mypyc.lock": ["mypy"]}},
         outputs=[
             "sbom.spdx.json",
             "sbom.cdx.json",
@@ -184,6 +187,7 @@ def image_steps(base, kernel, debs):
             base,
             ":brand",
             "release:version",
+            "os/rootfs:compiled",
             "os/rootfs:overlay",
             "os/rootfs:setuid.toml",
             "os/rootfs:tree.toml",

@@ -25,6 +25,8 @@ WITHOUT_TESTS = {"services/fleet", "services/update"}
 """Directories that contain only subpackages and shared definitions."""
 BROWSER_TEST = "services/fleet/api/web_page_test.py"
 """Left out here: it tests JavaScript, and its sandboxed browser fails to start from this Python."""
+TRANSPORT = "services/lib/transport"
+"""Left out here: services/etcd/compiled_modules_test.py runs its tests under this Python."""
 
 
 @pytest.fixture(scope="module")
@@ -57,5 +59,6 @@ def test_no_directory_of_tests_is_missing_from_the_build_file(package):
 @pytest.mark.parametrize("package", PACKAGES)
 def test_the_suite_passes(python, package):
     options = ("-q", "-p", "no:cacheprovider", "--hypothesis-profile=ci")
-    done = run_in_image_python(python, "-m", "pytest", *options, "--ignore", BROWSER_TEST, package)
+    ignored = ("--ignore", BROWSER_TEST, "--ignore", TRANSPORT)
+    done = run_in_image_python(python, "-m", "pytest", *options, *ignored, package)
     assert done.returncode == 0, done.text[-20_000:] + done.stderr.decode()

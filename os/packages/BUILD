@@ -7,6 +7,7 @@ for name in (
     "kbuild",
     "mkimage",
     "peers",
+    "pybuild",
     "resolve",
     "source",
     "toolbox",

@@ -5,12 +5,24 @@ files(name="overlay", sources=["overlay/**"])
 file(name="tree.toml", source="tree.toml")
 file(name="setuid.toml", source="setuid.toml")
 
+# etcd's hot modules, compiled for the image's Python. All brands share them. Pants infers the
+# payload from the module names in the list, so only a change to what they import compiles again.
+strake_step(
+    name="compiled",
+    program="tools.native.step",
+    tools="os/packages:pybuild",
+    site_packages="mypyc",
+    payload=["services/etcd/compiled_modules.py:package"],
+    params={"list": "services/etcd/compiled_modules.py"},
+    outputs=["modules-3.13.so", "modules.json", "LICENSE.mypyc"],
+)
+
 # The complete, validated root file system: packages, overlay files, users and units.
 strake_step(
     name="tree",
     program="tools.image.tree_step",
     tools="os/packages:mkimage",
-    dependencies=["os/image:base", "os/brands/strake:brand", "release:version"],
+    dependencies=[":compiled", "os/image:base", "os/brands/strake:brand", "release:version"],
     payload=IMAGE_SERVICES,
     payload_wheels=IMAGE_WHEELS,
     sources=["overlay/**", "tree.toml", "setuid.toml"],

@@ -26,6 +26,7 @@ SPEC = "step.json"
 STORE = ".strake"
 OUT = "out"
 PAYLOAD = "python"
+SITE_PACKAGES = "site-packages"
 
 NO_PATH_MAP: Mapping[str, str] = MappingProxyType({})
 
@@ -73,6 +74,18 @@ def package_set(lock: str, name: str, path: str) -> PackageSet:
     packages.sort(key=lambda package: str(package["name"]))
     lines = ",\n".join(json.dumps(package, sort_keys=True) for package in packages)
     return PackageSet(name, f"[\n{lines}\n]\n", epoch, path)
+
+
+def python_version(tools: PackageSet) -> str:
+    """Return the version of the Python in a package set, such as 3.13.
+
+    Raises:
+        LayoutError: the set has no Python.
+    """
+    found = re.search(r'"name": "python(3\.\d+)-minimal"', tools.text)
+    if found is None:
+        raise LayoutError(f"the set {tools.name!r} of {tools.lock} has no Python")
+    return found[1]
 
 
 def source_inputs(directory: str, files: Iterable[str]) -> dict[str, str]:

@@ -12,6 +12,7 @@ from strake.layout import (
     merged_inputs,
     missing_outputs,
     package_set,
+    python_version,
     source_inputs,
     spec,
 )
@@ -150,3 +151,11 @@ def test_failure_message_uses_repository_paths() -> None:
 )
 def test_input_of_files(files: list[str], single: bool, path: str) -> None:
     assert input_path("x", files, single) == path
+
+
+def test_python_version_comes_from_the_interpreter_package() -> None:
+    names = ("libpython3.9", "python3-minimal", "python3.13-minimal")
+    lock = json.dumps({"epoch": 1, "packages": [{"name": name, "sets": ["a"]} for name in names]})
+    assert python_version(package_set(lock, "a", "x.lock")) == "3.13"
+    with pytest.raises(LayoutError, match="has no Python"):
+        python_version(package_set(LOCK, "kbuild", "x.lock"))

@@ -65,10 +65,11 @@ from strake.target_types import (
     StepPayloadField,
     StepPayloadWheelsField,
     StepProgramField,
+    StepResolveField,
     StepSourcesField,
     StepToolsField,
 )
-from strake.wheels import WheelSources, WheelSourcesRequest
+from strake.wheels import SitePackages, SitePackagesRequest, WheelSources, WheelSourcesRequest
 
 
 class StepFailed(Exception):
@@ -84,6 +85,7 @@ class StepFieldSet(PackageFieldSet):
     debs: StepDebsField
     payload: StepPayloadField
     wheels: StepPayloadWheelsField
+    site_packages: StepResolveField
     sources: StepSourcesField
     dependencies: StepDependenciesField
     params: StepParamsField
@@ -213,6 +215,11 @@ async def run_step(request: StepRequest) -> StepOutputs:
         Get(Digest, RemovePrefix(own.snapshot.digest, address.spec_path)),
         *(Get(StepInput, StepInputRequest(target)) for target in others),
     )
+    tools, *debs = packages.sets
+    if resolve := step.site_packages.value:
+        site = await Get(SitePackages, SitePackagesRequest(resolve, layout.python_version(tools)))
+        name = layout.SITE_PACKAGES
+        inputs.append(StepInput(name, name, await Get(Digest, AddPrefix(site.digest, name))))
     names = layout.merged_inputs(
         [
             layout.source_inputs(address.spec_path, own.snapshot.files),
@@ -221,7 +228,6 @@ async def run_step(request: StepRequest) -> StepOutputs:
         ],
         address.spec,
     )
-    tools, *debs = packages.sets
     spec = layout.spec(
         name=address.spec,
         program=step.program.value,

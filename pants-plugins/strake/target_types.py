@@ -60,7 +60,15 @@ class StepPayloadWheelsField(StringSequenceField):
     value: tuple[str, ...]
     help = (
         "Packages from the Python lock that the payload imports and the image does not provide. "
-        "They must be pure Python."
+        "They must be pure Python, or use CPython's stable ABI."
+    )
+
+
+class StepResolveField(StringField):
+    alias = "site_packages"
+    help = (
+        "The name of a Python lock in `[python].resolves`. Its packages, in the builds for the "
+        "tools tree's Python, form the input directory `site-packages`."
     )
 
 
@@ -113,6 +121,7 @@ class StrakeStep(Target):
         StepDebsField,
         StepPayloadField,
         StepPayloadWheelsField,
+        StepResolveField,
         StepSourcesField,
         StepParamsField,
         StepOutputsField,

@@ -1,4 +1,4 @@
-"""Rules that unpack the third-party, pure-Python wheels that a step's `payload` imports."""
+"""Rules that unpack third-party wheels for a step's `payload_wheels` and `site_packages`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pants.backend.python.subsystems.setup import PythonSetup
 from pants.backend.python.target_types import PexLayout
 from pants.backend.python.util_rules import pex
 from pants.backend.python.util_rules.interpreter_constraints import InterpreterConstraints
-from pants.backend.python.util_rules.pex import Pex, PexRequest
+from pants.backend.python.util_rules.pex import Pex, PexPlatforms, PexRequest
 from pants.backend.python.util_rules.pex_requirements import (
     EntireLockfile,
     Lockfile,
@@ -48,6 +48,29 @@ class WheelSources:
     digest: Digest
 
 
+@dataclass(frozen=True)
+class SitePackagesRequest:
+    """The name of a resolve, and the CPython version to install it for."""
+
+    resolve: str
+    python: str
+
+
+@dataclass(frozen=True)
+class SitePackages:
+    """All packages of a resolve, as pip would install them."""
+
+    digest: Digest
+
+
+@dataclass(frozen=True)
+class MergeWheels:
+    """The files that match `globs` in each wheel of a loose PEX, merged into one directory."""
+
+    pex: Digest
+    globs: tuple[str, ...]
+
+
 @rule(desc="Unpack Python packages for a step", level=LogLevel.DEBUG)
 async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> WheelSources:
     if not request.names:
@@ -76,8 +99,34 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
             description=f"Unpack {', '.join(request.names)}",
         ),
     )
-    modules = PathGlobs([f"{_PEX}/.deps/*/**/*.py"])
-    found = await Get(Snapshot, DigestSubset(unpacked.digest, modules))
+    return WheelSources(
+        await Get(Digest, MergeWheels(unpacked.digest, ("**/*.py", "**/*.abi3.so")))
+    )
+
+
+@rule(desc="Install Python packages for a step", level=LogLevel.DEBUG)
+async def install_resolve(request: SitePackagesRequest) -> SitePackages:
+    lock = await Get(Lockfile, Resolve(request.resolve, use_entire_lockfile=True))
+    version = request.python.replace(".", "")
+    unpacked = await Get(
+        Pex,
+        PexRequest(
+            output_filename=_PEX,
+            internal_only=False,
+            layout=PexLayout.LOOSE,
+            requirements=EntireLockfile(lock),
+            platforms=PexPlatforms([f"linux_x86_64-cp-{request.python}-cp{version}"]),
+            description=f"Fetch {request.resolve} for Python {request.python}",
+        ),
+    )
+    # Names that start with a dot are PEX's own, and every wheel has them.
+    return SitePackages(await Get(Digest, MergeWheels(unpacked.digest, ("[!.]*", "[!.]*/**"))))
+
+
+@rule
+async def merge_wheels(request: MergeWheels) -> Digest:
+    globs = PathGlobs(f"{_PEX}/.deps/*/{glob}" for glob in request.globs)
+    found = await Get(Snapshot, DigestSubset(request.pex, globs))
     wheels = sorted({"/".join(path.split("/")[:_DEPTH]) for path in found.files})
     parts = await MultiGet(
         Get(Digest, DigestSubset(found.digest, PathGlobs([f"{wheel}/**"]))) for wheel in wheels
@@ -85,7 +134,7 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
     trees = await MultiGet(
         Get(Digest, RemovePrefix(part, wheel)) for part, wheel in zip(parts, wheels)
     )
-    return WheelSources(await Get(Digest, MergeDigests(trees)))
+    return await Get(Digest, MergeDigests(trees))
 
 
 def rules() -> Iterable[Rule | UnionRule]:

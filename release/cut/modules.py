@@ -105,6 +105,8 @@ def _name(path: str) -> str:
     if file.suffix not in (".py", ".so") or "__pycache__" in file.parts:
         return ""
     *packages, stem = *file.parts[:-1], file.name.partition(".")[0]
+    if file.suffix == ".so" and not stem.isidentifier():
+        return ""  # A library of compiled modules, which is loaded by its path.
     return ".".join(packages if stem == _INIT else [*packages, stem])
 
 

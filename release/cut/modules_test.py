@@ -122,6 +122,11 @@ def test_packages(tmp_path: Path) -> None:
     assert unused_paths(tmp_path, modules, programs) == ["eight", "services/store", "seven.py"]
 
 
+def test_a_library_of_compiled_modules_is_not_a_module(tmp_path: Path) -> None:
+    modules = ENGINE | {"services/engine/native/modules-3.13.so": ""}
+    assert unused_paths(tmp_path, modules, {UNIT: "ExecStart=python3 -m services.engine"}) == []
+
+
 def test_an_image_without_modules(tmp_path: Path) -> None:
     assert unused_paths(tmp_path, {}, {"usr/bin/x": "#!/usr/bin/python3\nimport sys\n"}) == []
 

@@ -1,11 +1,11 @@
-"""The compiled modules pass the same tests as their Python sources."""
+"""The image's compiled modules pass the tests of their sources, under the image's Python."""
 
 from __future__ import annotations
 
 import ast
 import os
 import subprocess
-import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -13,27 +13,34 @@ import pytest
 from services.etcd.compiled_modules import MODULES, SOURCES
 from services.lib.compiled import INDEX
 from tools.native.testkit import COMPILED_DIR_ENV
+from tools.testing.python import image_python
 
 ROOT = Path(__file__).resolve().parents[2]
-NATIVE = ROOT / "services/etcd/native"
+OUTPUT_DIRS = (ROOT / "os.rootfs/compiled", ROOT / "dist/os.rootfs/compiled")
+"""The output directories of Pants: in a test sandbox, and after `./pants package`."""
+Python = Callable[..., subprocess.CompletedProcess[str]]
 USE = "import importlib, sys; print(*[importlib.import_module(n).__file__ for n in sys.argv[1:]])"
 
 
 @pytest.fixture(scope="module")
 def compiled() -> Path:
-    """The directory of compiled modules that the packaged server ships.
+    """The directory of compiled modules that the image ships."""
+    for directory in OUTPUT_DIRS:
+        if (directory / INDEX).is_file():
+            return directory
+    pytest.fail("no compiled modules: ./pants package os/rootfs:compiled")
 
-    `./pants test` builds it.
-    """
-    assert (NATIVE / INDEX).is_file(), "run this with ./pants test, which compiles the modules"
-    return NATIVE
 
-
-def python(compiled: Path, *args: str) -> subprocess.CompletedProcess[str]:
-    """Run this test's interpreter with the same module path, preferring the compiled modules."""
-    env = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), COMPILED_DIR_ENV: str(compiled)}
-    argv = [sys.executable, *args]
-    return subprocess.run(argv, env=env, cwd=ROOT, capture_output=True, text=True, timeout=1200)
+@pytest.fixture(scope="module")
+def python(compiled: Path, tmp_path_factory: pytest.TempPathFactory) -> Python:
+    """A function that runs the image's Python. With the plugin, it uses the compiled modules."""
+    venv = tmp_path_factory.mktemp("venv")
+    program = image_python(venv)
+    env = {**os.environ, "PYTHONPATH": str(ROOT), COMPILED_DIR_ENV: str(compiled)}
+    env["PYTHONPYCACHEPREFIX"] = str(venv / "pycache")
+    return lambda *args: subprocess.run(
+        [program, *args], env=env, cwd=ROOT, capture_output=True, text=True, timeout=1200
+    )
 
 
 def test_all_modules_are_in_the_source_directories() -> None:
@@ -53,8 +60,8 @@ def test_no_await_or_yield_in_except_blocks(module: str) -> None:
     assert [handler.lineno for handler in handlers if _suspends(handler)] == []
 
 
-def test_all_compiled_modules_are_loaded(compiled: Path) -> None:
-    done = python(compiled, "-c", f"import tools.native.testkit_plugin; {USE}", *MODULES)
+def test_all_compiled_modules_are_loaded(python: Python, compiled: Path) -> None:
+    done = python("-c", f"import tools.native.testkit_plugin; {USE}", *MODULES)
     files = done.stdout.split()
     assert len(files) == len(MODULES), done.stderr
     assert all(file.startswith(f"{compiled}/") for file in files)
@@ -64,8 +71,8 @@ EXCLUDED = ("services.etcd.api.raw_text", "services.etcd.api.rpc.json_syntax")
 """Modules that neither are compiled nor import compiled code, so their tests are not rerun."""
 
 
-def test_excluded_modules_import_no_compiled_code(compiled: Path) -> None:
-    done = python(compiled, "-c", f"import sys, {', '.join(EXCLUDED)}; print(*sys.modules)")
+def test_excluded_modules_import_no_compiled_code(python: Python) -> None:
+    done = python("-c", f"import sys, {', '.join(EXCLUDED)}; print(*sys.modules)")
     assert set(EXCLUDED) <= set(done.stdout.split()), done.stderr
     assert set(MODULES).isdisjoint(done.stdout.split())
 
@@ -92,9 +99,9 @@ RAFT = (
         pytest.param(RAFT, id="raft"),
     ],
 )
-def test_suite(compiled: Path, suite: tuple[str, ...]) -> None:
+def test_suite(python: Python, suite: tuple[str, ...]) -> None:
     ignored = [f"--ignore={module.replace('.', '/')}_test.py" for module in EXCLUDED]
     options = ("-q", "-p", "tools.native.testkit_plugin", "-p", "no:cacheprovider", *ignored)
-    done = python(compiled, "-m", "pytest", *options, *suite)
+    done = python("-m", "pytest", *options, *suite)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-2000:]
     assert " passed" in done.stdout and "skipped" not in done.stdout

@@ -20,6 +20,7 @@ SETS = (
     "kbuild",
     "mkimage",
     "peers",
+    "pybuild",
     "resolve",
     "source",
     "toolbox",

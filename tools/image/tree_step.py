@@ -2,7 +2,8 @@
 
 Inputs: `base` (the outputs of base_step), `overlay` (files that override those from packages),
 `tree.toml`, `setuid.toml`, `brand` (a brand's directory) and `version` (version.toml). The optional
-input `python` holds the sources of the services, which are installed in /usr/lib/strake/python.
+input `python` holds the sources of the services, which are installed in /usr/lib/strake/python. The
+optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step).
 
 Outputs: root.tar, tree.json (the origin, owner, mode and hash of every path) and elf.json.
 """
@@ -33,6 +34,8 @@ from tools.image.nodes import Blob, Kind, Node, content, directory, file, from_d
 from tools.sandbox import guest
 
 PAYLOAD = "usr/lib/strake/python"
+COMPILED = f"{PAYLOAD}/services/etcd/native"
+"""The directory from which `services.etcd.entry_point` loads the compiled modules."""
 _EXCLUDED_SUFFIXES = ("_test.py", "_pb2_grpc.py", ".pyi")
 """Suffixes of files that no program imports. Generated code brings some of them along."""
 _SYSUSERS = "usr/lib/sysusers.d/"
@@ -52,6 +55,7 @@ def build(step: guest.Step) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
+    _add_compiled(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     _add_accounts(tree, rules, step.epoch)
@@ -95,6 +99,17 @@ def _add_payload(tree: dict[str, Node], step: guest.Step) -> None:
     ]
     apply.overlay(tree, [directory(PAYLOAD, "services"), *parts])
     apply.overlay(tree, list(bytecode.nodes(tree, (PAYLOAD,), strict_below=PAYLOAD)))
+
+
+def _add_compiled(tree: dict[str, Node], step: guest.Step) -> None:
+    source = step.inputs.get("compiled")
+    if source is None:
+        return
+    parts = [
+        file(f"{COMPILED}/{path.name}", path.read_bytes(), "services")
+        for path in sorted(source.iterdir())
+    ]
+    apply.overlay(tree, [directory(COMPILED, "services"), *parts])
 
 
 def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:

@@ -104,6 +104,21 @@ def test_payload_excludes_tests(tmp_path: Path) -> None:
     assert below == {source, cache, cache.rpartition("/")[0]}
 
 
+def test_compiled_modules_are_shipped_and_checked(tmp_path: Path) -> None:
+    build = step(tmp_path, payload=True)
+    library = tmp_path / "compiled/modules.so"
+    library.parent.mkdir()
+    build = replace(build, inputs={**build.inputs, "compiled": library.parent})
+    library.write_bytes(b"\x7fELF, but not really")
+    with pytest.raises(TreeError, match=f"/{tree_step.COMPILED}/modules.so"):
+        tree_step.build(build)
+    library.write_bytes(b"code")
+    build = replace(build, build=tmp_path / "second")
+    build.build.mkdir()
+    tree_step.build(build)
+    assert read(build, f"{tree_step.COMPILED}/modules.so") == "code"
+
+
 @pytest.mark.parametrize(
     ("node", "message"),
     [

@@ -2,8 +2,9 @@
 
 mypyc translates type-checked Python to C (`emit`), and a C compiler links one shared library from
 it (`compile`). `install` makes the interpreter import that library's modules in place of their
-sources. `compiler` and `interpreters` select the locked toolchain, and `package` is the entry point
-for Pants. If the compiler is unavailable, programs run from their sources.
+sources. `compiler` and `interpreters` select the locked toolchain. Pants runs `step` to compile for
+the image, and `package` to compile for a single-file program. If the compiler is unavailable,
+`./strake run` starts programs from their sources.
 """
 
 from services.lib.compiled import NativeError, install

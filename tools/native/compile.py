@@ -15,11 +15,11 @@ from services.lib.proc import run
 from tools.native import emit
 from tools.native.interpreters import DEFAULT_INTERPRETER, Interpreter
 
-EMIT_TIMEOUT_S = 300.0
+EMIT_TIMEOUT_S = 900.0
 COMPILE_TIMEOUT_S = 600.0
 FLAGS = ("-O1", "-fPIC", "-fno-plt", "-fno-semantic-interposition", "-fwrapv", "-DNDEBUG", "-w")
 """Higher optimisation levels compile 50 % more slowly and give no measurable speedup."""
-LINK_FLAGS = ("-shared", "-Wl,-Bsymbolic")
+LINK_FLAGS = ("-shared", "-Wl,-Bsymbolic", "-Wl,-z,relro,-z,now")
 """-Bsymbolic makes modules call each other directly instead of through the PLT."""
 
 
