@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from collections.abc import Sequence
 
-from services.etcd.ctl import app
+BROKEN_PIPE = 141
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -15,7 +16,31 @@ def main(argv: Sequence[str] | None = None) -> int:
         # A KeyboardInterrupt raised during an import can be swallowed, so let SIGINT kill the
         # process.
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    return app.main(argv)
+    try:
+        return _run(sys.argv[1:] if argv is None else argv)
+    except KeyboardInterrupt:
+        # Die from SIGINT. If the process exited normally, a shell would continue its script.
+        sys.stdout.flush()
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+        signal.raise_signal(signal.SIGINT)
+        raise
+    except BrokenPipeError:
+        # Redirect stdout to /dev/null, or the interpreter's final flush would fail again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return BROKEN_PIPE
+
+
+def _run(argv: Sequence[str]) -> int:
+    """Import and run the command line of one API. Neither pays for the imports of the other."""
+    from services.etcd.ctl.api_version import is_v2
+
+    if is_v2(argv, os.environ):
+        from services.etcd.ctl.v2.app import main as run_v2
+
+        return run_v2(argv)
+    from services.etcd.ctl.app import main as run_v3
+
+    return run_v3(argv)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Top level of etcdctl: parse the command line, run the command, and map errors to exit codes."""
+"""Top level of etcdctl for v3: parse the command line, run the command, and report errors."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from services.etcd.ctl.command_table import GLOBAL
 from services.etcd.ctl.errors import AlreadyReportedError, CtlError, ExitCode, UsageError
 from services.etcd.ctl.flags import Flag, FlagType, Value
 from services.etcd.ctl.invocation import HelpRequest, Invocation, parse_invocation, resolve
+from services.etcd.ctl.v2_hint import v2_hint
 from services.lib.gotext import format_duration
 
-BROKEN_PIPE = 141
 
-
-def main(argv: Sequence[str] | None = None, env: Mapping[str, str] = os.environ) -> int:
-    """Run etcdctl and return the exit status. An exception escapes only if there is a bug."""
+def main(argv: Sequence[str], env: Mapping[str, str] = os.environ) -> int:
+    """Run a v3 command and return the exit status."""
     try:
-        return _main(sys.argv[1:] if argv is None else argv, env)
+        return _main(argv, env)
     except UsageError as error:
+        error.hint = v2_hint(argv, env) or error.hint
         print(error.render(), file=sys.stderr)
         if error.topic is not None:
             print(help_text.render(resolve(error.topic)[0]), end="")
@@ -33,16 +33,6 @@ def main(argv: Sequence[str] | None = None, env: Mapping[str, str] = os.environ)
     except CtlError as error:
         print(error.render(), file=sys.stderr)
         return error.code
-    except KeyboardInterrupt:
-        # Die from SIGINT. If the process exited normally, a shell would continue its script.
-        sys.stdout.flush()
-        signal.signal(signal.SIGINT, signal.SIG_DFL)
-        signal.raise_signal(signal.SIGINT)
-        raise
-    except BrokenPipeError:
-        # Redirect stdout to /dev/null, or the interpreter's final flush would fail again.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return BROKEN_PIPE
 
 
 def _main(argv: Sequence[str], env: Mapping[str, str]) -> int:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
 from services.etcd.ctl.command_table import API_VERSION, COMMANDS, GLOBAL, VERSION, Command, Group
 from services.etcd.ctl.flags import Flag, FlagType
 from services.etcd.ctl.invocation import Node, flags_of
+
+_V2_NOTE = "Set ETCDCTL_API=2 to use the v2 API for get, watch, member, user, role and auth too."
 
 
 def render(node: Node) -> str:
@@ -18,6 +21,8 @@ def render(node: Node) -> str:
         lines += ["DESCRIPTION:", f"\t{node.details}", ""]
     if not isinstance(node, Command):
         lines += ["COMMANDS:", *_columns(_commands(node)), ""]
+    if node is None:
+        lines += ["V2 COMMANDS:", *_columns(_v2_commands()), "", f"\t{_V2_NOTE}", ""]
     own = flags_of(node) if node is not None else (*GLOBAL, *flags_of(None))
     lines += ["OPTIONS:", *_columns(_options(own)), ""]
     if node is not None:
@@ -43,6 +48,10 @@ def _commands(node: Group | None) -> Iterable[tuple[str, str]]:
             yield command.name, command.summary
         elif command.path[0] == node.name and len(command.path) > 1:
             yield command.path[1], command.summary
+
+
+def _v2_commands() -> Iterable[tuple[str, str]]:
+    return sorted((command.name, command.summary) for command in V2_ONLY_COMMANDS)
 
 
 def _options(flags: Iterable[Flag]) -> Iterable[tuple[str, str]]:

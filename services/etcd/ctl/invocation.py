@@ -8,6 +8,7 @@ from types import MappingProxyType
 from typing import TypeVar
 
 from services.etcd.ctl import flags as flag_parser
+from services.etcd.ctl.api_version import API_VARIABLE
 from services.etcd.ctl.command_table import COMMANDS, GLOBAL, GROUPS, HELP, Command, Group
 from services.etcd.ctl.errors import CtlError, ExitCode, UsageError, bad_args
 from services.etcd.ctl.flags import Flag, ParsedArgs, Value
@@ -16,15 +17,6 @@ T = TypeVar("T")
 
 ENV_PREFIX = "ETCDCTL_"
 WATCH_VARIABLES = frozenset({"ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"})
-API_VARIABLE = "ETCDCTL_API"
-V2_COMMANDS = {
-    "ls": "get --prefix --keys-only",
-    "mk": "put",
-    "rm": "del",
-    "set": "put",
-    "update": "put",
-}
-"""Commands of the v2 API, mapped to their v3 equivalents."""
 
 Node = Command | Group | None
 """A node of the command tree. None is the root, etcdctl itself."""
@@ -138,9 +130,6 @@ def _match_command(words: Mapping[str, Node], word: str) -> Node:
 def _unknown_command(word: str, words: Mapping[str, Node]) -> UsageError:
     import difflib
 
-    if word in V2_COMMANDS:
-        hint = f"this is a v2 command; with the v3 API, use etcdctl {V2_COMMANDS[word]}"
-        return UsageError(f'unknown command "{word}" for "etcdctl"', hint=hint)
     suggestions = difflib.get_close_matches(word, list(words), n=3)
     hint = f"did you mean {' or '.join(suggestions)}?" if suggestions else "see etcdctl --help"
     return UsageError(f'unknown command "{word}" for "etcdctl"', hint=hint)
@@ -172,7 +161,9 @@ def _check_api(env: Mapping[str, str]) -> None:
     version = env.get(API_VARIABLE, "")
     if version not in ("", "3"):
         raise CtlError(
-            f"unsupported API version: {version}", ExitCode.ERROR, f"unset {API_VARIABLE}"
+            f"unsupported API version: {version}",
+            ExitCode.ERROR,
+            f"set {API_VARIABLE} to 2 or 3, or unset it",
         )
 
 

@@ -95,12 +95,6 @@ def test_usage_errors(line: str, message: str) -> None:
     assert caught.value.message == message
 
 
-def test_v2_command_suggests_v3_equivalent() -> None:
-    with pytest.raises(UsageError) as caught:
-        invoke("set /message hello")
-    assert "etcdctl put" in caught.value.hint
-
-
 def test_environment_sets_global_flags() -> None:
     env = {"ETCDCTL_ENDPOINTS": "x:1", "ETCDCTL_WRITE_OUT": "json", "ETCDCTL_API": "3"}
     invocation = invoke("get a", env)
@@ -119,7 +113,7 @@ def test_environment_does_not_set_command_flags() -> None:
     ("line", "env"),
     [
         ("--endpoints a:1 get a", {"ETCDCTL_ENDPOINTS": "x:1"}),
-        ("get a", {"ETCDCTL_API": "2"}),
+        ("get a", {"ETCDCTL_API": "4"}),
         ("get a", {"ETCDCTL_COMMAND_TIMEOUT": "5"}),
     ],
     ids=["conflict", "api", "value"],

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import getpass
-import sys
 from pathlib import Path
 
 from services.etcd.client.config import ClientConfig, Credentials, Tls
 from services.etcd.client.errors import ConfigError
-from services.etcd.ctl.errors import CtlError, ExitCode, bad_args
+from services.etcd.ctl.errors import CtlError, bad_args
 from services.etcd.ctl.invocation import Invocation
+from services.etcd.ctl.prompt import prompt_password
 from services.etcd.srv import SrvError, find_urls
 
 MIN_KEEPALIVE_S = 10.0
@@ -85,14 +84,3 @@ def credentials_of(user: str, password: str, prompt: str) -> Credentials | None:
     if colon:
         return Credentials(name, rest)
     return Credentials(user, prompt_password(prompt))
-
-
-def prompt_password(prompt: str) -> str:
-    """Read a password from the terminal without echo, or from stdin if it is not a terminal."""
-    if not sys.stdin.isatty():
-        print(prompt, flush=True)
-        return sys.stdin.readline().removesuffix("\n")
-    try:
-        return getpass.getpass(prompt)
-    except (EOFError, OSError) as error:
-        raise CtlError("cannot prompt for a password without a terminal", ExitCode.ERROR) from error

@@ -7,6 +7,7 @@ environment.
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import signal
 from collections.abc import Mapping, Sequence
@@ -26,12 +27,15 @@ async def run_program(argv: Sequence[str], env: Mapping[str, str]) -> int:
     try:
         process = await asyncio.create_subprocess_exec(*argv, env={**os.environ, **env})
     except OSError as error:
-        if error.errno is not None and "/" in argv[0]:
-            reason = os.strerror(error.errno).lower()
-            raise CtlError(f"fork/exec {argv[0]}: {reason}") from error
-        shown = quote(os.fsencode(argv[0]))
-        raise CtlError(f"exec: {shown}: executable file not found in $PATH") from error
+        raise CtlError(describe_start_failure(argv[0], error)) from error
     return await process.wait()
+
+
+def describe_start_failure(program: str, error: OSError) -> str:
+    """Describe why a program cannot be started, as Go's `os/exec` does."""
+    if error.errno is not None and ("/" in program or error.errno == errno.E2BIG):
+        return f"fork/exec {program}: {os.strerror(error.errno).lower()}"
+    return f"exec: {quote(os.fsencode(program))}: executable file not found in $PATH"
 
 
 def describe_exit(status: int) -> str:

@@ -9,7 +9,7 @@ from services.etcd.ctl.command_context import CommandContext
 from services.etcd.ctl.commands.arguments import word_from_stdin
 from services.etcd.ctl.errors import bad_args
 from services.etcd.ctl.output import RenderContext
-from services.etcd.ctl.settings import prompt_password
+from services.etcd.ctl.prompt import prompt_password
 
 
 async def add(ctx: CommandContext) -> None:

@@ -54,7 +54,9 @@ class ClusterError(ClientError):
 
     def __init__(self, failures: Sequence[TransportError]) -> None:
         lines = [f"error #{number}: {each.message}\n" for number, each in enumerate(failures)]
-        super().__init__("; ".join(["client: etcd cluster is unavailable or misconfigured", *lines]))
+        super().__init__(
+            "; ".join(["client: etcd cluster is unavailable or misconfigured", *lines])
+        )
         self.detail = "".join(lines)
         self.unreachable = all(each.unreachable for each in failures)
 

@@ -133,7 +133,9 @@ def transport_error(error: OSError, route: str, *, sent: bool) -> TransportError
         if reason == "wrong version number":
             reason = "first record does not look like a TLS handshake"
         _, alert, name = reason.partition(" alert ")
-        return TransportError(f"remote error: tls: {name}" if alert else f"tls: {reason}", sent=sent)
+        return TransportError(
+            f"remote error: tls: {name}" if alert else f"tls: {reason}", sent=sent
+        )
     if isinstance(error, ProtocolError):
         return TransportError(f"net/http: HTTP/1.x transport connection broken: {error}", sent=sent)
     message = f"read {route}: read: {describe_os_error(error)}"

@@ -149,7 +149,7 @@ class Transport:
         """Return the proxy for a URL. As in Go, loopback addresses are always dialed directly."""
 
         def variable(name: str) -> str:
-            return self._env.get(name.upper()) or self._env.get(name, "")
+            return self._env.get(name.upper()) or self._env.get(name) or ""
 
         proxy = variable(f"{url.scheme}_proxy") if url.scheme.startswith("http") else ""
         if not proxy:

@@ -1,0 +1,37 @@
+"""The choice between the v2 and the v3 command line.
+
+`ETCDCTL_API` decides if it is set. Otherwise a command line is v3, unless only v2 can understand
+it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from services.etcd.ctl.v2.command_table import ROOT
+from services.etcd.ctl.v2.invocation import flag_name
+
+API_VARIABLE = "ETCDCTL_API"
+
+SHARED_COMMANDS = frozenset({"auth", "get", "member", "role", "user", "watch"})
+"""The v2 commands that v3 has too."""
+V2_ONLY_COMMANDS = tuple(each for each in ROOT.subcommands if each.name not in SHARED_COMMANDS)
+SHARED_FLAGS = frozenset({"debug", "discovery-srv", "endpoints", "help", "insecure-discovery"})
+"""The global flags of v2 that v3 has too."""
+
+_V2_SUBCOMMANDS = (["role", "remove"], ["user", "remove"])
+
+
+def is_v2(argv: Sequence[str], env: Mapping[str, str]) -> bool:
+    """Return whether a command line, excluding the program name, is for the v2 API."""
+    if env.get(API_VARIABLE):
+        return env[API_VARIABLE] == "2"
+    words, has_v2_flag = list(argv), False
+    while words and (flag := ROOT.flag(flag_name(words[0]))):
+        has_v2_flag |= flag.name not in SHARED_FLAGS
+        del words[: 1 if flag.kind == "bool" or "=" in words[0] else 2]
+    if words[:1] == ["help"]:
+        del words[0]
+    if not words or ROOT.subcommand(words[0]) is None:
+        return False
+    return has_v2_flag or words[0] not in SHARED_COMMANDS or words[:2] in _V2_SUBCOMMANDS

@@ -1,0 +1,72 @@
+"""The `cluster-health` command."""
+
+from __future__ import annotations
+
+import time
+
+from services.etcd.ctl.v2.commands.interrupt import exit_on_interrupt
+from services.etcd.ctl.v2.errors import ExitCode, failure
+from services.etcd.ctl.v2.invocation import Invocation
+from services.etcd.ctl.v2.output import print_out
+from services.etcd.ctl.v2.settings import connect
+from services.etcd.v2.client import wire
+from services.etcd.v2.client.errors import ClientError, TransportError
+from services.etcd.v2.client.members import Member, Members
+from services.etcd.v2.client.transport import Request, Transport
+
+_INTERVAL_S = 10
+
+
+def cluster_health(invocation: Invocation) -> ExitCode:
+    """Ask every member for its health, once or until interrupted."""
+    forever = invocation.get_bool("forever")
+    if forever:
+        exit_on_interrupt()
+    try:
+        cluster = connect(invocation, sync=False)
+    except ClientError as error:
+        raise failure(error) from error
+    try:
+        members = Members(cluster).all()
+    except ClientError as error:
+        print_out("cluster may be unhealthy: failed to list members")
+        raise failure(error) from error
+    # A member without a quorum reports that only after its own request has timed out.
+    timeout = 2 * invocation.get_duration("total-timeout")
+    while True:
+        healthy = [_check_member(cluster.transport, member, timeout) for member in members]
+        state = "healthy" if all(healthy) else "degraded" if any(healthy) else "unavailable"
+        print_out(f"cluster is {state}")
+        if not forever:
+            return ExitCode.OK if all(healthy) else ExitCode.UNHEALTHY
+        print_out("", f"next check after {_INTERVAL_S} second...", "")
+        time.sleep(_INTERVAL_S)
+
+
+def _check_member(transport: Transport, member: Member, timeout: float) -> bool:
+    """Print the verdict of the member's first URL that responds. Return whether it is healthy."""
+    for url in member.client_urls:
+        try:
+            healthy = _is_healthy(transport, f"{url}/health", timeout)
+        except ClientError as error:
+            print_out(f"failed to check the health of member {member.id} on {url}: {error.message}")
+            continue
+        state = "healthy" if healthy else "unhealthy"
+        print_out(f"member {member.id} is {state}: got {state} result from {url}")
+        return healthy
+    reason = "no available published client urls"
+    if member.client_urls:
+        reason = f"[{' '.join(member.client_urls)}] are all unreachable"
+    print_out(f"member {member.id} is unreachable: {reason}")
+    return False
+
+
+def _is_healthy(transport: Transport, url: str, timeout: float) -> bool:
+    deadline = time.monotonic() + timeout
+    try:
+        response = transport.send(url, Request("GET", ""), "", deadline, deadline)
+    except TimeoutError as error:
+        raise ClientError(f'Get "{url}": context deadline exceeded') from error
+    except TransportError as error:
+        raise ClientError(f'Get "{url}": {error.message}') from error
+    return wire.decode(response).get("health") in ("true", True)
