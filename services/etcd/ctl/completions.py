@@ -1,23 +1,30 @@
-"""Shell completion scripts, generated from the command table.
+"""Shell completion scripts, generated from the command tables of both APIs.
 
-The scripts embed all commands and flags, so completion never has to start etcdctl.
+The scripts embed all commands and flags, so completion never has to start etcdctl. They offer
+the v2 command line while `ETCDCTL_API` is 2.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from types import MappingProxyType
 
+from services.etcd.ctl.api_version import V2_ONLY_COMMANDS
 from services.etcd.ctl.command_table import COMMANDS, FORMATS, GLOBAL, GROUPS
 from services.etcd.ctl.flags import Flag, FlagType
 from services.etcd.ctl.invocation import children, flags_of
+from services.etcd.ctl.v2 import command_table as v2
+from services.etcd.ctl.v2.help import spellings
 
 Words = list[tuple[str, str]]
 """Completion candidates, as (word, description) pairs."""
 
 
 def tree() -> dict[str, Words]:
-    """Map each command path (`""`, `lease`, `lease grant`) to its completion candidates."""
+    """Map each command path (`""`, `lease`, `lease grant`) to its completion candidates.
+
+    The paths for `ETCDCTL_API=2` begin with the word `v2`.
+    """
     found: dict[str, Words] = {}
     for group in (None, *GROUPS):
         words = sorted(children(group).items())
@@ -25,7 +32,20 @@ def tree() -> dict[str, Words]:
     for command in COMMANDS:
         flags = sorted((*flags_of(command), *GLOBAL), key=lambda flag: flag.name)
         found[command.name] = [(f"--{flag.name}{_equals(flag)}", flag.help) for flag in flags]
+    for each in V2_ONLY_COMMANDS:
+        found[""].append((each.name, each.summary))
+        found.update(_v2_tree(each.name, each))
+    found.update(_v2_tree("v2", v2.ROOT))
     return found
+
+
+def _v2_tree(path: str, command: v2.Command) -> Iterator[tuple[str, Words]]:
+    words = [(each.name, each.summary) for each in command.subcommands]
+    for flag in (*command.flags, v2.HELP):
+        words.append((spellings(flag)[0] + ("" if flag.kind == "bool" else "="), flag.help))
+    yield path, words
+    for each in command.subcommands:
+        yield from _v2_tree(f"{path} {each.name}", each)
 
 
 def _equals(flag: Flag) -> str:
@@ -42,6 +62,7 @@ def bash() -> str:
 # bash completion for etcdctl
 _etcdctl() {{
   local cur="${{COMP_WORDS[COMP_CWORD]}}" path="" word words
+  [[ ${{ETCDCTL_API-}} == 2 ]] && path=v2
   for word in "${{COMP_WORDS[@]:1:COMP_CWORD-1}}"; do
     [[ $word == -* ]] || path="${{path:+$path }}$word"
   done
@@ -51,7 +72,8 @@ _etcdctl() {{
   while :; do
     case "$path" in
 {cases}
-      *) path="${{path% *}}"; continue ;;
+      *" "*) path="${{path% *}}"; continue ;;
+      *) path=""; continue ;;
     esac
     break
   done
@@ -73,6 +95,7 @@ def zsh() -> str:
 _etcdctl() {{
   local -a choices parts
   parts=(${{${{words[2,CURRENT-1]}}:#-*}})
+  [[ ${{ETCDCTL_API-}} == 2 ]] && parts=(v2 $parts)
   while :; do
     case "${{(j: :)parts}}" in
 {cases}
@@ -96,6 +119,8 @@ def fish() -> str:
     lines = ["# fish completion for etcdctl", "complete -c etcdctl -f"]
     for path, words in tree().items():
         seen = path.split()
+        api = f'test "$ETCDCTL_API" {"=" if seen[:1] == ["v2"] else "!="} 2'
+        seen = path.removeprefix("v2").split()
         conditions = [f"__fish_seen_subcommand_from {word}" for word in seen]
         if not seen:
             conditions = ["__fish_use_subcommand"]
@@ -104,16 +129,16 @@ def fish() -> str:
                 needed = " ; and ".join(conditions)
             else:
                 needed = conditions[-1] if conditions else ""
-            lines.append(_fish_line(needed, word, summary))
+            lines.append(_fish_line(f"{api} ; and {needed}", word, summary))
     return "\n".join(lines) + "\n"
 
 
 def _fish_line(condition: str, word: str, summary: str) -> str:
     text = summary.replace("'", "\\'")
-    if word.startswith("--"):
-        name = word.removeprefix("--")
-        needs = " -r" if name.endswith("=") else ""
-        return f"complete -c etcdctl -n '{condition}' -l {name.rstrip('=')}{needs} -d '{text}'"
+    if word.startswith("-"):
+        option = f"-{'l' if word.startswith('--') else 's'} {word.strip('-=')}"
+        needs = " -r" if word.endswith("=") else ""
+        return f"complete -c etcdctl -n '{condition}' {option}{needs} -d '{text}'"
     return f"complete -c etcdctl -n '{condition}' -a {word} -d '{text}'"
 
 
@@ -132,6 +157,7 @@ Register-ArgumentCompleter -Native -CommandName etcdctl -ScriptBlock {{
     param($wordToComplete, $commandAst, $cursorPosition)
     $parts = @($commandAst.CommandElements | Select-Object -Skip 1 | ForEach-Object {{ "$_" }} |
         Where-Object {{ $_ -notlike '-*' -and $_ -ne $wordToComplete }})
+    if ($env:ETCDCTL_API -eq '2') {{ $parts = @('v2') + $parts }}
     while ($parts.Count -and -not $etcdctlWords.ContainsKey($parts -join ' ')) {{
         $parts = @($parts | Select-Object -SkipLast 1)
     }}

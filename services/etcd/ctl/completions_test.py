@@ -24,13 +24,21 @@ def test_scripts_contain_every_command_and_flag(shell: str) -> None:
         ("etcdctl lease gr", "grant"),
         ("etcdctl get --pref", "--prefix"),
         ("etcdctl get key --con", "--consistency="),
+        ("etcdctl exec", "exec-watch"),
+        ("etcdctl set key --swap-with-v", "--swap-with-value="),
+        ("etcdctl --endpoints host le", "lease"),
+        ("ETCDCTL_API=2 etcdctl --no-s", "--no-sync"),
+        ("ETCDCTL_API=2 etcdctl watch key --for", "--forever"),
+        ("ETCDCTL_API=2 etcdctl role gr", "grant"),
         ("etcdctl --write-out=js", "json"),
     ],
 )
 def test_bash_completes(tmp_path: Path, line: str, word: str) -> None:
     (tmp_path / "completion").write_text(completions.bash())
-    words = line.split()
+    variable, _, rest = line.partition("etcdctl")
+    words = ["etcdctl", *rest.split()]
     script = f"""
+        {variable}
         compopt() {{ :; }}
         source {tmp_path}/completion
         COMP_WORDS=({" ".join(words)})

@@ -140,7 +140,9 @@ class _Parser:
         """Read the flags and arguments of the current command. Stop at a subcommand."""
         command = self.path[-1]
         for flag in command.flags:
-            self.values[flag.name] = _parse(flag, flag.default) if flag.default else _ZERO[flag.kind]
+            self.values[flag.name] = (
+                _parse(flag, flag.default) if flag.default else _ZERO[flag.kind]
+            )
         while self.tokens:
             if command.subcommands and not _is_flag(self.tokens[0]):
                 return

@@ -100,7 +100,7 @@ def _setting(invocation: Invocation, name: str) -> str:
 
 
 def _v3_variable(invocation: Invocation, variable: str) -> str:
-    """Without `ETCDCTL_API`, commands of both APIs run in one environment and share its settings."""
+    """Without `ETCDCTL_API`, the commands of both APIs share the settings of v3."""
     return "" if invocation.env.get(API_VARIABLE) else invocation.env.get(variable, "")
 
 

@@ -60,7 +60,8 @@ def remove(invocation: Invocation) -> None:
         for member in members:
             if member.name == member_id:
                 print_err(
-                    f"Found a member named {member.name}; if this is correct, please use its ID, eg:",
+                    f"Found a member named {member.name}; "
+                    "if this is correct, please use its ID, eg:",
                     f"\tetcdctl member remove {member.id}",
                 )
         raise CommandError(f"Couldn't find a member in the cluster with an ID of {member_id}.")
