@@ -58,7 +58,8 @@ def masked(outcome, masks):
     status, out, err = outcome
     for pattern, replacement in masks:
         out, err = re.sub(pattern, replacement, out), re.sub(pattern, replacement, err)
-    return Outcome(status, out, err)
+    # For a missing argument, etcdctl 3.4 exits with 1, and the pinned 3.5 with 128.
+    return Outcome(1 if status == 128 else status, out, err)
 
 
 @pytest.fixture(scope="module")

@@ -44,4 +44,4 @@ def etcdctl(
     }
     with mock.patch.multiple(sys, **streams), mock.patch("signal.signal"):
         status = main(shlex.split(line), env)
-    return Outcome(status, out.getvalue().decode(), err.getvalue().decode())
+    return Outcome(int(status), out.getvalue().decode(), err.getvalue().decode())

@@ -171,6 +171,8 @@ AUTH = r"""
     role add
     role add apps
     role add apps
+    role add other
+    role add third
     role get apps
     role grant apps
     role grant apps --path apps --read
@@ -187,6 +189,8 @@ AUTH = r"""
     user grant bob
     user grant bob --roles apps
     user grant bob --roles apps
+    user get bob
+    user grant bob --roles other --roles third
     user get bob
     user list
     auth enable

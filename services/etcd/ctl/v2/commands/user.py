@@ -28,7 +28,9 @@ def add(invocation: Invocation) -> None:
 def get(invocation: Invocation) -> None:
     """Print the roles of a user."""
     api, user = _api_and_user(invocation)
-    print_out(f"User: {user}", f"Roles: {' '.join(api.roles_of(user))}")
+    roles = api.roles_of(user)
+    # Upstream prints one extra space for each role.
+    print_out(f"User: {user}", f"Roles: {' ' * len(roles)}{' '.join(roles)}")
 
 
 def remove(invocation: Invocation) -> None:
