@@ -72,8 +72,9 @@ def test_srv_discovery(capsys):
         "_etcd-client._tcp.example.test.": ("0 0 2 plain.example.test.",),
     }
     secure, plain = "https://secure.example.test:1", "http://plain.example.test:2"
-    strict, lax = parse("-D example.test ls"), parse(
-        "--insecure-discovery ls", DISCOVERY_SRV="example.test"
+    strict, lax = (
+        parse("-D example.test ls"),
+        parse("--insecure-discovery ls", DISCOVERY_SRV="example.test"),
     )
     with name_server(records):
         assert settings.endpoints_of(strict) == [secure]
