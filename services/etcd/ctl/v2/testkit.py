@@ -37,11 +37,10 @@ def etcdctl(
         )
         return Outcome(done.returncode, done.stdout.decode(), done.stderr.decode())
     out, err = io.BytesIO(), io.BytesIO()
-    streams = {
-        "stdin": io.TextIOWrapper(io.BytesIO(stdin)),
-        "stdout": io.TextIOWrapper(out, write_through=True),
-        "stderr": io.TextIOWrapper(err, write_through=True),
-    }
-    with mock.patch.multiple(sys, **streams), mock.patch("signal.signal"):
+    streams = [io.TextIOWrapper(each, write_through=True) for each in (io.BytesIO(stdin), out, err)]
+    with (
+        mock.patch.multiple(sys, stdin=streams[0], stdout=streams[1], stderr=streams[2]),
+        mock.patch("signal.signal"),
+    ):
         status = main(shlex.split(line), env)
     return Outcome(int(status), out.getvalue().decode(), err.getvalue().decode())

@@ -60,9 +60,9 @@ def test_a_redirect_repeats_the_method_the_body_and_the_password():
 
 
 def test_redirects_are_limited():
-    with server(reply(307, location="/again")) as loop:
-        with pytest.raises(ClusterError, match="too many redirects"):
-            in_order(loop.url).send(GET)
+    with server(reply(307, location="/again")) as loop, pytest.raises(ClusterError) as caught:
+        in_order(loop.url).send(GET)
+    assert caught.value.detail == "error #0: client: too many redirects\n"
     assert len(loop.requests) == 11
 
 
