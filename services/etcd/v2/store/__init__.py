@@ -22,6 +22,5 @@ Modules:
     in_order     names the keys that POST creates
     events       derives v2 events from the changes of a revision
     watches      delivers events to watches
-    protection   keeps v3 users from writing metadata beyond their permissions
     expiry       deletes expired nodes and stale metadata; it runs on every member
 """

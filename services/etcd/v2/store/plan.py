@@ -19,6 +19,7 @@ from services.etcd.v2.store.model import (
     DELETE,
     SECOND,
     SET,
+    UPDATE,
     Node,
     Write,
 )
@@ -61,8 +62,8 @@ class Plan:
             self._delete(full)
         else:
             self._update(strict)
-        expires = request.ttl is not None and request.method != "DELETE"
-        if self.is_dir and expires and not request.may_expire_children:
+        sets_ttl = self.action == UPDATE or (request.ttl is not None and request.method == "PUT")
+        if self.is_dir and sets_ttl and not request.may_expire_children:
             raise V2Error(Code.UNAUTHORIZED, "Insufficient credentials")
         self._check_size()
 

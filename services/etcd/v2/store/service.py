@@ -50,18 +50,24 @@ class V2Store:
         self._sequencer = Sequencer(self._writer)
         self._watches = Watches(backend.machine, clock)
         self._compacted = self._store.compacted
-        self._gets = self._failed_gets = self._expired = 0
+        self._expired = 0
+        self.reads: dict[tuple[str, bool], int] = {}
+        """The number of reads, by kind ("get" or "getRecursive") and success."""
+        self.writes = self._writer.counts
+        """The number of writes, by action and success."""
+        self.watch_requests = 0
         self._store.subscribe(self._on_commit, self._watches.on_load)
 
     def get(self, path: bytes, recursive: bool = False) -> Event:
         """Read a node from this member's state. Raises V2Error."""
-        tree = self._writer.tree()
+        tree, reads = self._writer.tree(), self.reads
+        kind = "getRecursive" if recursive else "get"
         try:
             node = tree.find(clean(path))
         except V2Error:
-            self._failed_gets += 1
+            reads[kind, False] = reads.get((kind, False), 0) + 1
             raise
-        self._gets += 1
+        reads[kind, True] = reads.get((kind, True), 0) + 1
         if node.expiration:
             set_ttl(node, self._clock())
         if node.dir:
@@ -99,14 +105,18 @@ class V2Store:
         not use the store except to cancel a watch. If it returns False, it gets nothing more until
         `Watch.resume`. A V2Error ends the watch, and without `stream` so does the first event.
         """
+        self.watch_requests += 1
         return self._watches.add(clean(path), recursive, since, stream, deliver)
 
     def stats(self) -> dict[str, int]:
         """Return the counters of `/v2/stats/store`. Requests count on the member that got them."""
-        stats = {"getsSuccess": self._gets, "getsFail": self._failed_gets}
+        stats = {
+            "getsSuccess": sum(count for (_, ok), count in self.reads.items() if ok),
+            "getsFail": sum(count for (_, ok), count in self.reads.items() if not ok),
+        }
         for name, action in _COUNTERS:
-            stats[name + "Success"] = self._writer.counts.get((action, True), 0)
-            stats[name + "Fail"] = self._writer.counts.get((action, False), 0)
+            stats[name + "Success"] = self.writes.get((action, True), 0)
+            stats[name + "Fail"] = self.writes.get((action, False), 0)
         stats["expireCount"] = self._expired
         stats["watchers"] = self._watches.count
         return stats
