@@ -69,12 +69,13 @@ class Node:
         flush: Callable[[], None],
     ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._config, self.settings, self._data = config, settings, data
+        self.config, self.settings, self._data = config, settings, data
         self.machine = machine
         self.identity = start_state.identity
         self._ids = RequestIds(self.member_id)
         self.ended: asyncio.Future[StopReason] = self._loop.create_future()
         self.stopping = False
+        self.started_at = self.leader_since = time.time_ns()
         self._warned = -math.inf
         self._snapshots = SnapshotStore(data.snap())
         self._initial_check_enabled = (
@@ -177,13 +178,13 @@ class Node:
         """
         if self._initial_check_enabled:
             await self._run_initial_check()
-        for url in self._config.listen_peer_urls:
+        for url in self.config.listen_peer_urls:
             await self.hub.listen(url, sockets.get(url, ()))
         self._set_members()
         if not self._initial_check_enabled:
             self.replica.start()
         self._tick()
-        v = self._config.extra
+        v = self.config.extra
         by_compaction = v["experimental_compact_hash_check_enabled"]
         self.corruption.start(
             v["experimental_corrupt_check_time"],
@@ -231,7 +232,7 @@ class Node:
             return
         log.info("transferring leadership", extra={"fields": {"to": f"{connected[0]:x}"}})
         with contextlib.suppress(EtcdError, TimeoutError):
-            await asyncio.wait_for(self.membership.move_leader(connected[0]), self._config.election)
+            await asyncio.wait_for(self.membership.move_leader(connected[0]), self.config.election)
 
     async def stop(self) -> None:
         """Stop all components and unlock the data directory. Acknowledged writes are durable."""
@@ -270,11 +271,11 @@ class Node:
         """Update the peer connections after a membership change was applied or rejected."""
         # Keep a removed member connected for now, so that it learns that its removal committed.
         self.hub.set_members({**self.hub.members, **self._members()})
-        self._loop.call_later(self._config.election, self._set_members)
+        self._loop.call_later(self.config.election, self._set_members)
         self.membership.done(request, refusal)
         if self.member_id in self.machine.cluster.removed and not self.stopping:
             # Keep running until the other members have received the new commit index.
-            self._loop.call_later(self._config.election, self._request_stop, _REMOVED)
+            self._loop.call_later(self.config.election, self._request_stop, _REMOVED)
 
     def _members(self) -> dict[int, tuple[str, ...]]:
         return {m.member_id: m.peer_urls for m in self.machine.cluster.members}
@@ -320,7 +321,8 @@ class Node:
     # --- replica callbacks
 
     def _leader_changed(self) -> None:
-        self.periodic_tasks.leader_changed(self._config.election)
+        self.leader_since = time.time_ns()
+        self.periodic_tasks.leader_changed(self.config.election)
         if self.replica.leader:
             self.periodic_tasks.tick()
 

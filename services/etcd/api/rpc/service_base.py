@@ -13,6 +13,7 @@ from services.etcd.api.backend import Backend, Consensus
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.api.results import Result, ResultCallback, wait_for_callback
 from services.etcd.api.state_machine import RequestField, StateMachine
+from services.etcd.api.v2_metadata import check_proposal
 from services.etcd.api.wire import Headers, entry
 from services.etcd.auth.model import ANONYMOUS, AuthInfo
 from services.lib.transport.grpc import Metadata
@@ -141,11 +142,13 @@ class ServiceBase:
     ) -> None:
         """Propose a request to Raft. `done` receives the result once it is applied.
 
-        Raises EtcdError if the request is too large or too many entries are unapplied.
+        Raises EtcdError if the request is too large or not permitted, or too many entries wait.
         """
         consensus = self.consensus
         if consensus.committed > consensus.applied + MAX_LAG:
             raise EtcdError(ErrorCode.TOO_MANY_REQUESTS)
+        if info.username:
+            check_proposal(self.machine, info, field_number, payload)
         request_id = self.backend.next_id()
         data = entry(request_id, info, field_number, payload)
         if len(data) > self._settings.max_request_bytes:

@@ -12,6 +12,7 @@ from typing import Any
 
 from services.etcd.api.observer import Observer, null_observer
 from services.etcd.raft.model import Message, MessageType
+from services.etcd.server.append_stats import AppendStats
 from services.etcd.server.errors import PeerError, RemovedError, ServerError
 from services.etcd.server.listeners import bind_url
 from services.etcd.server.peers.receiver import IncomingFile, Receiver
@@ -69,6 +70,7 @@ class Hub:
         self._tasks: set[asyncio.Task[None]] = set()
         self.received_bytes: dict[int, int] = {}
         """Bytes received, by member ID."""
+        self.appends_sent, self.appends_received = AppendStats(), AppendStats()
         self.observe: Observer = null_observer
         """Receives metric observations."""
 
@@ -139,7 +141,12 @@ class Hub:
                     block = encode_entries(entries)
                     if message.type is MessageType.APP:
                         blocks[key] = block
-            sender.send(FrameKind.MESSAGE, encode_message(message, block))
+            body = encode_message(message, block)
+            sent = sender.send(FrameKind.MESSAGE, body)
+            if message.type is MessageType.APP:
+                self.appends_sent.record(1, len(body))
+                sender.stats.appends += sent
+                sender.stats.append_failures += not sent
 
     async def call(self, member: int, request: dict[str, Any]) -> dict[str, Any]:
         """Send an RPC request to a member. Raises PeerError, OSError, TimeoutError."""
@@ -241,6 +248,8 @@ class Hub:
         if messages:
             sender = messages[0].sender
             self.received_bytes[sender] = self.received_bytes.get(sender, 0) + size
+            if appends := sum(message.type is MessageType.APP for message in messages):
+                self.appends_received.record(appends, size)
         self._hooks.receive(messages)
 
     def begin_snapshot(self, message: Message) -> IncomingFile:

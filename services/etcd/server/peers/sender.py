@@ -40,6 +40,8 @@ class PeerStats:
     active_since: float = 0.0
     """The monotonic time at which the connection was established, or 0 if disconnected."""
     disconnects: int = 0
+    appends: int = 0
+    append_failures: int = 0
 
 
 class Sender:
