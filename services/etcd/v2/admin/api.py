@@ -16,7 +16,7 @@ from services.etcd.v2.admin import auth_switch
 from services.etcd.v2.admin.access import Caller
 from services.etcd.v2.admin.changes import AuthChanges
 from services.etcd.v2.admin.credentials import Authenticator
-from services.etcd.v2.admin.documents import Struct, decode
+from services.etcd.v2.admin.documents import Struct, decode, shown
 from services.etcd.v2.admin.errors import Refused, unauthorized
 from services.etcd.v2.admin.members import Members, parse_member_id, read_peer_urls
 from services.etcd.v2.admin.roles import Roles
@@ -165,7 +165,7 @@ async def _catching(request: HttpRequest, response: Awaitable[HttpResponse]) -> 
     try:
         return await response
     except Refused as refusal:
-        return message_response(refusal.status, refusal.message)
+        return message_response(refusal.status, shown(refusal.message))
     except EtcdError as error:
         fields = {"request": f"{request.method} {request.target}", "error": error.message}
         log.warning("v2 response error", extra={"fields": fields})

@@ -10,7 +10,7 @@ import json
 import re
 from typing import Any, NoReturn
 
-from services.etcd.api.raw_text import decode_replacing
+from services.etcd.api.raw_text import decode_replacing, encode_raw
 from services.etcd.api.rpc.json_syntax import syntax_error
 from services.lib.gotext import GoError
 
@@ -34,17 +34,25 @@ def decode(body: bytes, whole: bool = False) -> object:
     except (ValueError, RecursionError):
         raise GoError(_syntax_error(text)) from None
     if whole and (rest := text[end:].lstrip(_SPACE)):
-        # Go quotes the character in the same way wherever it is unexpected.
-        character = syntax_error('{"" ' + rest[0]).removesuffix(" after object key")
-        character = "invalid character ':'" if rest[0] == ":" else character
-        raise GoError(f"{character} after top-level value")
+        raise GoError(syntax_error(text + " ") or _trailing_error(rest[0]))
     return value
+
+
+def _trailing_error(character: str) -> str:
+    # Go quotes a character in the same way wherever it is unexpected.
+    problem = syntax_error(("1e" if character == "r" else "t") + character)
+    return f"{problem.partition(' in ')[0]} after top-level value"
 
 
 def _syntax_error(text: str) -> str:
     # At the end of the input, Go's scanner reads one more space.
     problem = syntax_error(text + " ") or "exceeded max depth"
     return "unexpected end of JSON input" if problem == "unexpected EOF" else problem
+
+
+def shown(text: str) -> str:
+    """Prepare a name for a response. v3 accepts names that are not UTF-8, and escapes them."""
+    return encode_raw(text).decode("utf-8", "surrogateescape")
 
 
 class Struct:

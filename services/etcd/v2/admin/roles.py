@@ -13,7 +13,7 @@ from services.etcd.auth.model import READ, READWRITE, ROOT, WRITE, Permission, R
 from services.etcd.auth.store import AuthStore
 from services.etcd.v2.admin.access import Caller
 from services.etcd.v2.admin.changes import AuthChanges, Step
-from services.etcd.v2.admin.documents import Struct
+from services.etcd.v2.admin.documents import Struct, shown
 from services.etcd.v2.admin.errors import Refused, auth_error
 from services.etcd.v2.admin.patterns import KeyRange, to_pattern, to_range
 
@@ -141,7 +141,7 @@ def role_document(role: Role) -> Document:
         wanted: sorted(_text(keys) for action, keys in grants if action == wanted)
         for wanted in _ACTIONS[READWRITE]
     }
-    return {"role": role.name, "permissions": {"kv": kv}}
+    return {"role": shown(role.name), "permissions": {"kv": kv}}
 
 
 def creation(role: Role) -> list[Step]:

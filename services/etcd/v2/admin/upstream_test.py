@@ -69,7 +69,7 @@ def test_paths_and_methods(same):
 def test_malformed_members(same):
     bodies = (
         "", " ", "{", '{"peerURLs":', '{"peerURLs":["a', "tru", "-", "1.", '"\\', "x", "{]", "{} x",
-        "{}:", "{}{}", "{}é", "[]", "1", '"a"', "true", "null", "{}", "NaN", "\ufeff{}", b"\xff",
+        "{}:", "{}r", "{}{}", "{}é", "[]", "1", '"a"', "true", "null", "{}", "NaN", "\ufeff{}", b"\xff",
         "[" * 20_000, "9" * 5000, '{"peerURLs":[]}', '{"peerURLs":null}', '{"peerURLs":"a"}',
         '{"peerURLs":{}}', '{"peerURLs":[1]}', '{"peerURLs":[[]]}', '{"peerURLs":[null]}',
         '{"PEERURLS":["a"]}',
@@ -126,7 +126,7 @@ def test_roles(same):
         assert same("PUT", "auth/roles/r", body) == 400
     assert put(permissions=kv(read="/a")) == 400
     assert put(grant=kv(read=["/a"])) == 404
-    assert put(permissions=kv(read=["*", "/<é>", "/a*"], write=["/a*"]), grant={}) == 201
+    assert put(permissions=kv(read=["*", "/<é>", "/a*"], write=["/a*"])) == 201
     assert put() == 409
     assert put(permissions=kv(read=["/b"]), grant=kv(read=["/c"])) == 400
     assert put(grant=kv(read=["/new", "/a*"])) == 409
@@ -137,7 +137,7 @@ def test_roles(same):
     assert put(grant=kv(read=["/x"]), revoke=kv(read=["/x"])) == 400
     assert put(grant=kv(read=["/a"]), revoke=kv(write=["/a", "*"])) == 200
     assert same("DELETE", "auth/roles/r") == 200
-    assert same("PUT", "auth/roles/r", '{"ROLE":"r","other":1} trailing') == 201
+    assert same("PUT", "auth/roles/r", '{"ROLE":"r","grant":{},"other":1} trailing') == 201
     assert same("DELETE", "auth/roles/r") == 200
     for body in ({"role": "root"}, {"role": "root", "grant": kv(read=["/a"])}):
         assert same("PUT", "auth/roles/root", body) == 403
@@ -215,7 +215,7 @@ def test_store_statistics_and_metrics_count_alike(endpoints):
 
     requests = (
         ("PUT", "s?value=1"), ("PUT", "s/x"), ("PUT", "s?prevExist=false"), ("POST", "q"),
-        ("PUT", "s?prevExist=true&value=2"), ("PUT", "s?prevValue=1"), ("DELETE", "s?prevValue=1"),
+        ("PUT", "s?prevExist=true&value=2"), ("PUT", "s?prevValue=1"), ("DELETE", "x?prevValue=1"),
         ("PUT", "s?prevValue=2&value=3"), ("DELETE", "s"), ("DELETE", "s"),
         ("GET", "q?recursive=true"), ("GET", "s?recursive=true"),
         ("GET", "s?wait=true&waitIndex=2"),

@@ -13,7 +13,7 @@ from services.etcd.auth.model import ROOT, User
 from services.etcd.auth.passwords import hash_password
 from services.etcd.v2.admin.access import Caller
 from services.etcd.v2.admin.changes import AuthChanges, Step
-from services.etcd.v2.admin.documents import Struct
+from services.etcd.v2.admin.documents import Struct, shown
 from services.etcd.v2.admin.errors import Refused, auth_error
 from services.etcd.v2.admin.roles import Document, find_role, role_document
 
@@ -34,7 +34,7 @@ class Users:
         """Return one user with its roles."""
         auth = self._changes.auth
         roles = [role_document(find_role(auth, role)) for role in self._find(name).roles]
-        return {"user": name, "roles": roles} if roles else {"user": name}
+        return {"user": shown(name), **({"roles": roles} if roles else {})}
 
     async def put(self, caller: Caller, name: str, body: Struct) -> tuple[int, Document]:
         """Create or update a user. Return the status, and the user with its roles' names."""
