@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from services.lib.errors import StrakeError
 
 
@@ -9,8 +11,21 @@ class SrvError(StrakeError):
     """The domain has no SRV records for etcd, or the DNS query failed."""
 
 
+class Record(NamedTuple):
+    """An SRV record, with its target and port as a URL."""
+
+    url: str
+    priority: int
+    weight: int
+
+
 def find_urls(domain: str, service: str, suffix: str = "") -> tuple[str, ...]:
-    """Return the URLs of a domain's `etcd-client` or `etcd-server` service.
+    """Return the URLs of `find_records`. Raises SrvError."""
+    return tuple(record.url for record in find_records(domain, service, suffix))
+
+
+def find_records(domain: str, service: str, suffix: str = "") -> tuple[Record, ...]:
+    """Return the records of a domain's `etcd-client` or `etcd-server` service.
 
     https URLs come first. URLs with the same scheme are sorted by SRV priority and weight.
 
@@ -21,7 +36,7 @@ def find_urls(domain: str, service: str, suffix: str = "") -> tuple[str, ...]:
     from dns.exception import DNSException, Timeout
     from dns.resolver import NXDOMAIN, NoAnswer, resolve
 
-    found: list[str] = []
+    found: list[Record] = []
     causes: list[str] = []
     for scheme, kind in (("https", f"{service}-ssl"), ("http", service)):
         name = f"_{kind}{'-' if suffix else ''}{suffix}._tcp.{domain.rstrip('.')}"
@@ -37,7 +52,8 @@ def find_urls(domain: str, service: str, suffix: str = "") -> tuple[str, ...]:
         for record in sorted(records, key=lambda each: (each.priority, -each.weight, each.target)):
             host = record.target.to_text(omit_final_dot=True)
             if host != ".":  # the target "." means that the service is not available
-                found.append(f"{scheme}://{host}:{record.port}")
+                url = f"{scheme}://{host}:{record.port}"
+                found.append(Record(url, record.priority, record.weight))
     if not found:
         raise SrvError(f"error querying DNS SRV records for {domain}", "; ".join(causes))
     return tuple(found)

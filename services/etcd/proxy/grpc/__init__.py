@@ -1,0 +1,27 @@
+"""`etcd grpc-proxy`: a proxy for the v3 API that merges similar requests of many clients.
+
+The proxy has no rights of its own. Every request carries its caller's token, and the cluster
+checks a caller's permission before the caller gets a shared watch or a cached response.
+
+The process:
+
+    __main__, serve     the flags; startup and shutdown
+    tls                 TLS towards clients and towards members
+    monitoring          /health, /metrics and their counterparts under /proxy/
+    registration        --resolver-prefix, and the member list that clients see
+
+Towards the cluster:
+
+    connection, stream  a gRPC client on HTTP/2 that passes messages as bytes
+    members             a connection to each member, and the choice of the current one
+    cluster             calls to the current member, with retries where they are safe
+
+Towards clients:
+
+    services            the method table. Most methods are forwarded without parsing.
+    namespace           --namespace
+    flights             merges concurrent requests, and keeps the order of a stream's responses
+    reads               permission checks, the range cache and serializable ordering
+    keepalives          lease renewals on shared streams
+    watch/              watch coalescing
+"""

@@ -1,0 +1,75 @@
+"""Copying between two sockets, with back pressure and half-close."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable
+from typing import cast
+
+_KEEPALIVE_SECONDS = 15
+
+
+class End(asyncio.Protocol):
+    """One socket of a relayed connection. It writes what it reads to its `other` end."""
+
+    def __init__(self, on_connected: Callable[[End], None]) -> None:
+        self._on_connected = on_connected
+        self._other: End | None = None
+        self._early = b""
+        """What arrived before the other end existed."""
+        self._read_eof = False
+        self.transport: asyncio.Transport
+
+    def join(self, other: End) -> None:
+        """Start to copy in both directions."""
+        self._other, other._other = other, self
+        if self.transport.is_closing():
+            other.transport.close()
+            return
+        self.transport.resume_reading()
+        early, self._early = self._early, b""
+        other.transport.write(early)
+        if self._read_eof:
+            other.transport.write_eof()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        sock = transport.get_extra_info("socket")
+        if sock.family != socket.AF_UNIX:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            # Without probes, an idle connection to a machine that lost power would stay forever.
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_SECONDS)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_SECONDS)
+        self._on_connected(self)
+
+    def data_received(self, data: bytes) -> None:
+        if self._other is None:
+            self._early += data
+            self.transport.pause_reading()
+        elif not self._other.transport.is_closing():
+            self._other.transport.write(data)
+
+    def eof_received(self) -> bool:
+        self._read_eof = True
+        other = self._other
+        if other is None:
+            return True
+        if other._read_eof or other.transport.is_closing():
+            return False
+        other.transport.write_eof()
+        return True
+
+    def pause_writing(self) -> None:
+        if self._other is not None and not self._other._read_eof:
+            self._other.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        if self._other is not None and not self._other._read_eof:
+            self._other.transport.resume_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._other is not None:
+            self._other.transport.close()
+            self._other = None
