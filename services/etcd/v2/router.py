@@ -5,6 +5,7 @@ from __future__ import annotations
 from services.etcd.server.node import Node
 from services.etcd.v2.admin.api import AdminApi
 from services.etcd.v2.admin.credentials import Authenticator
+from services.etcd.v2.admin.metrics import register_store_metrics
 from services.etcd.v2.keys_api.handler import KeysApi
 from services.etcd.v2.store.service import V2Store
 from services.lib.metrics import Registry
@@ -32,6 +33,7 @@ class V2Api:
     def register_metrics(self, registry: Registry) -> None:
         """Add the metrics that exist only while v2 is served."""
         registry.families += self.keys.metrics.families()
+        register_store_metrics(registry, self.store)
 
     def close(self) -> None:
         """Break off the open watches, which would otherwise delay the shutdown."""

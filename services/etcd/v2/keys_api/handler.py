@@ -158,6 +158,8 @@ class _Call:
             prev_exist=parameters.prev_exist,
             prev_value=parameters.prev_value,
             prev_index=parameters.prev_index,
+            may_expire_children=not self._api.machine.auth.enabled
+            or self._caller.may_write_tree(self._path),
         )
         self._attempts += 1
         self._api.store.write(write, self._caller.proposer(), self._done)
