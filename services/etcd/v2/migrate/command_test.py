@@ -47,8 +47,8 @@ def with_client(config, action):
 
 async def change_members(etcd):
     await etcd.kv.put("v3", "value")
-    added = await etcd.cluster.add(["http://127.0.0.1:1"], learner=True)
-    await etcd.cluster.remove(added.member.id)
+    added, _ = await etcd.cluster.add(["http://127.0.0.1:1"], learner=True)
+    await etcd.cluster.remove(added.id)
 
 
 @pytest.fixture(scope="module")
@@ -64,9 +64,8 @@ def old(tmp_path_factory):
         with_client(ClientConfig(running.endpoints), change_members)
         run_workload(endpoint, 2, 200)
         for path, account in ACCOUNTS.items():
-            assert (
-                send(endpoint, "PUT", f"/v2/auth/{path}", json.dumps(account), JSON).status == 201
-            )
+            answer = send(endpoint, "PUT", f"/v2/auth/{path}", json.dumps(account), JSON)
+            assert answer.status in (200, 201)
         for path in ("/_hidden/key?value=1", "/empty?dir=true", "/brief?dir=true&ttl=3600"):
             send(endpoint, "PUT", f"/v2/keys{path}")
         send(endpoint, "PUT", "/v2/keys/brief/in/side?value=1")

@@ -100,8 +100,10 @@ def _read_directory(path: Path, wal_dir: Path | None) -> Source:
         raise MigrationError(f"{member} has no WAL", "name the WAL with --wal-dir")
     source = Source()
     index = _load_snapshot(member / "snap", source)
-    _replay(wal.read_log(wal_dir or member / "wal", index), index, source)
-    if _has_v3_keys(member / "snap" / "db"):
+    log, database = wal.read_log(wal_dir or member / "wal", index), member / "snap" / "db"
+    # Since etcdctl 3.3, a backup has a database, and lacks the entries that change members.
+    _replay(log, source, is_shifted=log.is_backup and database.exists())
+    if _has_v3_keys(database):
         source.warnings.append(
             "the v3 keys are not imported: move them first, "
             f"with etcdctl snapshot save and {_RESTORE}"
@@ -123,15 +125,10 @@ def _load_snapshot(directory: Path, source: Source) -> int:
     return 0
 
 
-def _replay(log: wal.Log, after: int, source: Source) -> None:
+def _replay(log: wal.Log, source: Source, is_shifted: bool) -> None:
     tree = source.tree
-    # The backup command of etcd 3 drops the entries that change members, and so shifts the index.
-    is_shifted = log.is_backup and not any(entry.is_conf_change for entry in log.entries)
-    if is_shifted and after:
-        version = tree.find((b"0", b"version"))
-        is_shifted = version is not None and not version.value.startswith(b"2.")
-    elif is_shifted:
-        tree.index = _FOUNDING_INDEXES
+    if is_shifted:
+        tree.index = tree.index or _FOUNDING_INDEXES
     requests = (replay.apply(tree, entry) for entry in log.entries[: log.committed])
     uncertain = {
         b"/" + b"/".join(request.parts[1:])
@@ -140,7 +137,7 @@ def _replay(log: wal.Log, after: int, source: Source) -> None:
     }
     if uncertain:
         source.warnings.append(
-            "a backup by etcdctl 3 loses count of the index if the cluster had several members or "
+            "this backup loses count of the index if the cluster had several members or "
             "was restarted, which changes the results of in-order and prevIndex requests: check "
             f"{listed(uncertain)}, or import the data directory"
         )
