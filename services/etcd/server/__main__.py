@@ -31,9 +31,18 @@ _GC_THRESHOLDS = (50_000, 20, 1_000_000)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the server and return its exit status."""
+    """Run the server or a subcommand, and return its exit status."""
     arguments = list(sys.argv[1:] if argv is None else argv)
     try:
+        # The subcommands are imported lazily, because a member does not need them.
+        if arguments[:1] == ["grpc-proxy"]:
+            from services.etcd.proxy.grpc.__main__ import main as grpc_proxy
+
+            return grpc_proxy(arguments[1:])
+        if arguments[:1] == ["gateway"]:
+            from services.etcd.proxy.tcp.__main__ import main as gateway
+
+            return gateway(arguments[1:])
         parsed = _parse(arguments)
         if parsed.wants_version:
             version = f"etcd Version: {VERSION}\nImplementation: Strake\nPython: {_python()}\n"
