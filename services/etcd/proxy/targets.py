@@ -15,9 +15,11 @@ from services.etcd.proxy.command import Flags, fields, join_host_port, log
 from services.etcd.server.errors import OptionError
 from services.etcd.srv import find_records
 from services.lib.tls import client_context
-from services.lib.transport.sockets import Sockets
+from services.lib.transport.sockets import Sockets, bind
 
 DIAL_TIMEOUT = 5.0
+
+_KEEPALIVE_SECONDS = 15
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,22 @@ def socket_path(endpoint: Endpoint) -> str:
 def describe(error: Exception) -> str:
     """Return the text of a connection error. A timeout has none of its own."""
     return str(error) or "timed out"
+
+
+def bind_listeners(flags: Flags) -> Sockets:
+    """Bind `--listen-addr`. Raises TransportError."""
+    listeners = bind(flags["listen_addr"].host, flags["listen_addr"].port)
+    for listener in listeners:
+        _set_tcp_options(listener)  # accepted sockets inherit them
+    return listeners
+
+
+def _set_tcp_options(sock: socket.socket) -> None:
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    # Without probes, an idle connection to a machine that lost power would stay open forever.
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _KEEPALIVE_SECONDS)
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _KEEPALIVE_SECONDS)
 
 
 async def find_targets(flags: Flags, ca_file: str, listeners: Sockets) -> list[Target]:
@@ -173,7 +191,7 @@ async def _connect(family: int, address: str | tuple[str, int]) -> socket.socket
     try:
         sock.setblocking(False)
         if family != socket.AF_UNIX:
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            _set_tcp_options(sock)
         async with asyncio.timeout(DIAL_TIMEOUT):
             await asyncio.get_running_loop().sock_connect(sock, address)
     except BaseException:

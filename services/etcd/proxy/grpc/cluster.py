@@ -89,7 +89,8 @@ class Cluster:
         """Wait for a connection. Raises GrpcError if no member can be reached."""
         while (connection := self.connection) is None:
             try:
-                await asyncio.wait_for(self._changed.wait(), _CONNECT_WAIT)
+                async with asyncio.timeout(_CONNECT_WAIT):
+                    await self._changed.wait()
             except TimeoutError:
                 causes = (f"{m.endpoint.text}: {m.problem}" for m in self._members.values())
                 message = f"grpc-proxy: no endpoint is available ({'; '.join(causes)})"

@@ -7,11 +7,13 @@ the cache is never stale, whoever writes and however permissions change.
 
 from __future__ import annotations
 
+import contextlib
 from collections import OrderedDict
 
 from services.etcd.api import rpc_pb2
 from services.etcd.proxy.grpc.cluster import Cluster
 from services.etcd.proxy.grpc.flights import Flights
+from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.grpc import Metadata
 from services.lib.transport.stream_calls import StreamCall
 
@@ -111,9 +113,10 @@ class Reads:
         metadata, raw = flight
         request = rpc_pb2.RangeRequest.FromString(raw)
         if (cached := self.cache.get(raw)) is not None:
-            current = await self.checks.get((metadata, request.key, request.range_end))
-            if current == header_of(cached):
-                return cached
+            with contextlib.suppress(GrpcError):  # then the read itself reports the error
+                current = await self.checks.get((metadata, request.key, request.range_end))
+                if current == header_of(cached):
+                    return cached
         self.misses += 1
         response = await self._cluster.call(RANGE, raw, metadata, repeatable=True)
         if request.revision <= 0:  # a compaction removes old revisions without changing the header
@@ -123,7 +126,14 @@ class Reads:
     async def _check(self, flight: tuple[Metadata, bytes, bytes]) -> rpc_pb2.ResponseHeader:
         # A member checks the permissions for both branches, and runs only the empty one.
         metadata, key, end = flight
-        read = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True)
+        read = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True, count_only=True)
         request = rpc_pb2.TxnRequest(failure=[rpc_pb2.RequestOp(request_range=read)])
         raw = request.SerializeToString()
-        return header_of(await self._cluster.call(TXN, raw, metadata, repeatable=True))
+        try:
+            return header_of(await self._cluster.call(TXN, raw, metadata, repeatable=True))
+        except GrpcError as error:
+            if error.status is not Status.RESOURCE_EXHAUSTED:
+                raise
+        # A member that is over its quota rejects even a transaction that only reads.
+        raw = read.SerializeToString()
+        return header_of(await self._cluster.call(RANGE, raw, metadata, repeatable=True))

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 from services.etcd.api import rpc_pb2
 from services.etcd.proxy.grpc.reads import RANGE, RangeCache, Reads, header_of
+from services.lib.transport.errors import GrpcError, Status
 
 CALL = SimpleNamespace(metadata=(), deadline=None)
 
@@ -44,3 +45,19 @@ def test_ordering_repeats_a_stale_read_as_a_linearizable_one():
 
     assert asyncio.run(revisions(False)) == [5, 5, 5]
     assert asyncio.run(revisions(True)) == [9, 9, 9]
+
+
+class FullMember(LaggingMember):
+    """Rejects all transactions, as etcd 3.4 does when it is over its quota."""
+
+    async def call(self, path, raw, *_, **__):
+        if path != RANGE:
+            raise GrpcError(Status.RESOURCE_EXHAUSTED, "database space exceeded")
+        return await super().call(path, raw)
+
+
+def test_permissions_can_be_checked_on_a_full_member():
+    async def check():
+        return await Reads(FullMember(), False).checks.get(((), b"k", b""))
+
+    assert asyncio.run(check()).revision == 5

@@ -16,7 +16,7 @@ from services.etcd.proxy.grpc.registration import MEMBER_LIST, Registration, syn
 from services.etcd.proxy.grpc.services import Handler, methods
 from services.etcd.proxy.grpc.tls import MemberTls, listener_tls
 from services.etcd.proxy.grpc.watch.service import WatchService
-from services.etcd.proxy.targets import find_targets
+from services.etcd.proxy.targets import bind_listeners, find_targets
 from services.etcd.server.errors import OptionError
 from services.lib.systemd.notify import sd_notify
 from services.lib.transport.limits import MIB, Keepalive, Limits
@@ -35,7 +35,7 @@ async def serve(flags: Flags) -> None:
     """Run the proxy until the task is cancelled. Raises StrakeError if it cannot start."""
     _check_resolver(flags)
     tls, member_tls = listener_tls(flags), MemberTls(flags)
-    listeners = bind(flags["listen_addr"].host, flags["listen_addr"].port)
+    listeners = bind_listeners(flags)
     listening = join_host_port(*listeners[0].getsockname()[:2])
     targets = await find_targets(flags, flags["cacert"], listeners)
     cluster = _cluster(flags, member_tls, listeners)

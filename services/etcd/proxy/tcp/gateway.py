@@ -8,12 +8,12 @@ from collections.abc import Coroutine, Sequence
 from random import Random
 
 from services.etcd.proxy.command import Flags, fields, log
-from services.etcd.proxy.targets import Target, describe, dial, find_targets
+from services.etcd.proxy.targets import Target, bind_listeners, describe, dial, find_targets
 from services.etcd.proxy.tcp.balancer import Balancer
 from services.etcd.proxy.tcp.relay import End
 from services.lib.gotext import format_duration
 from services.lib.systemd.notify import sd_notify
-from services.lib.transport.sockets import Sockets, accept, bind
+from services.lib.transport.sockets import Sockets, accept
 
 _DELAY_FOR_ZERO = 300.0
 """What `--retry-delay 0` means, as in upstream etcd."""
@@ -21,7 +21,7 @@ _DELAY_FOR_ZERO = 300.0
 
 async def serve(flags: Flags) -> None:
     """Run the gateway until the task is cancelled. Raises StrakeError if it cannot start."""
-    listeners = bind(flags["listen_addr"].host, flags["listen_addr"].port)
+    listeners = bind_listeners(flags)
     targets = await find_targets(flags, flags["trusted_ca_file"], listeners)
     if flags["trusted_ca_file"] and (flags["insecure_discovery"] or not flags["discovery_srv"]):
         log.warning("ignoring --trusted-ca-file, which only verifies endpoints from SRV records")
