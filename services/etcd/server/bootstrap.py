@@ -19,7 +19,6 @@ from services.etcd.api.state_machine import StateMachine
 from services.etcd.mvcc.errors import CorruptDumpError
 from services.etcd.raft.model import ConfState, HardState
 from services.etcd.server.config import Config
-from services.etcd.server.discovery_protocol import discover
 from services.etcd.server.discovery_srv import find_members
 from services.etcd.server.errors import BootstrapError, PeerError
 from services.etcd.server.ids import cluster_id, member_id
@@ -56,9 +55,15 @@ class StartState:
 
 
 async def prepare(
-    config: Config, data: DataDir, machine: StateMachine, fetch_members: FetchMembers
+    config: Config,
+    data: DataDir,
+    machine: StateMachine,
+    fetch_members: FetchMembers,
+    discover: Callable[[Config], Awaitable[Config]] | None = None,
 ) -> StartState:
     """Prepare the data directory and load the state machine from it.
+
+    `discover`, if given, finds the initial members of a new cluster.
 
     Raises StorageError, BootstrapError, SrvError, OSError.
     """
@@ -76,7 +81,7 @@ async def prepare(
     config = find_members(config)
     if config.join_existing:
         return await _join(config, data, machine, fetch_members)
-    if config.uses_discovery:
+    if discover is not None:
         config = await discover(config)
     return await _create_cluster(config, data, machine, fetch_members)
 

@@ -16,7 +16,7 @@ from services.etcd.api.state_machine import StateMachine
 from services.etcd.auth.tokens import create_token_provider
 from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.store import Store
-from services.etcd.server import bootstrap, certificates, force_new_cluster, tls
+from services.etcd.server import bootstrap, certificates, discovery_protocol, force_new_cluster, tls
 from services.etcd.server.client_ports import ClientPorts
 from services.etcd.server.config import Config
 from services.etcd.server.errors import ClusterFullError
@@ -96,7 +96,8 @@ async def _serve_member(
     contexts = tls.peer_contexts(config.peer_tls, config.extra)
     machine = new_state_machine(config)
     peer_sockets = {url: bind_url(url) for url in config.listen_peer_urls}
-    preparing = bootstrap.prepare(config, data, machine, _member_fetcher(contexts.client))
+    discover = discovery_protocol.discover if config.uses_discovery else None
+    preparing = bootstrap.prepare(config, data, machine, _member_fetcher(contexts.client), discover)
     try:
         # Discovery can wait indefinitely for other members, so a signal must cancel it.
         start_state = await _unless_stopped(preparing, stopped)
