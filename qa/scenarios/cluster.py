@@ -98,22 +98,29 @@ def names(count: int) -> list[str]:
     return [*words[:count], *(f"n{number}" for number in range(len(words) + 1, count + 1))]
 
 
-def fleet_config(count: int, ttl: int = TTL_S) -> bytes:
-    """Return a cloud-config that runs fleet on `count` systems, and etcd on the first five."""
-    hosts = {name: f"10.77.0.{index}" for index, name in enumerate(names(count)[:_ETCD_MEMBERS], 1)}
-    members = ",".join(f"{name}=http://{host}:2380" for name, host in hosts.items())
-    remote = hosts.values() if count > _ETCD_MEMBERS else ()
+def fleet_config(
+    count: int, ttl: int = TTL_S, *, members: int = _ETCD_MEMBERS, heartbeat_ms: int = 100
+) -> bytes:
+    """Return a cloud-config that runs fleet on `count` systems, and etcd on the first `members`.
+
+    It ends with the list of units, so that callers can append more.
+    """
+    hosts = {name: f"10.77.0.{index}" for index, name in enumerate(names(count)[:members], 1)}
+    peers = ",".join(f"{name}=http://{host}:2380" for name, host in hosts.items())
+    remote = hosts.values() if count > members else ()
     servers = ",".join(f"http://{host}:2379" for host in ("127.0.0.1", *remote))
     only_members = "".join(rf"\nConditionHost=|{name}" for name in hosts)
     return f"""\
 #cloud-config
 coreos:
   etcd2:
-    initial-cluster: {members}
+    initial-cluster: {peers}
     initial-advertise-peer-urls: http://$private_ipv4:2380
     listen-peer-urls: http://$private_ipv4:2380
     advertise-client-urls: http://$private_ipv4:2379
     listen-client-urls: http://0.0.0.0:2379
+    heartbeat-interval: {heartbeat_ms}
+    election-timeout: {10 * heartbeat_ms}
   fleet: {{agent-ttl: {ttl}s, public-ip: $private_ipv4, etcd-servers: "{servers}"}}
   units:
   - name: etcd2.service

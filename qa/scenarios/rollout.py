@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from qa.bench import Row
 from qa.scenarios import rollout_client
-from qa.scenarios.cluster import POWER_OFF, names, wait_for_fleet
+from qa.scenarios.cluster import POWER_OFF, fleet_config, names, wait_for_fleet
 from qa.scenarios.update import Log
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, ScenarioError
 from services.lib.proc import ProgramError
@@ -37,10 +37,44 @@ _BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 _BOOTED = f"systemctl is-active --quiet multi-user.target && {_BOOT_ID}"
 _TAKE_LOCK = "locksmithctl lock && echo taken"
 _FREE = "locksmithctl status | grep -x 'Available: 1'"
+_ROLLED_BACK = "strakectl history | grep 'rolled back'"
 _WEB_UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
 _STOP_FILE, _RESULT_FILE = "/run/stop-client", "/run/client.json"
 
+_NO_UPDATE_CHECKS = rb"""
+  - name: update-engine-check.service
+    drop-ins: [{name: manual.conf, content: "[Service]\nExecStart=\nExecStart=true"}]
+"""
+_FEWER_RETRIES = rb"""
+  - {name: systemd-timesyncd.service, mask: true, command: stop}
+  - name: update-reboot.service
+    drop-ins: [{name: slow.conf, content: "[Service]\nRestartSec=45\nRestartMaxDelaySec=60"}]
+"""
+
 _T = TypeVar("_T")
+
+
+@dataclass(frozen=True, slots=True)
+class _Pace:
+    """The config of the machines, and the intervals of the scenario."""
+
+    config: bytes
+    poll_s: float
+    quiet_s: float
+    """How long a machine that has to wait is observed."""
+    write_interval_s: float
+
+
+_NATIVE = _Pace(fleet_config(MACHINES, members=MEMBERS) + _NO_UPDATE_CHECKS, 1.0, 20.0, 0.2)
+_EMULATED = _Pace(
+    fleet_config(MACHINES, 180, members=MEMBERS, heartbeat_ms=1000)
+    + _NO_UPDATE_CHECKS
+    + _FEWER_RETRIES,
+    15.0,
+    90.0,
+    2.0,
+)
+"""Emulated machines share the host's CPUs, so the idle ones must leave them to the busy one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,35 +103,6 @@ def overlaps(outages: Sequence[Outage]) -> list[tuple[str, str]]:
     ]
 
 
-def config(*, emulated: bool) -> bytes:
-    """Return the cluster's cloud-config. Emulated machines need longer timeouts."""
-    hosts = {name: f"10.77.0.{index}" for index, name in enumerate(names(MEMBERS), 1)}
-    members = ",".join(f"{name}=http://{host}:2380" for name, host in hosts.items())
-    servers = ",".join(f"http://{host}:2379" for host in hosts.values())
-    only_members = "".join(rf"\nConditionHost=|{name}" for name in hosts)
-    heartbeat_ms, ttl_s = (500, 120) if emulated else (100, 30)
-    return f"""\
-#cloud-config
-coreos:
-  etcd2:
-    initial-cluster: {members}
-    initial-advertise-peer-urls: http://$private_ipv4:2380
-    listen-peer-urls: http://$private_ipv4:2380
-    advertise-client-urls: http://$private_ipv4:2379
-    listen-client-urls: http://0.0.0.0:2379
-    heartbeat-interval: {heartbeat_ms}
-    election-timeout: {10 * heartbeat_ms}
-  fleet: {{agent-ttl: {ttl_s}s, public-ip: $private_ipv4, etcd-servers: "{servers}"}}
-  units:
-  - name: etcd2.service
-    command: start
-    drop-ins: [{{name: members.conf, content: "[Unit]{only_members}"}}]
-  - {{name: fleet.service, command: start}}
-  - name: update-engine-check.service
-    drop-ins: [{{name: manual.conf, content: "[Service]\\nExecStart=\\nExecStart=true"}}]
-""".encode()
-
-
 class Rollout:
     """The cluster and the phases of the scenario. Each phase raises ScenarioError if it fails.
 
@@ -108,8 +113,8 @@ class Rollout:
     def __init__(self, lab: Lab, releases: Releases | None, log: Log) -> None:
         self._releases = releases
         self._log = log
-        self._poll_s, self._quiet_s = (10.0, 90.0) if releases else (1.0, 20.0)
-        self._systems = lab.start_all(names(MACHINES), config=config(emulated=bool(releases)))
+        self._pace = _EMULATED if releases else _NATIVE
+        self._systems = lab.start_all(names(MACHINES), config=self._pace.config)
         self._client = lab.start(CLIENT)
         wait_for_fleet(self._systems)
         start = "fleetctl --request-timeout=120 start /run/web@1 /run/web@2 /run/web@3"
@@ -127,7 +132,7 @@ class Rollout:
         addresses = " ".join(system.address for system in self._systems[:MEMBERS])
         self._client.run(
             f"cat >/run/client.py; systemd-run --unit=client -p StandardOutput=file:{_RESULT_FILE}"
-            f" python3 /run/client.py {_STOP_FILE} {addresses}",
+            f" python3 /run/client.py {_STOP_FILE} {self._pace.write_interval_s} {addresses}",
             stdin=Path(rollout_client.__file__).read_bytes(),
         )
         boots, started = self._boot_ids(self._systems), time.monotonic()
@@ -146,10 +151,12 @@ class Rollout:
         if not result.get("acknowledged"):
             raise ScenarioError("the client could not write or read its keys")
         both_down = overlaps([_last_outage(system) for system in self._systems])
+        self._log(f"the client's result is {result}; down at the same time: {both_down or 'none'}")
         yield Row("pairs of machines down at once", len(both_down), "", 0, decimals=0)
         written = f"of {result['acknowledged']}"
         yield Row("acknowledged writes lost", len(result["lost"]), "", 0, written, decimals=0)
-        yield Row("longest pause between writes", result["pause"], "s", note="the target is 2 s")
+        note = f"the client writes every {self._pace.write_interval_s:g} s; the target is 2 s"
+        yield Row("longest pause between writes", result["pause"], "s", note=note)
 
     def _bad_release(self, bad: Version) -> None:
         self._log(f"installing {bad}, which fails its health checks, on all machines")
@@ -158,11 +165,9 @@ class Rollout:
         install = f"mkdir -p $(dirname {check}); printf '{script}' >{check}; chmod +x {check}"
         boots = self._boot_ids(self._systems)
         self._on_all(self._systems, f"{install}; strakectl update --to {bad}")
-        rolled_back = "strakectl history | grep 'rolled back'"
-        first = self._await(
-            "one machine has rolled back",
-            lambda: next((s for s in self._systems if self._probe(s, rolled_back)), None),
-        )
+        first = self._await("one machine has rebooted", partial(self._rebooted, boots, _BOOT_ID))
+        rolled_back = f"! grep -qw strake.version={bad} /proc/cmdline && {_ROLLED_BACK}"
+        self._await(f"{first.name} has rolled back", partial(self._probe, first, rolled_back))
         others = [system for system in self._systems if system is not first]
         self._expect_waiting({system: boots[system] for system in others})
         self._on_all(others, "update_engine_client -reset_status")
@@ -190,7 +195,7 @@ class Rollout:
 
     def _expect_waiting(self, boots: dict[System, str]) -> None:
         """Check that the machines do not reboot, and that their status gives a reason."""
-        time.sleep(self._quiet_s)
+        time.sleep(self._pace.quiet_s)
         for system, boot in boots.items():
             poll = partial(self._reason_for_waiting, system, boot)
             reason = self._await(f"{system.name} says why it waits", poll, quiet=True)
@@ -204,17 +209,16 @@ class Rollout:
 
     def _await_reboots(self, boots: dict[System, str]) -> None:
         waiting = dict(boots)
-
-        def rebooted() -> System | None:
-            changed = (
-                s for s, boot in waiting.items() if self._probe(s, _BOOTED) not in ("", boot)
-            )
-            return next(changed, None)
-
+        rebooted = partial(self._rebooted, waiting, _BOOTED)
         while waiting:
             system = self._await("the next machine has rebooted", rebooted, quiet=True)
             self._log(f"{system.name} has rebooted")
             del waiting[system]
+
+    def _rebooted(self, boots: dict[System, str], command: str) -> System | None:
+        """Return a machine on which `command` prints a new boot ID."""
+        changed = (s for s, boot in boots.items() if self._probe(s, command) not in ("", boot))
+        return next(changed, None)
 
     def _await(self, event: str, poll: Callable[[], _T | None], *, quiet: bool = False) -> _T:
         deadline = time.monotonic() + _TIMEOUT_S
@@ -223,7 +227,7 @@ class Rollout:
                 for system in self._systems:
                     self._log(f"{system.name}:\n{self._probe(system, 'strakectl status')}")
                 raise ScenarioError(f"timed out waiting until {event}")
-            time.sleep(self._poll_s)
+            time.sleep(self._pace.poll_s)
         if not quiet:
             self._log(event)
         return result

@@ -1,6 +1,6 @@
 """An etcd client that writes numbered keys until it is stopped, then verifies them.
 
-    python3 rollout_client.py STOP_FILE ADDRESS...
+    python3 rollout_client.py STOP_FILE INTERVAL_SECONDS ADDRESS...
 
 The rollout scenario copies this file to a machine, so it uses only the standard library. It prints
 a JSON object with the number of acknowledged writes, the lost ones, and the longest pause.
@@ -19,8 +19,7 @@ from typing import Any
 
 _PREFIX = "rollout/"
 _PORT = 2379
-_INTERVAL_S = 0.2
-_WRITE_TIMEOUT_S = 1.0
+_INTERVALS_PER_TIMEOUT = 5
 _READ_TIMEOUT_S = 120.0
 
 
@@ -38,7 +37,7 @@ def _post(address: str, method: str, timeout: float, **fields: str) -> Any:
         connection.close()
 
 
-def write(addresses: list[str], stop: Path) -> tuple[set[str], float]:
+def write(addresses: list[str], stop: Path, interval: float) -> tuple[set[str], float]:
     """Write until `stop` exists, and return the acknowledged keys and the longest pause."""
     members = itertools.cycle(addresses)
     address, keys = next(members), set()
@@ -47,13 +46,16 @@ def write(addresses: list[str], stop: Path) -> tuple[set[str], float]:
         if stop.exists():
             break
         key = f"{_PREFIX}{number}"
-        if _post(address, "put", _WRITE_TIMEOUT_S, key=key, value="written") is None:
+        if (
+            _post(address, "put", _INTERVALS_PER_TIMEOUT * interval, key=key, value="written")
+            is None
+        ):
             address = next(members)
         else:
             keys.add(key)
             now = time.monotonic()
             last, longest = now, max(longest, now - last)
-        time.sleep(_INTERVAL_S)
+        time.sleep(interval)
     return keys, max(longest, time.monotonic() - last)
 
 
@@ -66,9 +68,9 @@ def stored(address: str) -> set[str]:
     return {base64.b64decode(entry["key"]).decode() for entry in found.get("kvs", ())}
 
 
-def main(stop: str, *addresses: str) -> None:
+def main(stop: str, interval: str, *addresses: str) -> None:
     """Write, compare the acknowledged keys with those of every member, and print the result."""
-    keys, pause = write(list(addresses), Path(stop))
+    keys, pause = write(list(addresses), Path(stop), float(interval))
     lost = {key for address in addresses for key in keys - stored(address)}
     print(json.dumps({"acknowledged": len(keys), "lost": sorted(lost), "pause": pause}))
 

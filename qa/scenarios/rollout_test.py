@@ -16,7 +16,7 @@ def test_only_outages_that_share_time_overlap():
 def test_the_client_reports_an_acknowledged_write_that_a_member_lacks(monkeypatch, capsys):
     monkeypatch.setattr(rollout_client, "write", lambda *_: ({"a", "b"}, 0.5))
     monkeypatch.setattr(rollout_client, "stored", {"one": {"a", "b"}, "two": {"a", "c"}}.get)
-    rollout_client.main("stop", "one", "two")
+    rollout_client.main("stop", "0.2", "one", "two")
     assert capsys.readouterr().out == '{"acknowledged": 2, "lost": ["b"], "pause": 0.5}\n'
 
 

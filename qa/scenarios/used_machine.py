@@ -170,10 +170,30 @@ FEATURES = (
     Feature(
         "an etcd member",
         """
+        mkdir -p /etc/systemd/system/etcd.service.d
+        printf '%s\\n' [Service] Environment=ETCD_ENABLE_V2=true \\
+            >/etc/systemd/system/etcd.service.d/v2.conf
+        systemctl daemon-reload
         systemctl enable --now etcd.service
         etcdctl --command-timeout=60s put greeting hello
         """,
         "etcdctl get greeting | grep hello; etcdctl put checked yes",
+    ),
+    Feature(
+        "etcd's v2 data",
+        "",
+        # An earlier release has no v2 API, so the first check writes the data.
+        """
+        if [ ! -e /var/lib/v2.written ]; then
+            etcdctl --timeout 60s set /v2/session here --ttl 86400
+            etcdctl --timeout 60s mkdir /v2/empty
+            touch /var/lib/v2.written
+        fi
+        curl -fsS http://127.0.0.1:2379/v2/keys/v2/empty | grep '"dir":true'
+        curl -fsS http://127.0.0.1:2379/v2/keys/v2/session | grep '"ttl":'
+        etcdctl get /v2/session | grep here
+        """,
+        Generation.THIS,
     ),
     Feature(
         "a fleet unit",
