@@ -191,15 +191,15 @@ def test_interrupted_import_continues(old, new, monkeypatch, capsys):
 
 def test_other_data_is_not_replaced_silently(old, new):
     (endpoint,) = new.endpoints
-    for path in ("/empty", "/brief/own", "/_hidden/key"):
-        send(endpoint, "PUT", f"/v2/keys{path}?value=own")
+    for path in ("/empty?", "/brief/own?", "/_hidden/key?", "/brief/in/side?value=1&ttl=99&"):
+        send(endpoint, "PUT", f"/v2/keys{path}value=own")
     with_client(new, lambda etcd: etcd.auth.add_role("app"))
     before = imported(new)
     with pytest.raises(MigrationError, match="a directory on the other: /empty$"):
         import_store(new, old.directory, overwrite=True)
     assert imported(new) == before
     send(endpoint, "DELETE", "/v2/keys/empty")
-    with pytest.raises(MigrationError, match="other data at /_hidden/key, /brief, role app$"):
+    with pytest.raises(MigrationError, match="at /_hidden/key, /brief, /brief/in/side, role app$"):
         import_store(new, old.directory)
     import_store(new, old.directory, overwrite=True)
     assert imported(new).items() >= contents(old.nodes).items()

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from services.etcd.client import Client, Compare, Get, KeyValue, Put, ServerError, Txn
 from services.etcd.client.ops import prefix_end
+from services.etcd.mvcc.record import first_version, varint
 from services.etcd.v2.migrate.errors import MigrationError
 from services.etcd.v2.migrate.source import listed
 from services.etcd.v2.migrate.tree import Tree, walk
@@ -41,6 +42,11 @@ class Item:
         """The last segment of the path."""
         return self.path.rpartition(b"/")[2]
 
+    @property
+    def metadata_key(self) -> bytes:
+        """The v3 key that holds the item's expiration, if it has one."""
+        return (layout.DIRS if self.value is None else layout.KEYS) + self.path
+
     def puts(self) -> list[tuple[bytes, bytes]]:
         """Return the v3 keys and values that store the item. The first key identifies it."""
         return layout.imported_puts(self.path, self.value, 0, self.expiration)
@@ -58,6 +64,14 @@ class Stored:
     directories: set[bytes] = field(default_factory=set)
     """The paths that have something below them, or are explicit directories."""
 
+    def expires(self, item: Item) -> bool:
+        """Return whether the cluster's node in the place of an item has a TTL."""
+        pair, key = self.pairs.get(item.metadata_key), self.pairs.get(item.path)
+        if pair is None or (key is not None and pair.mod_revision < key.mod_revision):
+            return False
+        metadata = layout.read_metadata(first_version(pair.key, varint(1), pair.value, 0))
+        return metadata is not None and metadata.expiration != 0
+
 
 @dataclass(slots=True)
 class Plan:
@@ -66,7 +80,7 @@ class Plan:
     missing: list[Item] = field(default_factory=list)
     present: list[Item] = field(default_factory=list)
     different: list[Item] = field(default_factory=list)
-    """Keys with another value, and directories whose TTL would delete the cluster's own keys."""
+    """Items that have another value in the cluster, or a TTL on only one side."""
     blocked: list[Item] = field(default_factory=list)
     """Keys where the cluster has a directory, and the reverse."""
 
@@ -90,17 +104,17 @@ def compare(items: Iterable[Item], stored: Stored) -> Plan:
     plan = Plan()
     for item in items:
         key, is_directory = stored.pairs.get(item.path), item.path in stored.directories
-        if item.value is None:
-            if key:
-                group = plan.blocked
-            elif item.puts()[0][0] in stored.pairs:
-                group = plan.present
-            else:
-                group = plan.different if is_directory and item.expiration else plan.missing
-        elif key:
-            group = plan.present if key.value == item.value else plan.different
-        else:
+        same_lifetime = stored.expires(item) == bool(item.expiration)
+        if item.value is not None and key:
+            group = plan.present if key.value == item.value and same_lifetime else plan.different
+        elif item.value is not None:
             group = plan.blocked if is_directory else plan.missing
+        elif key:
+            group = plan.blocked
+        elif is_directory and not same_lifetime:
+            group = plan.different
+        else:
+            group = plan.present if item.metadata_key in stored.pairs else plan.missing
         group.append(item)
     return plan
 
@@ -113,7 +127,7 @@ def unverified(items: Iterable[Item], stored: Stored) -> list[Item]:
 
 async def read(etcd: Client, items: Sequence[Item]) -> Stored:
     """Read what the cluster has in the place of the items, at one revision."""
-    wanted = {key for item in items for key in (item.path, *dict(item.puts()))}
+    wanted = {key for item in items for key in (item.path, item.metadata_key)}
     stored, revision = Stored(), 0
     for prefix in (b"", layout.DIRS, layout.KEYS):
         start, end, more = prefix + b"/", prefix_end(prefix + b"/"), True

@@ -108,12 +108,19 @@ def _put(tree: Tree, request: Request) -> None:
     if request.prev_exist is False:
         tree.create(parts, None if request.is_dir else request.value, request.expiration)
     elif request.prev_exist or request.prev_index or request.prev_value:
-        if _comparison_holds(tree, request):
+        is_directory = old is not None and old.children is not None
+        if _comparison_holds(tree, request) and not (is_directory and _is_3_5(tree)):
             tree.update(parts, value, request.expiration)
     elif parts[:2] == MEMBERS and tree.find(parts[:3]) is None:
         return  # A member published its attributes after it was removed.
     elif old or not request.refresh:
         tree.create(parts, None if request.is_dir else value, request.expiration, replace=True)
+
+
+def _is_3_5(tree: Tree) -> bool:
+    """Return whether the cluster ran etcd 3.5, in which every update of a directory fails."""
+    version = tree.find((b"0", b"version"))
+    return version is not None and version.value.startswith(b"3.5.")
 
 
 def _change_members(tree: Tree, change: Message) -> None:
