@@ -86,7 +86,7 @@ def strake() -> None:
 
 @strake.group(cls=ProgramGroup, start=_start)
 def run() -> None:
-    """Run etcd, etcdctl, etcdutl, fleetctl or locksmithctl.
+    """Run etcd, its tools, fleetctl or locksmithctl.
 
     \b
     strake run etcd --data-dir /tmp/one

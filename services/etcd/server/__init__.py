@@ -3,9 +3,11 @@
 Configuration and startup:
 
     options, flags, config        the flag table, its parser, and the validated configuration
-    serve                         process startup and graceful shutdown
+    serve                         startup as a member or a proxy, and graceful shutdown
     bootstrap, initial_cluster    creating, joining or restarting in a cluster
-    discovery_srv, discovery_url  finding the initial members through DNS or a discovery service
+    discovery_srv                 finding the initial members through DNS
+    discovery_protocol            finding them through a discovery service
+    discovery_url, discovery_v3   the clients of a v2 and of a v3 discovery service
     force_new_cluster             recovery from permanent quorum loss
     ids, resolver, errors         member and request IDs; name resolution; errors
 
