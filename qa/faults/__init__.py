@@ -2,10 +2,12 @@
 
     run              runs a test and reports the result
     processes        local clusters of our server or upstream etcd
-    workload         clients that read, write, compare-and-swap and watch
+    workload         clients that read, write, compare-and-swap, delete and watch, in v3 and v2
     stubs            gRPC calls without automatic retries
+    v2_stub          the same for `/v2/keys`
     nemesis          injects process, disk and network faults
     history          the record of client operations
+    indeterminate    decides which writes without a response took effect
     linearizability  the checker for histories
     namespaces       a network namespace per member, for partitions
     disks            small file systems, for disk-full tests

@@ -15,11 +15,12 @@ import grpc
 
 from qa.faults import namespaces
 from qa.faults.history import Kind, Outcome, save
+from qa.faults.indeterminate import resolve
 from qa.faults.linearizability import Violation, check
 from qa.faults.nemesis import Nemesis
 from qa.faults.processes import ClusterError, LocalCluster, Program
 from qa.faults.stubs import Stub, channel
-from qa.faults.workload import PREFIX, Recorder, WatchLog, Worker, watch
+from qa.faults.workload import PREFIX, Recorder, WatchLog, Worker, watch, watch_v2
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
 
@@ -27,6 +28,7 @@ log = logging.getLogger("strake.etcd.torture")
 
 _HEAL_SECONDS = 120.0
 _SETTLE_SECONDS = 60.0
+_LAST_KEY = PREFIX + "end"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,7 @@ def torture(program: Program, plan: Plan, progress: Callable[[str], None]) -> Re
     Raises:
         ClusterError: the cluster did not start or recover, or the plan names an unavailable fault.
     """
-    cluster = LocalCluster(program, plan.directory, plan.members, plan.flags)
+    cluster = LocalCluster(program, plan.directory, plan.members, ("--enable-v2", *plan.flags))
     with ExitStack() as stack:
         if namespaces.available():
             stack.enter_context(namespaces.per_member(cluster.members))
@@ -112,7 +114,11 @@ async def _run(cluster: LocalCluster, plan: Plan, progress: Callable[[str], None
         for n in range(plan.clients)
     ]
     stop_watching = asyncio.Event()
-    watcher = asyncio.create_task(watch(cluster.endpoints, watch_log, stop_watching))
+    v2_log = WatchLog()
+    watchers = asyncio.gather(
+        watch(cluster.endpoints, watch_log, stop_watching),
+        watch_v2(cluster.endpoints, v2_log, stop_watching),
+    )
     nemesis_task = asyncio.create_task(nemesis.run(stop, enabled))
     until = time.monotonic() + plan.seconds
     while time.monotonic() < until and not nemesis_task.done():
@@ -129,28 +135,48 @@ async def _run(cluster: LocalCluster, plan: Plan, progress: Callable[[str], None
         faults=nemesis.counts,
         problems=list(nemesis.problems),
     )
-    revision = await _compare_members(cluster.endpoints, report)
-    await _wait_for_events(watch_log, revision, report)
+    revision = await _write_last_key(cluster.endpoints[0])
+    await _compare_members(cluster.endpoints, report)
+    for each in (watch_log, v2_log):
+        await _wait_for_events(each, revision, report)
     stop_watching.set()
-    await watcher
-    report.events = len(watch_log.events)
+    await watchers
+    events, v2_events = (
+        {at: event for at, event in each.events.items() if at < revision}
+        for each in (watch_log, v2_log)
+    )
+    report.events = len(events)
     _check_events(recorder, watch_log, report)
+    report.problems += v2_log.problems
+    if v2_events != events:
+        report.problems.append("the v2 watcher and the v3 watcher received different events")
     save(plan.directory / "history.jsonl", recorder.history)
     progress("checking the history")
-    report.violations = check(recorder.history)
+    history, unexplained = resolve(recorder.history, events)
+    report.problems += [f"no request explains revision {at}" for at in unexplained]
+    report.violations = check(history)
     return report
 
 
-async def _compare_members(endpoints: Sequence[str], report: Report) -> int:
-    """Wait until all members have the same revision and KV hash, and return the revision."""
+async def _write_last_key(endpoint: str) -> int:
+    """Write a key that tells the watchers where the test ends, and return its revision."""
+    async with channel(endpoint) as grpc_channel:
+        stub = Stub(grpc_channel)
+        await asyncio.wait_for(stub.put_until_acknowledged(_LAST_KEY.encode(), b""), _HEAL_SECONDS)
+        request = rpc_pb2.RangeRequest(key=_LAST_KEY.encode(), serializable=True)
+        return (await stub.call(methods.RANGE, request, _SETTLE_SECONDS)).kvs[0].create_revision
+
+
+async def _compare_members(endpoints: Sequence[str], report: Report) -> None:
+    """Wait until all members have the same revision and KV hash."""
     until = time.monotonic() + _SETTLE_SECONDS
     while True:
         found = [await _state(endpoint) for endpoint in endpoints]
         if len(set(found)) == 1:
-            return found[0][0]
+            return
         if time.monotonic() > until:
             report.problems.append(f"members differ in (revision, hash): {found}")
-            return max(found)[0]
+            return
         await asyncio.sleep(0.2)
 
 

@@ -1,7 +1,8 @@
-"""The workload: clients that read, write and compare-and-swap a few keys, and one watcher.
+"""The workload: clients that read and write a few keys, and a watcher for each API.
 
-Each client uses one member at a time, and switches to the next member after a failure. A client
-never retries a request. A write without a response is recorded as indeterminate.
+Each operation goes through the v3 or the v2 API, at random. A deletion is recorded as a write of
+the empty value. Each client uses one member at a time, and switches to the next member after a
+failure. A client never retries a request. A write without a response is recorded as indeterminate.
 """
 
 from __future__ import annotations
@@ -16,12 +17,14 @@ import grpc
 
 from qa.faults.history import Kind, Operation, Outcome
 from qa.faults.stubs import Stub, channel
+from qa.faults.v2_stub import V2Stub
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
 
-PREFIX = "torture/"
+PREFIX = "/torture/"
 _TIMEOUT = 3.0
 _RETRY_DELAY = 0.2
+_NOT_FOUND, _COMPARE_FAILED, _EXISTS = 100, 101, 105
 
 
 @dataclass(slots=True)
@@ -37,7 +40,7 @@ class Recorder:
         self.history.append(operation)
         if operation.outcome is Outcome.UNKNOWN:
             self.indeterminate += 1
-        elif operation.kind is not Kind.READ:
+        elif operation.kind is not Kind.READ and operation.outcome is Outcome.OK:
             self.writes += 1
 
 
@@ -51,6 +54,7 @@ class Worker:
         self._random = Random(seed * 1000 + client_id)
         self._channels = [channel(endpoint) for endpoint in endpoints]
         self._stubs = [Stub(c) for c in self._channels]
+        self._v2_stubs = [V2Stub(endpoint) for endpoint in endpoints]
         self._member_index = client_id % len(endpoints)
         self._serial = 0
         self._last: dict[str, str] = {}
@@ -66,11 +70,15 @@ class Worker:
         finally:
             for grpc_channel in self._channels:
                 await grpc_channel.close()
+            for stub in self._v2_stubs:
+                stub.close()
 
     async def _run_operation(self) -> bool:
         key = f"{PREFIX}{self._random.randrange(self._keys)}"
         self._serial += 1
         value = f"{self._client_id}.{self._serial}"
+        if self._random.random() < 0.5:
+            return await self._run_v2_operation(key, value)
         choice = self._random.random()
         if choice < 0.4:
             return await self._read(key)
@@ -134,6 +142,45 @@ class Worker:
         kvs = response.responses[0].response_range.kvs
         seen = kvs[0].value.decode() if kvs else ""
         self._record(key, Kind.READ, start, Outcome.OK, seen, revision=revision)
+        return True
+
+    async def _run_v2_operation(self, key: str, value: str) -> bool:
+        """Run a quorum get, set, delete, create, compare-and-swap or compare-and-delete."""
+        choice, expected = self._random.random(), self._last.get(key, "")
+        if choice < 0.3:
+            return await self._v2(key, Kind.READ, "GET", {"quorum": "true"})
+        if choice < 0.5:
+            return await self._v2(key, Kind.WRITE, "PUT", {"value": value})
+        if choice < 0.6:
+            return await self._v2(key, Kind.WRITE, "DELETE", {})
+        if choice < 0.7 or not expected:
+            return await self._v2(key, Kind.SWAP, "PUT", {"value": value, "prevExist": "false"})
+        if choice < 0.9:
+            return await self._v2(key, Kind.SWAP, "PUT", {"value": value, "prevValue": expected})
+        return await self._v2(key, Kind.SWAP, "DELETE", {"prevValue": expected})
+
+    async def _v2(self, key: str, kind: Kind, method: str, parameters: dict[str, str]) -> bool:
+        """Send a v2 request. An error that reveals the key's value is recorded as a read."""
+        start = time.monotonic()
+        value, expected = parameters.get("value", ""), parameters.get("prevValue", "")
+        try:
+            stub = self._v2_stubs[self._member_index]
+            answer, index = await stub.call(method, key, parameters, _TIMEOUT)
+        except OSError:
+            answer, index = {}, 0
+        code = answer.get("errorCode")
+        if "node" in answer:
+            value = answer["node"].get("value", "")
+            self._record(key, kind, start, Outcome.OK, value, expected, index)
+        elif code in (_NOT_FOUND, _COMPARE_FAILED):
+            seen = "" if code == _NOT_FOUND else answer["cause"].strip("[]").partition(" != ")[2]
+            self._record(key, Kind.READ, start, Outcome.OK, seen, revision=index)
+        elif code == _EXISTS:
+            self._record(key, kind, start, Outcome.REFUSED, value, expected, index)
+        else:
+            if kind is not Kind.READ:
+                self._record(key, kind, start, Outcome.UNKNOWN, value, expected)
+            return False
         return True
 
     @property
@@ -211,3 +258,20 @@ async def _watch_one(
             return  # the stream has ended
         for event in response.events:
             watch_log.record(event.kv.mod_revision, event.kv.key.decode(), event.kv.value.decode())
+
+
+async def watch_v2(endpoints: Sequence[str], watch_log: WatchLog, stop: asyncio.Event) -> None:
+    """Like `watch`, but through the v2 API."""
+    at = 0
+    while not stop.is_set():
+        stub = V2Stub(endpoints[at % len(endpoints)])
+        try:
+            async for event in stub.stream(PREFIX, watch_log.last + 1, 1.0):
+                if "node" not in event:
+                    watch_log.problems.append(f"the v2 watch failed: {event}")
+                    return
+                node = event["node"]
+                watch_log.record(node["modifiedIndex"], node["key"], node.get("value", ""))
+        except OSError:
+            await asyncio.sleep(_RETRY_DELAY)
+        at += 1

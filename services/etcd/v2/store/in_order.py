@@ -3,8 +3,8 @@
 A transaction must name its key before its revision is known. A member therefore proposes its POSTs
 in batches: after a read barrier, it numbers them from the next revision on. Each one writes its
 name to `SEQUENCE`, and requires that no other in-order key was created since the barrier or since
-the preceding name. So names increase in commit order. A name equals the revision unless other writes
-come between, or an import has raised `SEQUENCE` beyond the revision.
+the preceding name. So names increase in commit order. A name equals the revision unless other
+writes come between, or an import has raised `SEQUENCE` beyond the revision.
 
 Batches from different members conflict, and the leader would nearly always win. A member that keeps
 losing writes a key under `TURNS`. While such keys exist, members propose in order of arrival.

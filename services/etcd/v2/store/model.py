@@ -110,7 +110,7 @@ class Write:
         self.prev_value: Final = prev_value
         self.prev_index: Final = prev_index
         self.may_expire_children: Final = may_expire_children
-        """Whether the sender may change the TTL of a directory, which deletes everything below it."""
+        """Whether the sender may change the TTL of a directory, and so delete its children."""
 
     @property
     def action(self) -> str:

@@ -28,7 +28,9 @@ log = logging.getLogger("strake.etcd.v2")
 Deliver = Callable[[Event | V2Error], bool]
 """Takes an event, and returns whether it can take more. See `V2Store.watch`."""
 
-_VERSIONS_PER_STEP: Final = 1000
+_FIRST_STEP: Final = 16
+_MAX_STEP: Final = 1024
+"""The versions that a step of catching up reads. It starts small, as most polls need only one."""
 
 
 @final
@@ -44,6 +46,7 @@ class Watch:
         "skip",
         "start_index",
         "state",
+        "step",
         "stream",
     )
 
@@ -60,6 +63,7 @@ class Watch:
         self.next_revision = index + 1
         self.skip = 0
         """The number of events of `next_revision` that the watch has passed."""
+        self.step = _FIRST_STEP
         self.state = WatcherState.ENDED
 
     def resume(self) -> None:
@@ -160,8 +164,9 @@ class Watches:
             self._send(watch, self._cleared(watch))
         if not self._lagging:
             return
-        start = next(iter(self._lagging)).next_revision
-        rows, last = self._hub.read_history(start, _VERSIONS_PER_STEP)
+        first = next(iter(self._lagging))
+        start = first.next_revision
+        rows, last = self._hub.read_history(start, first.step)
         at_end = last >= keyspace.revision
         served = [
             watch
@@ -173,8 +178,13 @@ class Watches:
             by_path.setdefault(watch.path, {})[watch] = None
         for revision, group in groupby(rows, itemgetter(0)):
             self._dispatch(by_path, WatcherState.LAGGING, revision, [row[1] for row in group])
+            while served and served[-1].state is not WatcherState.LAGGING:
+                served.pop()
+            if not served:
+                break
         for watch in served:
             if watch.state is WatcherState.LAGGING:
+                watch.step = min(4 * watch.step, _MAX_STEP)
                 _advance(watch, last)
                 self.move(watch, WatcherState.SYNCED if at_end else WatcherState.LAGGING)
         if self._lagging and not self._scheduled:

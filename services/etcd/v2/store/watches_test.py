@@ -69,7 +69,7 @@ async def test_history_lasts_until_compaction():
         cluster.v3_put(b"/other")
     cluster.v3_put(b"/a")
     _, events = cluster.first.watch(b"/a", since=2)
-    await cluster.settle()
+    await cluster.settle(10)
     assert [event.index for event in events] == [2, 2503]
     cluster.compact()
     with pytest.raises(V2Error) as raised:
