@@ -11,6 +11,8 @@ from services.etcd.ctl.errors import CtlError
 
 def prompt_password(prompt: str) -> str:
     """Read a password from the terminal without echo, or from stdin if it is not a terminal."""
+    if sys.stdin is None:
+        raise CtlError("cannot read a password, because stdin is closed")
     if not sys.stdin.isatty():
         print(prompt, flush=True)
         return os.fsdecode(sys.stdin.buffer.readline()).removesuffix("\n")

@@ -85,6 +85,26 @@ def test_set_needs_no_variable_and_imports_little(env):
     assert etcdctl("get /quick --command-timeout 60s", env, program=OURS).out == "/quick\né\n"
 
 
+def test_updatedir_sets_and_removes_a_ttl(env):
+    """The differential test lacks this case, because upstream's server 3.5.16 fails on it."""
+    ok("mkdir /expiring", env)
+    assert ok("updatedir /expiring --ttl 3600", env) == ""
+    result = json.loads(ok("-o json updatedir /expiring", env))
+    assert result["prevNode"]["ttl"] > 3000 and "ttl" not in result["node"]
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("set /full value >/dev/full", "cannot write the output: No space left on device"),
+        ("-u bob ls <&-", "cannot read a password, because stdin is closed"),
+    ],
+)
+def test_unusable_standard_streams(env, line, message):
+    outcome = etcdctl("", env, program=["sh", "-c", f"{' '.join(OURS)} {PATIENT} {line}"])
+    assert outcome == (1, "", f"{message}\n")
+
+
 def test_ignored_settings_are_named(env):
     outcome = etcdctl(f"{PATIENT} set /typo value --tll 60 --ttl -1", env)
     assert (outcome.status, outcome.out) == (0, "value\n")

@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from typing import TextIO
 
+from services.etcd.ctl.v2.errors import CommandError
 from services.etcd.v2.client.keys import Node, Result
 from services.etcd.v2.client.wire import encode_json
 
 
 def print_out(*lines: str) -> None:
     """Print lines on stdout at once. The encoding is UTF-8 in every locale."""
-    _write(sys.stdout, lines)
+    try:
+        _write(sys.stdout, lines)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        # Drop the buffered output, or the interpreter's final flush would fail again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        raise CommandError(f"cannot write the output: {error.strerror}") from error
 
 
 def print_err(*lines: str) -> None:

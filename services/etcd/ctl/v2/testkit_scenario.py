@@ -103,8 +103,6 @@ KEYS = r"""
     -o extended setdir /dir/other
     setdir /dir
     setdir /first
-    updatedir /dir --ttl 1024
-    -o json updatedir /dir
     updatedir /missing
     set /dir value
     set /dir/sub/key value
