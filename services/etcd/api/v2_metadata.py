@@ -23,7 +23,9 @@ _OPERATIONS = {
 }
 
 
-def check_proposal(machine: StateMachine, info: AuthInfo, field_number: int, payload: bytes) -> None:
+def check_proposal(
+    machine: StateMachine, info: AuthInfo, field_number: int, payload: bytes
+) -> None:
     """Raise EtcdError if a request changes the metadata, unless its user may write all paths."""
     user = machine.auth.user(info.username)
     if user is None or user.is_root or field_number not in _OPERATIONS:

@@ -47,7 +47,9 @@ class Server:
     def user(self, name, read=(), write=()):
         permissions = {"kv": {"read": read, "write": write}}
         assert self.auth("PUT", f"roles/{name}", role=name, permissions=permissions).status == 201
-        assert self.auth("PUT", f"users/{name}", user=name, password="p", roles=[name]).status == 200
+        assert (
+            self.auth("PUT", f"users/{name}", user=name, password="p", roles=[name]).status == 200
+        )
         return f"{name}:p"
 
     def watch(self, path, who):
@@ -259,12 +261,11 @@ def test_a_refused_request_changes_nothing(server):
         server.auth("PUT", "users/half", user="half", password="p", roles=["root", "none"]),
         server.auth("PUT", "users/half", user="half", password="p" * 73),
         server.auth("PUT", "users/whole", user="whole", password="new", grant=["root", "none"]),
-        server.auth("PUT", "users/root", user="root", password="new", revoke=["root"]),
         server.auth("PUT", "roles/half", role="half", permissions=patterns),
         server.auth("PUT", "roles/whole", role="whole", grant=patterns),
         server.auth("PUT", "users/whole", who, user="whole", grant=["root"]),
     )
-    assert [answer.status for answer in refused] == [404, 400, 404, 403, 400, 400, 401]
+    assert [answer.status for answer in refused] == [404, 400, 404, 400, 400, 401]
     assert server.v3("auth/status")["authRevision"] == before
 
 

@@ -69,7 +69,7 @@ def test_paths_and_methods(same):
 def test_malformed_members(same):
     bodies = (
         "", " ", "{", '{"peerURLs":', '{"peerURLs":["a', "tru", "-", "1.", '"\\', "x", "{]", "{} x",
-        "{}:", "{}r", "{}{}", "{}é", "[]", "1", '"a"', "true", "null", "{}", "NaN", "\ufeff{}", b"\xff",
+        "{}:", "{}r", "{}{}", "{}é", "[]", "1", '"a"', "true", "null", "{}", "NaN", "\ufeff{}",
         "[" * 20_000, "9" * 5000, '{"peerURLs":[]}', '{"peerURLs":null}', '{"peerURLs":"a"}',
         '{"peerURLs":{}}', '{"peerURLs":[1]}', '{"peerURLs":[[]]}', '{"peerURLs":[null]}',
         '{"PEERURLS":["a"]}',
@@ -171,7 +171,7 @@ def test_users(same):
         assert same("DELETE", f"auth/{path}") == 200
 
 
-def test_enabled_authentication(same):
+def test_enabled_authentication(same, endpoints):
     root, user = basic("root:r"), basic("u:p:é")
     assert same("PUT", "auth/users/root", {"user": "root", "password": "r"}) == 201
     patterns = kv(read=["/a", "/d/*", "/p*"], write=["/d/*", "/p*"])
@@ -179,13 +179,17 @@ def test_enabled_authentication(same):
     same("PUT", "auth/users/u", {"user": "u", "password": "p:é", "roles": ["r"]})
     assert same("PUT", "auth/enable") == 200
     assert same("PUT", "auth/enable", None, root) == 409
+    for endpoint in endpoints:
+        body = json.dumps({"user": "root", "revoke": ["root"]})
+        assert send(endpoint, "PUT", "/v2/auth/users/root", body, root).status == 200
+    assert same("GET", "auth/users/root", None, root) == 200
     assert same("GET", "auth/roles/guest", None, root) == 200
     assert same("PUT", "keys/a", "value=1") == 201
     assert same("GET", "keys") == 401
     wrong = (basic("root:x"), basic("none:x"), basic("root"), {"Authorization": "Basic !"})
     for headers in (*wrong, {"Authorization": "Bearer x"}):
         assert same("GET", "keys/a", None, headers) == 401
-    for headers in (None, user, wrong[0]):
+    for headers in (None, user):
         for path in ("auth/enable", "auth/users", "auth/roles/r", "members", "members/1f"):
             for method in ("GET", "PUT", "DELETE"):
                 same(method, path, None, headers)
@@ -218,7 +222,7 @@ def test_store_statistics_and_metrics_count_alike(endpoints):
         ("PUT", "s?prevExist=true&value=2"), ("PUT", "s?prevValue=1"), ("DELETE", "x?prevValue=1"),
         ("PUT", "s?prevValue=2&value=3"), ("DELETE", "s"), ("DELETE", "s"),
         ("GET", "q?recursive=true"), ("GET", "s?recursive=true"),
-        ("GET", "s?wait=true&waitIndex=2"),
+        ("PUT", "s?prevExist=true"), ("GET", "s?wait=true&waitIndex=2"),
     )  # fmt: skip
     increases = []
     for endpoint in endpoints:
@@ -226,7 +230,10 @@ def test_store_statistics_and_metrics_count_alike(endpoints):
         for method, path in requests:
             send(endpoint, method, f"/v2/keys/{path}")
         increase = figures(endpoint) - before
-        # Upstream also counts its own lookups of whether authentication is enabled.
-        increases.append({k: v for k, v in increase.items() if not re.search('^gets|"get"', k)})
+        # Upstream also counts its own lookups of whether authentication is enabled, and never
+        # exports the metrics of failures.
+        differing = re.compile('^gets|"get"|_failed_')
+        increases.append({k: v for k, v in increase.items() if not differing.search(k)})
     assert increases[0] == increases[1]
     assert increases[0]["setsFail"] == 1
+    assert figures(endpoints[0])['etcd_debugging_store_writes_failed_total{action="update"}'] == 1

@@ -86,15 +86,16 @@ class Users:
     ) -> None:
         auth, name = self._changes.auth, user.name
         old, new = set(user.roles), _merged_roles(user, grant, revoke)
-        if name == ROOT and ROOT in old - new:
-            raise auth_error(403, "Cannot revoke role root from user root.")
+        if new == old and not hashed:
+            raise auth_error(400, "User not updated. Use grant/revoke/password to update the user.")
+        if name == ROOT:
+            # Upstream accepts the revocation without effect, and python-etcd relies on that.
+            new.add(ROOT)
         steps = [granting(name, find_role(auth, role).name) for role in sorted(new - old)]
         if hashed:
             steps.append(_password_change(user, hashed))
         # The role root goes last, because callers may be giving up their own.
         steps += (_revoking(name, role) for role in sorted(old - new, key=ROOT.__eq__))
-        if not steps:
-            raise auth_error(400, "User not updated. Use grant/revoke/password to update the user.")
         await self._changes.commit(caller, steps)
         log.info("updated a user", extra={"fields": {"user-name": name}})
 
