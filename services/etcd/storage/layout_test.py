@@ -51,3 +51,12 @@ def test_fsync_can_be_disabled(
     assert again.read(0, 4) == b"head"
     again.close()
     assert len(synced) == (2 if fsync else 0)
+
+
+@pytest.mark.parametrize("wal", ["member/wal", "wal"])
+def test_a_directory_of_etcd_2_is_rejected(tmp_path: Path, wal: str) -> None:
+    (tmp_path / wal).mkdir(parents=True)
+    first_record = (4).to_bytes(8, "little") + b"\x08\x04\x10\x00"
+    (tmp_path / wal / f"{0:016x}-{0:016x}.wal").write_bytes(first_record)
+    with pytest.raises(DataDirError, match="written by upstream"):
+        DataDir(tmp_path).prepare()

@@ -42,6 +42,11 @@ class Endpoints:
         del self._retry_at[url]
         self._retry_at[url] = self._clock() + self._failure_wait
 
+    def demote(self, url: str) -> None:
+        """Try a URL last from now on, because its member seems to hang or to have no leader."""
+        if url in self._retry_at:
+            self._retry_at[url] = self._retry_at.pop(url)
+
     def update(self, urls: Sequence[str]) -> None:
         """Replace the URLs. Those that remain keep their order.
 

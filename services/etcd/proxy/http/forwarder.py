@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -14,6 +15,8 @@ from services.lib.transport.http import HttpResponse
 
 LOOP = "the endpoint leads back to this proxy; members must advertise reachable client URLs"
 
+_STRUGGLING = (500, 503, 504)
+"""The statuses of a member that is cut off from the leader."""
 _HOP_BY_HOP = frozenset(
     "connection keep-alive proxy-authenticate proxy-authorization proxy-connection te trailer "
     "trailers transfer-encoding upgrade content-length".split()
@@ -81,11 +84,16 @@ class Forwarder:
                 connection = await self._connections.get(url)
                 sent = True
                 response = await self._exchange(url, connection, request)
+                if response.status in _STRUGGLING:
+                    self._endpoints.demote(url)
                 if response.status != HTTPStatus.LOOP_DETECTED:
                     return response
                 sent, reason = False, LOOP
             except OSError as error:
                 reason = describe(error)
+            except asyncio.CancelledError:  # the client has given up waiting
+                self._endpoints.demote(url)
+                raise
             self._endpoints.failed(url, reason)
             self._connections.close(url)
             self._on_failure(request)
@@ -113,7 +121,8 @@ class Forwarder:
     ) -> bytes | AsyncIterator[bytes]:
         if request.method == "HEAD":
             connection.close()  # the parser would wait for a body
-            return b""
+            length = head.headers.get("content-length", "")
+            return bytes(int(length) if length.isdecimal() else 0)  # only its length is sent
         if "content-length" not in head.headers and not connection.reusable:
             return self._stream(url, connection)
         body = await connection.read_all()

@@ -18,7 +18,7 @@ SILENT = None
 
 
 @asynccontextmanager
-async def forwarding_to(*replies):
+async def forwarding_to(*replies, read_timeout=30):
     """Run one server per reply. Each sends its reply to a request, and then disconnects."""
 
     async def start(reply):
@@ -33,7 +33,7 @@ async def forwarding_to(*replies):
     endpoints = Endpoints(
         60, [f"http://127.0.0.1:{s.sockets[0].getsockname()[1]}" for s in servers]
     )
-    connections = Connections(client_context, Timeouts(5, 5, 0.3 if SILENT in replies else 30))
+    connections = Connections(client_context, Timeouts(5, 5, read_timeout))
     yield Forwarder(endpoints, connections)
     connections.close()
     for server in servers:
@@ -42,11 +42,20 @@ async def forwarding_to(*replies):
 
 def test_a_read_fails_over():
     async def scenario():
-        async with forwarding_to(b"", b"not HTTP\n", SILENT, OK[:-1], OK) as forwarder:
+        async with forwarding_to(b"", b"not HTTP\n", OK[:-1], OK) as forwarder:
             return await forwarder.send(Outgoing("GET", "/", {}, repeatable=True))
 
     response = asyncio.run(scenario())
     assert (response.status, response.headers, response.body) == (200, (), b"ok")
+
+
+def test_the_read_timeout():
+    async def scenario():
+        async with forwarding_to(SILENT, SILENT, read_timeout=0.02) as forwarder:
+            await forwarder.send(Outgoing("GET", "/", {}, repeatable=True))
+
+    with pytest.raises(ForwardError, match="from 2 endpoint"):
+        asyncio.run(scenario())
 
 
 def test_a_write_that_may_have_been_applied_is_not_sent_again():
@@ -57,6 +66,18 @@ def test_a_write_that_may_have_been_applied_is_not_sent_again():
             assert (await forwarder.send(Outgoing("POST", "/", {}))).body == b"ok"
 
     asyncio.run(scenario())
+
+
+def test_a_member_that_hangs_or_has_no_leader_is_left():
+    async def scenario():
+        leaderless = OK.replace(b"200 OK", b"500 Internal Server Error")
+        async with forwarding_to(SILENT, leaderless, OK) as forwarder:
+            request = Outgoing("POST", "/", {})
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(forwarder.send(request), 0.05)
+            return [(await forwarder.send(request)).status for _ in range(2)]
+
+    assert asyncio.run(scenario()) == [500, 200]
 
 
 def test_a_broken_stream_ends_cleanly_only_between_events():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -51,7 +51,7 @@ class GrpcRelay:
             tls=Tls(ca, certificate, key, skip_verify=credentials.skip_verify),
             dial_timeout=dial_timeout or 120.0,
         )
-        self._links: Mapping[str, Link] = {}
+        self._links: dict[str, Link] = {}
 
     async def forward(self, call: StreamCall, request: bytes | None) -> None:
         """Forward a call, given its request, or None if the client streams its requests.
@@ -62,7 +62,7 @@ class GrpcRelay:
         if ("via", self._name) in call.metadata:
             raise GrpcError(Status.UNAVAILABLE, _LOOP_DETECTED)
         self._metrics.received("POST")
-        await self._update_links()
+        await self._close_old_links()
         urls = self._endpoints.available()
         for url in urls:
             reason = await self._attempt(url, call, request)
@@ -78,31 +78,37 @@ class GrpcRelay:
 
     async def close(self) -> None:
         """Close all connections."""
-        for link in self._links.values():
+        for link in list(self._links.values()):
             await link.close()
 
-    async def _update_links(self) -> None:
-        """Create links for new endpoints, and close those of members that have left."""
-        old, links = self._links, {}
-        for url in self._endpoints.urls:
-            with contextlib.suppress(ConfigError):
-                links[url] = old.get(url) or Link(Endpoint.parse(url), self._config)
-        self._links = links
-        for url in old.keys() - links.keys():
-            await old[url].close()
+    def _link(self, url: str) -> Link:
+        if url not in self._links:
+            self._links[url] = Link(Endpoint.parse(url), self._config)
+        return self._links[url]
+
+    async def _close_old_links(self) -> None:
+        """Close the links to members that have left."""
+        old = [self._links.pop(url) for url in self._links.keys() - self._endpoints.urls]
+        for link in old:
+            await link.close()
 
     async def _attempt(self, url: str, call: StreamCall, request: bytes | None) -> str:
         """Forward the call to `url`. If it did not reach a member, return the reason."""
         loop, began = asyncio.get_running_loop(), time.monotonic()
-        link = self._links.get(url)
-        if link is None or not await link.connected(loop.time() + self._config.dial_timeout):
+        try:
+            link = self._link(url)
+            connected = await link.connected(loop.time() + self._config.dial_timeout)
+        except ConfigError as error:
+            return error.message
+        if not connected:
+            self._links.pop(url, None)  # a new link reads the certificates again
             return "cannot connect for gRPC"
         metadata = [*(item for item in call.metadata if item[0] in _FORWARDED), ("via", self._name)]
         if not self._credentials.identifies(call.peer):
             metadata.append(_IGNORE_COMMON_NAME)
         outgoing = _start(link.channel, call, request, tuple(metadata))
+        responded = False
         try:
-            responded = False
             async for response in outgoing:
                 if not responded:
                     responded = True
@@ -111,8 +117,13 @@ class GrpcRelay:
         except grpc.aio.AioRpcError as error:
             if error.details() == _LOOP_DETECTED:
                 return LOOP
-            raise GrpcError(Status(error.code().value[0]), error.details() or "") from None
+            status = Status(error.code().value[0])
+            if status is Status.UNAVAILABLE:
+                self._endpoints.demote(url)
+            raise GrpcError(status, error.details() or "") from None
         except asyncio.CancelledError:
+            if not responded:
+                self._endpoints.demote(url)
             # If the client is still there, the link was closed, and it should try again.
             call.fail(Status.UNAVAILABLE, "httpproxy: the member has left the cluster")
             raise

@@ -20,6 +20,8 @@ from services.etcd.server.http_access import AccessRules, host_name, with_access
 from services.etcd.v2.responses import message_response, method_not_allowed
 from services.lib.transport.http import HttpRequest, HttpResponse, call_handler, text_response
 
+_MAX_V2_BODY = 11 << 20
+"""A little more than the largest form that members accept, so that they report the excess."""
 _METHOD = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 
 
@@ -34,6 +36,7 @@ class HttpProxy:
         name: str,
         read_only: bool,
         rules: AccessRules,
+        max_body: int,
         credentials: Credentials,
         endpoints: Endpoints,
         connections: Connections,
@@ -41,6 +44,7 @@ class HttpProxy:
     ) -> None:
         self._name, self._read_only, self._credentials = name, read_only, credentials
         self._endpoints, self._metrics = endpoints, metrics
+        self._max_body = max(max_body, _MAX_V2_BODY)
         self._forwarder = Forwarder(
             endpoints, connections, lambda request: metrics.attempt_failed(request.method)
         )
@@ -76,7 +80,9 @@ class HttpProxy:
     async def _forward(self, request: HttpRequest) -> HttpResponse:
         method, metrics, began = request.method, self._metrics, time.monotonic()
         metrics.received(method)
-        body = await request.body.read()
+        body = await request.body.read_up_to(self._max_body + 1)
+        if len(body) > self._max_body:
+            return message_response(413, "httpproxy: the request body is too large")
         target = quote_from_bytes(request.target.encode("latin-1"), string.punctuation)
         repeatable = is_repeatable(method, target, body)
         outgoing = Outgoing(method, target, self._headers(request), body, repeatable)

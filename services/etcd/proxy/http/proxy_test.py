@@ -67,7 +67,7 @@ def test_responses_are_the_members(nodes):
         direct, forwarded = (send(node.endpoint, method, target) for node in (member, proxy))
         assert (forwarded.status, forwarded.body) == (direct.status, direct.body)
         assert forwarded.headers.keys() == direct.headers.keys()
-    assert send(proxy.endpoint, "HEAD", "/v2/keys/a%20b").status == 200
+    assert int(send(proxy.endpoint, "HEAD", "/v2/keys/a%20b").headers["content-length"]) > 300_000
     assert endpoints(proxy) == [member.client_url]
     metrics = send(proxy.endpoint, "GET", "/metrics").body
     assert b'etcd_proxy_handled_total{code="201",method="PUT"}' in metrics

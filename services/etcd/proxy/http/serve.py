@@ -100,6 +100,7 @@ class Proxy:
             self._name,
             self._read_only,
             AccessRules(v["cors"], v["host_whitelist"]),
+            limits.body,
             self._credentials,
             self._endpoints,
             self._connections,
