@@ -6,6 +6,7 @@ Exit status: 0 after a shutdown signal, 1 if the service fails, and 2 for a usag
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import sys
 from collections.abc import Sequence
@@ -29,6 +30,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         from services.etcd.discovery.serve import serve
 
         logs.configure("info", "console", ["stderr"])
+        logging.getLogger(f"{logs.ROOT}.raft").setLevel(logging.WARNING)
         asyncio.run(serve(settings))
     except StrakeError as error:
         print(error.render(), file=sys.stderr)

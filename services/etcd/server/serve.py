@@ -62,6 +62,8 @@ async def serve(config: Config) -> int:
             discovered = full.peer_urls
         log.warning("discovery cluster is full, falling back to proxy")
         data.remove_unused_member()
+    elif data.cluster_file.exists():
+        data.remove_unused_member()  # left by a release without proxy mode, after a rollback
     # Imported lazily, because a member does not need it.
     from services.etcd.proxy.http.serve import Proxy
 

@@ -177,6 +177,7 @@ def test_fallback_survives_the_token_and_a_rollback(run, tmp_path):
     member.start()
     worker.wait_ready()
     assert send(worker.endpoint, "PUT", "/v2/keys/k", "value=v").status == 201
+    assert not (tmp_path / "worker/member").exists()
 
 
 def test_a_loop_is_detected(run):
