@@ -59,6 +59,7 @@ def check(
     key_index: KeyIndex, present: set[bytes], deleted: set[bytes], key: bytes, end: bytes
 ) -> None:
     everything = sorted(present | deleted)
+    assert key_index.first(key, end) == min((k for k in present if key <= k < end), default=None)
     for bound in (end, TO_THE_END, b""):
         expected = [candidate for candidate in everything if within(candidate, key, bound)]
         assert list(chain(*key_index.scan(key, bound))) == expected

@@ -31,16 +31,25 @@ def at_revision(entry: Entry, revision: int) -> bytes | None:
     """Return the key's record at `revision`, or None if the key did not exist then."""
     if isinstance(entry, bytes):
         return entry if mod_revision(entry) <= revision else None
-    # Most reads are of the latest two versions.
-    count = len(entry)
-    if mod_revision(entry[-1]) > revision:
-        count -= 1
-        if count and mod_revision(entry[-2]) > revision:
-            count = bisect_right(entry, revision, key=mod_revision)
+    count = _count_until(entry, revision)
     if not count:
         return None
     found = entry[count - 1]
     return None if isinstance(found, Tombstone) else found
+
+
+def _count_until(versions: tuple[bytes, ...] | list[bytes], revision: int) -> int:
+    """Return the number of versions at or before `revision`, which is usually a recent one."""
+    behind = mod_revision(versions[-1]) - revision
+    if behind <= 0:
+        return len(versions)
+    # If the key was written once in each later revision, this guess is right.
+    guess = max(len(versions) - behind, 0)
+    if guess and mod_revision(versions[guess - 1]) > revision:
+        return bisect_right(versions, revision, 0, guess, key=mod_revision)
+    if mod_revision(versions[guess]) > revision:
+        return guess
+    return bisect_right(versions, revision, guess + 1, len(versions) - 1, key=mod_revision)
 
 
 def extended(entry: Entry | None, record: bytes) -> Entry:
