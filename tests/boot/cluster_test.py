@@ -7,11 +7,14 @@ from tools.lab import Backend, Lab, System
 
 # Without root, the cluster runs in emulated VMs, which can be slow.
 FLEETCTL = "fleetctl --request-timeout=120"
+ETCDCTL = "etcdctl --timeout=120s --total-timeout=120s"
 TTL_S = 15
 
 UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
 JOB = b"[Service]\nType=oneshot\nExecStart=/usr/bin/sleep 1\nExecStart=/usr/bin/touch /run/done\n"
 TIMER = b"[Timer]\nOnActiveSec=0\nAccuracySec=1ms\n[X-Fleet]\nMachineOf=job.service\n"
+SEMAPHORE_URL = "http://127.0.0.1:2379/v2/keys/coreos.com/updateengine/rebootlock/semaphore"
+HELD_LOCK = b'{"semaphore":0,"max":1,"holders":["old-machine"]}'
 MACHINE_OF_WEB = b"[X-Fleet]\nMachineOf=web.service\n"
 LIST_UNITS = f"{FLEETCTL} list-units --no-legend --full --fields=machine,active"
 SHOW_INVOCATION = "systemctl show -P MainPID -P InvocationID web"
@@ -23,10 +26,21 @@ def unit_host(systems: list[System]) -> System:
     return next(system for system in systems if f"/{system.address}\t" in output)
 
 
+def check_etcd(systems: list[System]) -> None:
+    """The image's etcd is compiled, and serves v2 to a config that only names `etcd2`."""
+    maps = systems[0].run("cat /proc/$(systemctl show -P MainPID etcd)/maps").text
+    assert "/services/etcd/native/modules-" in maps and "/_upb/" in maps
+    systems[0].run(f"curl -fsS {SEMAPHORE_URL} -XPUT --data-urlencode value@-", stdin=HELD_LOCK)
+    assert "old-machine" in systems[1].run("locksmithctl status").text
+    systems[2].run(f"{ETCDCTL} set /message Hello")
+    assert systems[2].run(f"ETCDCTL_API=2 {ETCDCTL} get /message").text.strip() == "Hello"
+
+
 def test_units_survive_machine_and_etcd_failures(way: Backend) -> None:
     with Lab(way) as lab:
         systems = list(start(lab, 3, fleet_config(3, TTL_S), print).systems)
         wait_for_fleet(systems)
+        check_etcd(systems)
         systems[0].run(f"cat >/run/web.service; {FLEETCTL} start /run/web.service", stdin=UNIT)
         first = unit_host(systems)
         first.run("systemctl is-active web")
