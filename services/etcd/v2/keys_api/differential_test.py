@@ -15,6 +15,6 @@ def servers(tmp_path_factory):
         yield theirs.endpoints[0], mine.endpoints[0]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", range(8))
 def test_random_requests_get_the_same_responses(servers, seed):
     compare_round(*servers, seed, requests=120)

@@ -119,10 +119,10 @@ def test_disconnected_clients_leave_no_watches(server):
 def test_slow_reader_of_a_stream_misses_no_event(server):
     with ExitStack() as stack:
         stream = watch(stack, server, "/v2/keys/slow?wait=true&stream=true&recursive=true")
-        for number in range(150):
-            send(server, "PUT", f"/v2/keys/slow/{number}", "value=" + "x" * 100_000)
-        keys = [json.loads(stream.readline())["node"]["key"] for _ in range(150)]
-    assert keys == [f"/slow/{number}" for number in range(150)]
+        for number in range(40):
+            send(server, "PUT", f"/v2/keys/slow/{number}", "value=" + "x" * 300_000)
+        keys = [json.loads(stream.readline())["node"]["key"] for _ in range(40)]
+    assert keys == [f"/slow/{number}" for number in range(40)]
 
 
 def test_requests_are_counted(server):

@@ -21,6 +21,8 @@ _EXPIRATION = re.compile(rb'"expiration":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{0,
 _TTL = re.compile(rb'"ttl":(\d+)')
 _CHUNK_FRAMING = re.compile(rb"[0-9a-f]+\r\n(.+?)\r\n", re.DOTALL)
 _EVENT_SECONDS = 5.0
+_BUG_OF_3_5 = b'"cause":"nodePath '
+"""Unlike etcd 3.4, etcd 3.5 fails to update a directory."""
 
 
 @dataclass(slots=True)
@@ -49,8 +51,14 @@ def compare_round(upstream: str, ours: str, seed: int, requests: int) -> None:
     with ExitStack() as sockets:
         for _ in range(requests):
             request = random_request(rng, first_index + 1, max(index, first_index + 1))
-            got = _fetch(sockets, ours, request, may_watch=True)
-            expected = _fetch(sockets, upstream, request, may_watch=got.watch is not None)
+            if request.method == "GET":
+                got = _fetch(sockets, ours, request, may_watch=True)
+                expected = _fetch(sockets, upstream, request, may_watch=got.watch is not None)
+            else:
+                expected = _fetch(sockets, upstream, request, may_watch=False)
+                if _BUG_OF_3_5 in expected.body:
+                    continue
+                got = _fetch(sockets, ours, request, may_watch=False)
             history.append(request)
             same = (expected.status, expected.headers) == (got.status, got.headers)
             assert same and _same_body(expected.body, got.body, request), _report(
@@ -97,7 +105,8 @@ def _fetch(sockets: ExitStack, server: str, request: Request, may_watch: bool) -
     head += f"Content-Type: {request.content_type}\r\nContent-Length: {len(request.body)}\r\n"
     sock.sendall(f"{head}\r\n{request.body}".encode("latin-1"))
     with HTTPResponse(sock, method=request.method) as response:
-        response.fp = sock.makefile("rb", 1)  # the events of a watch must stay in the socket
+        if "wait=" in request.target:
+            response.fp = sock.makefile("rb", 1)  # the events must stay in the socket
         response.begin()
         headers = [
             (name, "" if name in _VARYING else value)

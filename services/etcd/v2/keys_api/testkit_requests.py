@@ -10,7 +10,7 @@ from services.etcd.v2.testkit import FORM
 NAMES = ("a", "b", "_h")
 """Most paths consist of these names, so that requests often meet the same nodes."""
 ODD_NAMES = ("a.b", "a-", "%C3%A9", "%FF", "x%20y", "a+b", "%3C%26%22", "%00", "a%2Fb", "...")
-_VALUES = ("", "1", "2", "a+b", "%3Cp%3E%26", "%22%5C%0A%09%08%0C%7F", "%E2%80%A8%F0%9F%98%80")
+_VALUES = ("", "1", "2", "a+b", "%3Cp%3E%26", "%22%5C%0A%09%01%7F", "%E2%80%A8%F0%9F%98%80")
 _ODD_VALUES = ("%FF%C3", "%ED%A0%80", "a=b", "\\x41", "%5Cx41", "x" * 3000)
 _TRUE = ("true", "true", "true", "1", "T", "True")
 _JUNK = ("", "x", "-1", "+1", "1.5", "0x10", "yes", "tRUE", "0", "false", "18446744073709551616")
