@@ -15,6 +15,8 @@ from services.etcd.v2.testkit import OURS, TIMEOUT, send
 from services.lib.transport.testkit_certs import write_pem
 from tools.testing.ports import reserve
 
+CLOSE = {"Connection": "close"}
+
 
 def b64(text):
     return base64.b64encode(text.encode()).decode()
@@ -68,9 +70,6 @@ class Server:
         with closing(connection):
             connection.request("GET", path, None, headers)
             return connection.getresponse().status
-
-
-CLOSE = {"Connection": "close"}
 
 
 @pytest.fixture(scope="module")
@@ -281,3 +280,12 @@ def test_administrators_can_give_up_their_own_roles(server):
     body = {"user": "second", "password": "new", "revoke": ["root", "second"]}
     assert server.auth("PUT", "users/second", who, **body).json() == {"user": "second", "roles": []}
     assert server.auth("GET", "users", "second:new").status == 401
+
+
+def test_roles_add_up_and_a_recursive_request_needs_a_prefix_of_its_path(server):
+    who = server.user("first", read=["/queue"])
+    server.user("other", read=["/queue/*"])
+    server.auth("PUT", "users/first", user="first", grant=["other"])
+    server.keys("POST", "/queue?value=x")
+    paths = ("/queue", "/queue/?recursive=true", "/queue?recursive=true")
+    assert [server.keys("GET", path, who).status for path in paths] == [200, 200, 401]
