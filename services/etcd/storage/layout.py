@@ -61,7 +61,9 @@ class DataDir:
         if (self.member / "snap" / "db").exists():
             raise DataDirError(
                 f"{self.path} was written by upstream etcd, whose data directory is not supported",
-                "save a snapshot from upstream etcd (etcdctl snapshot save) and restore it",
+                "for v2 keys, start with an empty directory and run etcdctl import --snap OLD_DIR; "
+                "for v3 keys, save a snapshot from upstream etcd (etcdctl snapshot save) and "
+                "restore it",
                 command="./strake run etcdutl snapshot restore FILE --data-dir NEW",
             )
         if not self.exists and any(map(_has_upstream_wal, (self._wal_dir, self.path / "wal"))):

@@ -169,7 +169,9 @@ def test_fallback_survives_the_token_and_a_rollback(run, tmp_path):
     assert exit_status(worker) == 0
     service.stop()
     # A version without proxy mode leaves these behind before it finds the cluster full.
-    (tmp_path / "worker/member/wal").mkdir(parents=True)
+    for name in ("wal", "snap"):
+        (tmp_path / "worker/member" / name).mkdir(parents=True)
+    (tmp_path / "worker/member/lock").touch()
     worker.start()
     # If that version has made the machine a member, its data takes precedence.
     member.stop(signal.SIGTERM)
