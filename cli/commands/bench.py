@@ -99,6 +99,11 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
 @click.option("--million/--no-million", default=None, help="Also measure with a million keys.")
 @click.option("--loss/--no-loss", default=None, help="Also measure recovery from leader loss.")
 @click.option(
+    "--proxy/--no-proxy",
+    default=None,
+    help="Also measure watchers behind grpc-proxy.  [default: unless --streams or --beside]",
+)
+@click.option(
     "--beside",
     type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
     help="Compare with this checkout of Strake instead of Debian's etcd.",
@@ -113,6 +118,7 @@ def etcd(
     tls: bool | None,
     million: bool | None,
     loss: bool | None,
+    proxy: bool | None,
     beside: Path | None,
     as_json: bool,
 ) -> None:
@@ -151,6 +157,7 @@ def etcd(
         tls=not quick if tls is None else tls,
         million_keys=not quick if million is None else million,
         leader_loss=not quick if loss is None else loss,
+        proxy=not (streams or beside) if proxy is None else proxy,
     )
     rows = run(suite, subject, cache_dir() / "bench" / "etcd", _log)
     if as_json:

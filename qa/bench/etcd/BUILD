@@ -3,7 +3,10 @@ python_sources(sources=["*.py", "!*_test.py"])
 python_tests(
     name="tests",
     overrides={
-        # The test runs the server as a subprocess, so Pants cannot infer the dependency.
-        "fanout_test.py": {"dependencies": ["services/etcd/server"]},
+        # The tests run the server as a subprocess, so Pants cannot infer the dependency.
+        ("fanout_test.py", "load_test.py"): {
+            "dependencies": ["services/etcd/server"],
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
+        },
     },
 )

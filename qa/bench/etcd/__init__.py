@@ -5,6 +5,7 @@
     compare      throughput, memory, restart and failover benchmarks, with their limits
     load         one h2load run, with the servers' CPU time
     fanout       watch fan-out: many watches on one key
+    proxy        10 000 watchers behind grpc-proxy
     fill         bulk loading of keys
     certificate  a self-signed certificate for the TLS cases
 

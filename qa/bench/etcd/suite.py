@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from qa.bench import Row
+from qa.bench.etcd import proxy
 from qa.bench.etcd.certificate import write_certificate
 from qa.bench.etcd.compare import CASES, Settings, leader_loss, million_keys, throughput
 from qa.bench.etcd.image import from_image
@@ -33,6 +34,7 @@ class Suite:
     tls: bool = True
     million_keys: bool = True
     leader_loss: bool = True
+    proxy: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +86,8 @@ def run(
     if suite.tls:
         settings = replace(settings, tls=write_certificate(work))
         rows += throughput(programs, 1, settings, work / "tls", progress)
+    if suite.proxy:
+        rows += proxy.rows(programs, work / "proxy", progress)
     if suite.leader_loss:
         rows += leader_loss(programs, suite.rounds, work / "loss", progress)
     if suite.million_keys:
