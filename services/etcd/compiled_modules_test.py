@@ -12,13 +12,13 @@ import pytest
 
 from services.etcd.compiled_modules import MODULES, SOURCES
 from services.lib.compiled import INDEX
-from tools.native.testkit import COMPILED_DIR_ENV
 from tools.testing.python import image_python
 
 ROOT = Path(__file__).resolve().parents[2]
 OUTPUT_DIRS = (ROOT / "os.rootfs/compiled", ROOT / "dist/os.rootfs/compiled")
 """The output directories of Pants: in a test sandbox, and after `./pants package`."""
 Python = Callable[..., subprocess.CompletedProcess[str]]
+INSTALL = "import pathlib, services.lib.compiled as c; c.install(pathlib.Path({!r}))"
 USE = "import importlib, sys; print(*[importlib.import_module(n).__file__ for n in sys.argv[1:]])"
 
 
@@ -33,11 +33,12 @@ def compiled() -> Path:
 
 @pytest.fixture(scope="module")
 def python(compiled: Path, tmp_path_factory: pytest.TempPathFactory) -> Python:
-    """A function that runs the image's Python. With the plugin, it uses the compiled modules."""
+    """A function that runs the image's Python. It and its children use the compiled modules."""
     venv = tmp_path_factory.mktemp("venv")
     program = image_python(venv)
-    env = {**os.environ, "PYTHONPATH": str(ROOT), COMPILED_DIR_ENV: str(compiled)}
-    env["PYTHONPYCACHEPREFIX"] = str(venv / "pycache")
+    (site,) = venv.glob("lib/*/site-packages")
+    (site / "sitecompiled.pth").write_text(f"{ROOT}\n{INSTALL.format(str(compiled))}\n")
+    env = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONPYCACHEPREFIX": str(venv / "pycache")}
     return lambda *args: subprocess.run(
         [program, *args], env=env, cwd=ROOT, capture_output=True, text=True, timeout=1200
     )
@@ -61,7 +62,7 @@ def test_no_await_or_yield_in_except_blocks(module: str) -> None:
 
 
 def test_all_compiled_modules_are_loaded(python: Python, compiled: Path) -> None:
-    done = python("-c", f"import tools.native.testkit_plugin; {USE}", *MODULES)
+    done = python("-c", USE, *MODULES)
     files = done.stdout.split()
     assert len(files) == len(MODULES), done.stderr
     assert all(file.startswith(f"{compiled}/") for file in files)
@@ -96,12 +97,13 @@ RAFT = (
         pytest.param(("services/etcd/storage",), id="storage"),
         pytest.param(("services/etcd/api",), id="api"),
         pytest.param(("services/etcd/server/peers",), id="peers"),
+        pytest.param(("services/etcd/v2/store", "services/etcd/v2/keys_api"), id="v2"),
         pytest.param(RAFT, id="raft"),
     ],
 )
 def test_suite(python: Python, suite: tuple[str, ...]) -> None:
     ignored = [f"--ignore={module.replace('.', '/')}_test.py" for module in EXCLUDED]
-    options = ("-q", "-p", "tools.native.testkit_plugin", "-p", "no:cacheprovider", *ignored)
+    options = ("-q", "-p", "no:cacheprovider", *ignored)
     done = python("-m", "pytest", *options, *suite)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-2000:]
     assert " passed" in done.stdout and "skipped" not in done.stdout

@@ -21,6 +21,8 @@ FLAGS = ("-O1", "-fPIC", "-fno-plt", "-fno-semantic-interposition", "-fwrapv", "
 """Higher optimisation levels compile 50 % more slowly and give no measurable speedup."""
 LINK_FLAGS = ("-shared", "-Wl,-Bsymbolic", "-Wl,-z,relro,-z,now")
 """-Bsymbolic makes modules call each other directly instead of through the PLT."""
+_UNITS = 12
+"""The number of translation units for the generated code. It must not depend on the host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +49,7 @@ def build(
         plan = _emit(compiler.python, root, modules, mypyc, work)
         library = str(plan["library"])
         include = [*_strings(plan["include"]), str(work)]
-        sources = [work / source for source in _strings(plan["sources"])]
+        sources = _combined([work / source for source in _strings(plan["sources"])], work)
         shims = plan["shims"]
         assert isinstance(shims, dict)
         sources.append(_entry_points(shims, work))
@@ -75,6 +77,18 @@ def _emit(
 def _strings(value: object) -> list[str]:
     assert isinstance(value, list)
     return value
+
+
+def _combined(sources: Sequence[Path], work: Path) -> list[Path]:
+    """Combine the generated C files into a few, so that their large headers are parsed less often.
+
+    The files of mypyc's runtime stay as they are.
+    """
+    generated = [source for source in sources if source.name.startswith("__native")]
+    combined = [work / f"combined_{index}.c" for index in range(min(_UNITS, len(generated)))]
+    for index, path in enumerate(combined):
+        path.write_bytes(b"".join(source.read_bytes() for source in generated[index::_UNITS]))
+    return combined + [source for source in sources if source not in generated]
 
 
 def _entry_points(shims: Mapping[str, str], work: Path) -> Path:

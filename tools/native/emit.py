@@ -8,6 +8,7 @@ maps each module to the C file with its entry point.
 from __future__ import annotations
 
 import contextlib
+import gc
 import json
 import sys
 from importlib import import_module
@@ -20,9 +21,6 @@ namespace_packages = True
 follow_imports = silent
 ignore_missing_imports = True
 disable_error_code = attr-defined
-
-[mypy-*_pb2]
-follow_imports = skip
 """
 """A lenient mypy config, because the types are checked strictly elsewhere.
 
@@ -32,6 +30,7 @@ Generated protobuf modules may be missing here. Their attributes are then looked
 
 def main(target: Path, group: str, files: list[str]) -> None:
     """Generate the C sources for `files` and print their paths as JSON."""
+    gc.disable()  # Nearly all objects live until the end.
     config = target / "mypy.ini"
     config.write_text(CONFIG)
     options = ["--config-file", str(config), "--cache-dir", str(target / "cache")]

@@ -12,7 +12,10 @@ from __future__ import annotations
 import runpy
 import shutil
 import sys
+import textwrap
 
+from services.lib.compiled import NativeError
+from services.lib.proc import ProgramFailed
 from tools.native.compile import Compiler
 from tools.native.compile import build as compile_modules
 from tools.native.interpreters import installed_interpreter
@@ -29,7 +32,13 @@ def build(step: guest.Step) -> None:
     guest.progress(f"compile {len(modules)} modules for Python {compiler.python.version}")
     target = step.build / "compiled"
     target.mkdir()
-    compile_modules(sources, modules, mypyc, compiler, target)
+    try:
+        compile_modules(sources, modules, mypyc, compiler, target)
+    except ProgramFailed as failure:
+        raise NativeError(
+            f"the modules do not compile:\n{textwrap.indent(failure.tail, '  ')}",
+            f"fix them, or remove them from {step.params['list']}",
+        ) from failure
     shutil.copytree(target, step.out, dirs_exist_ok=True)
     (licence,) = mypyc.glob("mypy-*.dist-info/licenses/LICENSE")
     shutil.copyfile(licence, step.out / "LICENSE.mypyc")

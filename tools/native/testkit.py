@@ -1,13 +1,10 @@
-"""Test helpers for installing locked Python packages and for running on compiled modules."""
+"""A test helper that installs locked Python packages."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
 from pathlib import Path
-
-COMPILED_DIR_ENV = "STRAKE_TEST_COMPILED"
-"""The environment variable that gives `testkit_plugin` the directory of compiled modules."""
 
 
 def locked_packages(lock: Path, venv: Path) -> Path:

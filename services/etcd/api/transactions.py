@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import lru_cache
-from typing import TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
@@ -21,7 +21,14 @@ from services.etcd.api.keys import (
     range_body,
     read,
 )
-from services.etcd.api.wire import delimited, inner_header, put_from_proto, range_from_proto
+from services.etcd.api.wire import (
+    Put,
+    Range,
+    delimited,
+    inner_header,
+    put_from_proto,
+    range_from_proto,
+)
 from services.etcd.auth.model import AuthInfo
 from services.etcd.auth.store import AuthStore
 from services.etcd.mvcc.query import RangeQuery
@@ -29,10 +36,16 @@ from services.etcd.mvcc.record import create_revision, lease, mod_revision, valu
 from services.etcd.mvcc.store import Store
 from services.etcd.mvcc.txn import WriteTxn
 
-_Ops = list[rpc_pb2.RequestOp]
 _Number = TypeVar("_Number", int, bytes)
 
-_SUCCEEDED = b"\x10\x01"
+_SUCCEEDED: Final = b"\x10\x01"
+
+# Looking an enum value up in a message class is slow.
+_VERSION: Final = rpc_pb2.Compare.VERSION
+_CREATE: Final = rpc_pb2.Compare.CREATE
+_MOD: Final = rpc_pb2.Compare.MOD
+_VALUE: Final = rpc_pb2.Compare.VALUE
+_LEASE: Final = rpc_pb2.Compare.LEASE
 
 _OUTCOMES: dict[int, Callable[[int], bool]] = {
     rpc_pb2.Compare.EQUAL: lambda sign: sign == 0,
@@ -102,19 +115,20 @@ def holds(store: Store, compare: rpc_pb2.Compare) -> bool:
     For a key that does not exist, the revisions, version and lease are 0, and every comparison of
     the value fails.
     """
-    if compare.range_end:
-        records = store.range(RangeQuery(compare.key, compare.range_end)).records
+    key, end = compare.key, compare.range_end
+    if end:
+        records = store.range(RangeQuery(key, end)).records
     else:
-        record = store.get(compare.key)
+        record = store.get(key)
         records = [] if record is None else [record]
     if not records:
-        return compare.target != rpc_pb2.Compare.VALUE and _holds_for(None, compare)
+        return compare.target != _VALUE and _holds_for(None, compare)
     return all(_holds_for(record, compare) for record in records)
 
 
 def _holds_for(record: bytes | None, compare: rpc_pb2.Compare) -> bool:
     target = compare.target
-    if target == rpc_pb2.Compare.VALUE:
+    if target == _VALUE:
         sign = _sign(b"" if record is None else value(record), compare.value)
     else:
         field, operand = _integer_operands(compare)
@@ -126,13 +140,13 @@ def _holds_for(record: bytes | None, compare: rpc_pb2.Compare) -> bool:
 def _integer_operands(compare: rpc_pb2.Compare) -> tuple[Callable[[bytes], int], int]:
     """Return the record accessor and the operand for an integer comparison."""
     target = compare.target
-    if target == rpc_pb2.Compare.CREATE:
+    if target == _CREATE:
         return create_revision, compare.create_revision
-    if target == rpc_pb2.Compare.MOD:
+    if target == _MOD:
         return mod_revision, compare.mod_revision
-    if target == rpc_pb2.Compare.VERSION:
+    if target == _VERSION:
         return version, compare.version
-    if target == rpc_pb2.Compare.LEASE:
+    if target == _LEASE:
         return lease, compare.lease
     # An unknown target compares as equal.
     return lambda record: 0, 0
@@ -148,50 +162,61 @@ def _sign(left: _Number, right: _Number) -> int:
 class Plan:
     """A transaction whose branch has been selected, including those of nested transactions."""
 
-    __slots__ = ("inner", "ops", "succeeded")
+    __slots__ = ("steps", "succeeded")
 
     def __init__(self, store: Store, request: rpc_pb2.TxnRequest) -> None:
         self.succeeded = all(holds(store, compare) for compare in request.compare)
-        self.ops: _Ops = list(request.success if self.succeeded else request.failure)
-        self.inner = [
-            Plan(store, op.request_txn) if op.HasField("request_txn") else None for op in self.ops
-        ]
+        ops = request.success if self.succeeded else request.failure
+        self.steps: list[_Step] = [_step(store, op) for op in ops]
 
     def check(self, store: Store) -> None:
         """Raise EtcdError if any operation would fail. Puts are checked before ranges."""
-        for op in self._operations():
-            if op.HasField("request_put"):
-                put = put_from_proto(op.request_put)
-                check_key_exists(store, put)
-                check_lease(store, put)
-        for op in self._operations():
-            if op.HasField("request_range"):
-                _check_range(store, op.request_range.revision)
+        self._check_puts(store)
+        self._check_ranges(store)
 
-    def _operations(self) -> Iterator[rpc_pb2.RequestOp]:
-        for op, inner in zip(self.ops, self.inner, strict=True):
-            if inner is None:
-                yield op
-            else:
-                yield from inner._operations()
+    def _check_puts(self, store: Store) -> None:
+        for step in self.steps:
+            if isinstance(step, Put):
+                check_key_exists(store, step)
+                check_lease(store, step)
+            elif isinstance(step, Plan):
+                step._check_puts(store)
+
+    def _check_ranges(self, store: Store) -> None:
+        for step in self.steps:
+            if isinstance(step, Range):
+                _check_range(store, step.query.revision)
+            elif isinstance(step, Plan):
+                step._check_ranges(store)
 
     def read(self, store: Store) -> bytes:
         """Execute a read-only transaction, and return the response body."""
-        return self._body([_range_in(store, store, op) for op in self.ops])
+        ranges = [step for step in self.steps if isinstance(step, Range)]
+        return self._body([_range_in(store, store, step) for step in ranges])
 
     def write(self, txn: WriteTxn, store: Store) -> bytes:
         """Execute the transaction in `txn`, and return the response body."""
-        return self._body(
-            [
-                _apply_op(txn, store, op) if inner is None else _inner(inner.write(txn, store))
-                for op, inner in zip(self.ops, self.inner, strict=True)
-            ]
-        )
+        return self._body([_apply_step(txn, store, step) for step in self.steps])
 
     def _body(self, responses: list[bytes]) -> bytes:
         """Serialise the TxnResponse without its header."""
         start = _SUCCEEDED if self.succeeded else b""
-        return start + b"".join(delimited(3, response) for response in responses)
+        return start + b"".join([delimited(3, response) for response in responses])
+
+
+_Step: TypeAlias = Put | Range | Plan | rpc_pb2.DeleteRangeRequest
+"""An operation of a transaction. Each is read from its protobuf message only once."""
+
+
+def _step(store: Store, op: rpc_pb2.RequestOp) -> _Step:
+    kind = op.WhichOneof("request")
+    if kind == "request_put":
+        return put_from_proto(op.request_put)
+    if kind == "request_range":
+        return range_from_proto(op.request_range)
+    if kind == "request_txn":
+        return Plan(store, op.request_txn)
+    return op.request_delete_range
 
 
 def _check_range(store: Store, revision: int) -> None:
@@ -206,8 +231,8 @@ def _inner(body: bytes) -> bytes:
     return delimited(4, delimited(1, b"") + body)
 
 
-def _range_in(reader: Reader, store: Store, op: rpc_pb2.RequestOp) -> bytes:
-    result = read(reader, range_from_proto(op.request_range).query)
+def _range_in(reader: Reader, store: Store, request: Range) -> bytes:
+    result = read(reader, request.query)
     return delimited(1, inner_header(result.revision) + range_body(result, store.keyspace.pause))
 
 
@@ -217,12 +242,13 @@ def _put_response(revision: int) -> bytes:
     return delimited(2, inner_header(revision))
 
 
-def _apply_op(txn: WriteTxn, store: Store, op: rpc_pb2.RequestOp) -> bytes:
-    kind = op.WhichOneof("request")
-    if kind == "request_range":
-        return _range_in(txn, store, op)
-    if kind == "request_put":
-        body = apply_put(txn, store, put_from_proto(op.request_put))
+def _apply_step(txn: WriteTxn, store: Store, step: _Step) -> bytes:
+    if isinstance(step, Put):
+        body = apply_put(txn, store, step)
         return delimited(2, inner_header(txn.main) + body) if body else _put_response(txn.main)
-    body = apply_delete(txn, op.request_delete_range)
+    if isinstance(step, Range):
+        return _range_in(txn, store, step)
+    if isinstance(step, Plan):
+        return _inner(step.write(txn, store))
+    body = apply_delete(txn, step)
     return delimited(3, inner_header(txn.revision) + body)

@@ -4,8 +4,8 @@ Indexes, terms and node IDs are unsigned 64-bit integers, and 0 means none. The 
 all of these types as immutable.
 
 Some types are not dataclasses, for measured performance reasons. `Entry` is a named tuple, so that
-thousands can be created in one call. `Message` and `Ready` are plain classes that mypyc can compile
-(see `services.etcd.compiled_modules`), because each write creates about a dozen of them.
+thousands can be created in one call. `Message`, `Ready` and `HardState` are plain classes that
+mypyc can compile (see `services.etcd.compiled_modules`), because a write creates a dozen of them.
 """
 
 from __future__ import annotations
@@ -137,16 +137,27 @@ def normal_entries(term: int, first_index: int, data: Iterable[bytes]) -> list[E
     return list(map(_new_tuple, repeat(Entry), rows))
 
 
-@dataclass(frozen=True, slots=True)
+@final
 class HardState:
     """The state that must be persisted before any message that depends on it is sent."""
 
-    term: int = 0
-    vote: int = NONE
-    commit: int = 0
+    __slots__ = ("commit", "term", "vote")
+
+    def __init__(self, term: int = 0, vote: int = NONE, commit: int = 0) -> None:
+        self.term: Final = term
+        self.vote: Final = vote
+        self.commit: Final = commit
 
     def __bool__(self) -> bool:
         return bool(self.term or self.vote or self.commit)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, HardState):
+            return False
+        return self.term == other.term and self.vote == other.vote and self.commit == other.commit
+
+    def __repr__(self) -> str:
+        return f"HardState(term={self.term}, vote={self.vote}, commit={self.commit})"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ Only the host writes to the storage; Raft only reads. Hosts keep the tail of the
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from services.etcd.raft.errors import (
@@ -64,6 +64,8 @@ class MemoryStorage:
         self._compacted_index = 0
         self._compacted_term = 0
         self._entries: list[Entry] = []
+        self.take_snapshot: Callable[[], Snapshot] | None = None
+        """Creates an up-to-date snapshot. A saved one may not include a newly added member."""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         return self._hard_state, self._snapshot.conf_state
@@ -93,6 +95,10 @@ class MemoryStorage:
         return limit_range(self._entries, low - start, high - start, max_size)
 
     def snapshot(self) -> Snapshot:
+        return self._snapshot if self.take_snapshot is None else self.take_snapshot()
+
+    def saved_snapshot(self) -> Snapshot:
+        """Return the snapshot that was last applied or created."""
         return self._snapshot
 
     def set_hard_state(self, state: HardState) -> None:

@@ -72,7 +72,9 @@ class Node:
         self.config, self.settings, self._data = config, settings, data
         self.machine = machine
         self.identity = start_state.identity
-        self._ids = RequestIds(self.member_id)
+        self.cluster_id, self.member_id = self.identity.cluster, self.identity.member
+        self.next_id = RequestIds(self.member_id).next
+        self.now = self._loop.time
         self.ended: asyncio.Future[StopReason] = self._loop.create_future()
         self.stopping = False
         self.started_at = self.leader_since = time.time_ns()
@@ -248,22 +250,6 @@ class Node:
         self._periodic_timer = self._loop.call_later(_PERIOD_SECONDS, self._tick)
         self.periodic_tasks.tick()
         self.snapshotter.check()
-
-    # --- Backend interface
-
-    @property
-    def cluster_id(self) -> int:
-        return self.identity.cluster
-
-    @property
-    def member_id(self) -> int:
-        return self.identity.member
-
-    def now(self) -> float:
-        return self._loop.time()
-
-    def next_id(self) -> int:
-        return self._ids.next()
 
     # --- membership
 

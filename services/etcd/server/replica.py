@@ -14,7 +14,6 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from random import SystemRandom
 
 from services.etcd.api.errors import ErrorCode, StateMachineError
@@ -316,11 +315,16 @@ class Replica:
         full = self.wal_writer.busy or (self.is_leader and self._pipeline.full(self.committed))
         queued = self.proposals.queued
         if queued and self.leader and not full:
-            with suppress(ProposalDroppedError):  # dropped proposals stay queued for a retry
-                self.node.propose(*queued.values())
-                queued.clear()
+            self._propose(queued)
         if self._reads.waiting and self.leader:
             self.node.read_index(self._reads.begin(self._loop.time()))
+
+    def _propose(self, queued: dict[int, bytes]) -> None:
+        try:
+            self.node.propose(*queued.values())
+        except ProposalDroppedError:
+            return  # the proposals stay queued for a retry
+        queued.clear()
 
     def _handle_ready(self, ready: Ready) -> int:
         if ready.soft_state is not None:

@@ -24,24 +24,15 @@ from services.etcd.raft.storage import MemoryStorage
 from tests.conformance.raft import describe
 
 
-class HistoryStorage(MemoryStorage):
-    """A storage that returns a snapshot of the last applied state instead of the saved one."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.history: list[Snapshot] = []
-
-    def snapshot(self) -> Snapshot:
-        return self.history[-1]
-
-
 @dataclass(slots=True)
 class Member:
     """A node with its storage and the queues of its append and apply threads."""
 
     node: Node
-    storage: HistoryStorage
+    storage: MemoryStorage
     config: Config
+    history: list[Snapshot]
+    """The state after each applied entry. The last one is sent to followers as the snapshot."""
     append_work: list[Message] = field(default_factory=list)
     apply_work: list[Message] = field(default_factory=list)
 
@@ -59,12 +50,12 @@ class Member:
     def apply(self, entries: Sequence[Entry]) -> None:
         """Apply committed entries. The state machine is the concatenation of their data."""
         for entry in entries:
-            last = self.storage.history[-1]
+            last = self.history[-1]
             update, state = entry.data, last.conf_state
             if entry.type is not EntryType.NORMAL:
                 update, state = self._apply_change(entry)
             snap = Snapshot(last.data + update, state, entry.index, entry.term)
-            self.storage.history.append(snap)
+            self.history.append(snap)
 
     def _apply_change(self, entry: Entry) -> tuple[bytes, ConfState]:
         change = change_of_entry(entry)
@@ -101,13 +92,14 @@ class Cluster:
 
     def add(self, config: Config, snapshot: Snapshot) -> None:
         """Create a member that starts from `snapshot`. Raises RaftError."""
-        storage = HistoryStorage()
+        storage = MemoryStorage()
         if snapshot:
             snapshot = replace(snapshot, term=1)
             storage.apply_snapshot(snapshot)
-        storage.history.append(snapshot)
+        history = [snapshot]
+        storage.take_snapshot = lambda: history[-1]
         config = replace(config, id=len(self.members) + 1, storage=storage)
-        self.members.append(Member(Node(config), storage, config))
+        self.members.append(Member(Node(config), storage, config, history))
 
     def process_ready(self, node_id: int) -> None:
         """Process the member's next `Ready`. May raise RaftError."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random
 
@@ -21,29 +21,11 @@ class Write:
     sync: bool
 
 
-class OnDemandSnapshotStorage(MemoryStorage):
-    """A storage that creates an up-to-date snapshot on demand.
-
-    Hosts must do this because an old snapshot may not include a newly added member.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.take_snapshot: Callable[[], Snapshot] = self.saved_snapshot
-
-    def saved_snapshot(self) -> Snapshot:
-        """Return the snapshot that is stored on disk."""
-        return super().snapshot()
-
-    def snapshot(self) -> Snapshot:
-        return self.take_snapshot()
-
-
 class Disk:
     """A host's disk. The node reads `storage`, which holds only durable data after `crash`."""
 
     def __init__(self, snapshot: Snapshot) -> None:
-        self.storage = OnDemandSnapshotStorage()
+        self.storage = MemoryStorage()
         if snapshot:
             self.storage.apply_snapshot(snapshot)
         self._queue: deque[Write] = deque()

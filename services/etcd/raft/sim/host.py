@@ -241,4 +241,4 @@ class Host:
     def _durable_commit(self, index: int) -> HardState:
         """Return the saved hard state, with its commit index raised to at least `index`."""
         state, _ = self.disk.storage.initial_state()
-        return replace(state, commit=max(state.commit, index))
+        return HardState(state.term, state.vote, max(state.commit, index))

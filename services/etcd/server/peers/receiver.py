@@ -116,6 +116,9 @@ class Receiver(asyncio.Protocol):
         configure_socket(transport.get_extra_info("socket"))
 
     def data_received(self, data: bytes) -> None:
+        if not self.sender and data.startswith(b"GET /members "):
+            self._spawn(self._list_members())
+            return
         try:
             frames = list(self._frames.feed(data))
             if frames:
@@ -189,6 +192,19 @@ class Receiver(asyncio.Protocol):
             self.close()
             return
         self._write(FrameKind.RESPONSE, json.dumps(await self._inbox.handle_rpc(request)).encode())
+
+    async def _list_members(self) -> None:
+        """Respond to the HTTP request with which upstream etcd's v2 proxy finds the members."""
+        self._check_names()
+        found = await self._inbox.handle_rpc({"ask": "members"})
+        body = json.dumps([{**member, "id": int(member["id"], 16)} for member in found["members"]])
+        head = (
+            f"HTTP/1.1 200 OK\r\nX-Etcd-Cluster-ID: {found['cluster']}\r\n"
+            f"Content-Length: {len(body)}\r\nContent-Type: application/json\r\nConnection: close"
+        )
+        if self._transport is not None:
+            self._transport.write(f"{head}\r\n\r\n{body}".encode())
+        self.close()
 
     def _handle_snapshot(self, frames: list[tuple[FrameKind, bytes]]) -> None:
         for kind, body in frames:

@@ -63,17 +63,17 @@ class Sender:
         self._context = context
         self._unreachable, self._self_removed = unreachable, self_removed
         self.rpc_client = RpcClient(lambda: self.connect(ConnectionPurpose.RPC))
-        self._writer: asyncio.StreamWriter | None = None
+        self._transport: asyncio.WriteTransport | None = None
         self._task = asyncio.get_running_loop().create_task(self._keep_connected())
         self._reported_unreachable = False
 
     def send(self, kind: FrameKind, body: bytes) -> bool:
         """Send a frame. Return False if it was dropped."""
-        writer = self._writer
+        transport = self._transport
         if (
-            writer is None
-            or writer.transport.is_closing()
-            or writer.transport.get_write_buffer_size() > _MAX_BUFFERED_BYTES
+            transport is None
+            or transport.is_closing()
+            or transport.get_write_buffer_size() > _MAX_BUFFERED_BYTES
         ):
             self.stats.sent_failures += 1
             if not self._reported_unreachable:
@@ -82,12 +82,12 @@ class Sender:
             return False
         data = frame(kind, body)
         self.stats.sent_bytes += len(data)
-        writer.write(data)
+        transport.write(data)
         return True
 
     def round_trip(self) -> float:
         """Return the kernel's round-trip time estimate in seconds, or 0 if there is none."""
-        sock = self._writer.get_extra_info("socket") if self._writer is not None else None
+        sock = self._transport.get_extra_info("socket") if self._transport is not None else None
         if sock is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
             return 0.0
         try:
@@ -144,7 +144,7 @@ class Sender:
             await asyncio.sleep(backoff)
 
     async def _serve(self, stream: Stream) -> None:
-        self._writer, self._reported_unreachable = stream.writer, False
+        self._transport, self._reported_unreachable = stream.writer.transport, False
         self.stats.active_since = time.monotonic()
         try:
             async for _ in stream.frames():
@@ -154,7 +154,7 @@ class Sender:
 
     def _disconnected(self, stream: Stream) -> None:
         log.info("lost the connection to member %x", self.member)
-        self._writer = None
+        self._transport = None
         self.stats.active_since = 0.0
         self.stats.disconnects += 1
         stream.close()
