@@ -12,7 +12,7 @@ import pytest
 
 from services.etcd.compiled_modules import MODULES, SOURCES
 from services.lib.compiled import INDEX
-from tools.testing.python import image_python
+from tools.testing.python import image_python, packages
 
 ROOT = Path(__file__).resolve().parents[2]
 OUTPUT_DIRS = (ROOT / "os.rootfs/compiled", ROOT / "dist/os.rootfs/compiled")
@@ -37,6 +37,10 @@ def python(compiled: Path, tmp_path_factory: pytest.TempPathFactory) -> Python:
     venv = tmp_path_factory.mktemp("venv")
     program = image_python(venv)
     (site,) = venv.glob("lib/*/site-packages")
+    # The tests' generated client stubs need a newer grpcio than Debian's. The server uses neither.
+    (site / "grpc").symlink_to(
+        packages("default", site.parent.name.removeprefix("python")) / "grpc"
+    )
     (site / "sitecompiled.pth").write_text(f"{ROOT}\n{INSTALL.format(str(compiled))}\n")
     env = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONPYCACHEPREFIX": str(venv / "pycache")}
     return lambda *args: subprocess.run(

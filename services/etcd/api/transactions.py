@@ -165,9 +165,10 @@ class Plan:
     __slots__ = ("steps", "succeeded")
 
     def __init__(self, store: Store, request: rpc_pb2.TxnRequest) -> None:
-        self.succeeded = all(holds(store, compare) for compare in request.compare)
+        # Slicing a repeated field is faster than iterating it, which ends with an exception.
+        self.succeeded = all(holds(store, compare) for compare in request.compare[:])
         ops = request.success if self.succeeded else request.failure
-        self.steps: list[_Step] = [_step(store, op) for op in ops]
+        self.steps: list[_Step] = [_step(store, op) for op in ops[:]]
 
     def check(self, store: Store) -> None:
         """Raise EtcdError if any operation would fail. Puts are checked before ranges."""

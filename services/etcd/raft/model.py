@@ -3,9 +3,9 @@
 Indexes, terms and node IDs are unsigned 64-bit integers, and 0 means none. The type checker treats
 all of these types as immutable.
 
-Some types are not dataclasses, for measured performance reasons. `Entry` is a named tuple, so that
-thousands can be created in one call. `Message`, `Ready` and `HardState` are plain classes that
-mypyc can compile (see `services.etcd.compiled_modules`), because a write creates a dozen of them.
+Some types are not dataclasses, for measured performance reasons. `Entry` is a named tuple, which
+is small and quick to create. `Message`, `Ready` and `HardState` are plain classes that mypyc can
+compile (see `services.etcd.compiled_modules`), because each write creates about a dozen of them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
-from itertools import count, repeat
 from typing import Final, NamedTuple, final
 
 NONE: Final = 0
@@ -133,8 +132,10 @@ _new_tuple: Callable[[type[Entry], Iterable[object]], Entry] = tuple.__new__
 
 def normal_entries(term: int, first_index: int, data: Iterable[bytes]) -> list[Entry]:
     """Create consecutive normal entries, several times faster than constructing each one."""
-    rows = zip(repeat(term), count(first_index), repeat(EntryType.NORMAL), data, strict=False)
-    return list(map(_new_tuple, repeat(Entry), rows))
+    return [
+        _new_tuple(Entry, (term, first_index + offset, EntryType.NORMAL, payload))
+        for offset, payload in enumerate(data)
+    ]
 
 
 @final

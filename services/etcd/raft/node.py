@@ -199,8 +199,10 @@ class Node:
             before.term,
             before.vote,
         )
-        build_messages = self._async_messages if self._async else self._sync_messages
-        messages = build_messages(entries, hard, snapshot, committed)
+        if self._async:
+            messages = self._async_messages(entries, hard, snapshot, committed)
+        else:
+            messages = self._sync_messages(entries, hard, snapshot, committed)
         reads = tuple(r.read_states)
         r.messages, r.messages_after_append, r.read_states = [], [], []
         log.unstable.accept()

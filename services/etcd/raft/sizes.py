@@ -7,29 +7,30 @@ encoding (raft.proto), so limits have the same meaning as in other implementatio
 from __future__ import annotations
 
 from collections.abc import Sequence
-from operator import itemgetter
 
 from services.etcd.raft.model import NO_LIMIT, Entry
 
-_DATA = itemgetter(3)
-_TYPE = itemgetter(2)
 _FIRST_BATCH = 64
 """The number of entries in the first batch that is measured. Each later batch is twice as big."""
 
 
 def payload_size(entries: Sequence[Entry]) -> int:
     """Return the total length of the entries' data in bytes."""
-    return sum(map(len, map(_DATA, entries)))
+    return sum(len(entry.data) for entry in entries)
 
 
 def all_normal(entries: Sequence[Entry]) -> bool:
     """Return whether `entries` contains no configuration change."""
-    return not any(map(_TYPE, entries))
+    return not any(entry.type for entry in entries)
 
 
 def varint_size(value: int) -> int:
     """Return the length in bytes of an unsigned integer's varint encoding."""
-    return (value.bit_length() + 6) // 7 or 1
+    size = 1
+    while value > 127:
+        value >>= 7
+        size += 1
+    return size
 
 
 def entry_size(entry: Entry) -> int:
@@ -44,27 +45,8 @@ def entry_size(entry: Entry) -> int:
 
 
 def entries_size(entries: Sequence[Entry]) -> int:
-    """Return the total encoded size of `entries` in bytes.
-
-    The entries of a batch nearly always have headers of the same length. In that case the header
-    size is multiplied by the count, which is four times faster than measuring each entry.
-    """
-    if len(entries) < 2:
-        return entry_size(entries[0]) if entries else 0
-    first, last = entries[0], entries[-1]
-    lengths = list(map(len, map(_DATA, entries)))
-    shortest, longest = min(lengths), max(lengths)
-    header = varint_size(last.index)
-    if (
-        shortest
-        and varint_size(shortest) == varint_size(longest)
-        and header == varint_size(first.index)
-        and varint_size(first.term) == varint_size(last.term)
-        and all_normal(entries)
-    ):
-        header += 3 + varint_size(last.term) + varint_size(longest)
-        return header * len(entries) + sum(lengths)
-    return sum(map(entry_size, entries))
+    """Return the total encoded size of `entries` in bytes."""
+    return sum(entry_size(entry) for entry in entries)
 
 
 def limit_size(entries: Sequence[Entry], limit: int) -> Sequence[Entry]:

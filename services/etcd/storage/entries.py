@@ -6,34 +6,31 @@
     the data of all entries
 
 Integers are little-endian. A typical block is not mixed: it has only normal entries of one term.
-Such a block has an overhead of four bytes per entry and is encoded with a fixed number of calls.
+Such a block has an overhead of four bytes per entry.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import accumulate, pairwise
-from operator import itemgetter
 from struct import Struct, error, pack, unpack_from
 from typing import Final
 
 from services.etcd.raft.model import Entry, EntryType, normal_entries
+from services.etcd.raft.sizes import all_normal
 
 _HEADER: Final = Struct("<QQIB")
 _KIND: Final = Struct("<QB")
-_DATA: Final = itemgetter(3)
-_TYPE: Final = itemgetter(2)
 
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:
     """Encode one or more consecutive entries as a block."""
     first, count = entries[0], len(entries)
-    mixed = entries[-1].term != first.term or any(map(_TYPE, entries))
-    data = list(map(_DATA, entries))
+    mixed = entries[-1].term != first.term or not all_normal(entries)
+    data = [entry.data for entry in entries]
     parts = [_HEADER.pack(first.index, first.term, count, mixed)]
     if mixed:
         parts += [_KIND.pack(entry.term, entry.type) for entry in entries]
-    parts.append(pack(f"<{count}I", *map(len, data)))
+    parts.append(pack(f"<{count}I", *[len(payload) for payload in data]))
     return b"".join(parts + data)
 
 
@@ -50,15 +47,19 @@ def decode_entries(block: bytes) -> list[Entry]:
         lengths: tuple[int, ...] = unpack_from(f"<{count}I", block, at)
     except error as cause:
         raise ValueError(f"block of entries is truncated: {cause}") from None
-    ends = list(accumulate(lengths, initial=at + 4 * count))
-    if ends[-1] != len(block):
-        raise ValueError(f"block of entries has {len(block)} bytes, not {ends[-1]}")
-    data = [block[start:end] for start, end in pairwise(ends)]
+    at += 4 * count
+    size = at + sum(lengths)
+    if size != len(block):
+        raise ValueError(f"block of entries has {len(block)} bytes, not {size}")
+    data: list[bytes] = []
+    for length in lengths:
+        data.append(block[at : at + length])
+        at += length
     if not mixed:
         return normal_entries(term, index, data)
     if len(kinds) != count:
         raise ValueError("block of entries is truncated")
     return [
-        Entry(kind[0], at, EntryType(kind[1]), payload)
-        for at, (kind, payload) in enumerate(zip(kinds, data, strict=True), index)
+        Entry(kind[0], index + offset, EntryType(kind[1]), payload)
+        for offset, (kind, payload) in enumerate(zip(kinds, data, strict=True))
     ]
