@@ -61,9 +61,9 @@ def make_context(config: TlsConfig) -> ssl.SSLContext:
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     context.set_alpn_protocols(list(ALPN))
     try:
-        context.load_cert_chain(config.certificate, config.key)
         if config.ciphers:
             context.set_ciphers(config.ciphers)
+        _load_own_certificate(context, config)
         if config.client_ca:
             context.load_verify_locations(config.client_ca)
     except (OSError, ssl.SSLError) as error:
@@ -74,6 +74,24 @@ def make_context(config: TlsConfig) -> ssl.SSLContext:
     elif config.client_ca:
         context.verify_mode = ssl.CERT_OPTIONAL
     return context
+
+
+def _load_own_certificate(context: ssl.SSLContext, config: TlsConfig) -> None:
+    """Load the server's certificate. As in Go, clients judge whether its signature is too weak."""
+    try:
+        context.load_cert_chain(config.certificate, config.key)
+    except ssl.SSLError as error:
+        if error.reason != "CA_MD_TOO_WEAK":
+            raise
+        # OpenSSL has one security level, so lowering it would admit weak client certificates too.
+        if config.client_ca or config.client_certificate_required:
+            raise TlsError(
+                f"{config.certificate} is signed with SHA-1 or MD5",
+                "client certificate authentication needs a certificate that is signed with SHA-256",
+            ) from error
+        suites = ":".join(cipher["name"] for cipher in context.get_ciphers())
+        context.set_ciphers(f"{suites}:@SECLEVEL=0")
+        context.load_cert_chain(config.certificate, config.key)
 
 
 def revoked(file: str) -> frozenset[int]:
