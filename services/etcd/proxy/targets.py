@@ -133,6 +133,8 @@ async def resolve(endpoint: Endpoint, listeners: Sockets) -> Sequence[str]:
         raise OSError(f"invalid host name {endpoint.host!r}") from error
     addresses = [str(entry[4][0]) for entry in found]
     for listener in listeners:
+        if listener.fileno() < 0:  # the proxy is shutting down
+            continue
         host, port = listener.getsockname()[:2]
         if port == endpoint.port and _reaches(addresses, host, listener.family):
             raise OptionError(
