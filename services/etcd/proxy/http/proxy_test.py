@@ -124,6 +124,14 @@ def test_a_read_only_proxy_changes_nothing(nodes):
     assert etcdctl(proxy, "endpoint", "health").returncode == 0
 
 
+def test_upstreams_proxy_finds_our_members(nodes, run):
+    member = nodes[0]
+    cluster = f"--initial-cluster=member={peer_url(member)}"
+    proxy = run.etcd("proxy", "--proxy=on", cluster, upstream=True)
+    proxy.wait_ready()
+    assert endpoints(proxy) == [member.client_url]
+
+
 def test_membership_and_failover_with_upstream_members(run, tmp_path):
     first = run.etcd("first", "--strict-reconfig-check=false", upstream=True)
     cluster = f"--initial-cluster=first={peer_url(first)}"
