@@ -47,10 +47,11 @@ def etcd(
     ./strake torture etcd --minutes 30
     ./strake torture etcd --minutes 2 --attack kill --attack power-cut
 
-    Clients continuously write, read and compare-and-swap. Every linearizable read and every
-    acknowledged write is checked afterwards. Disks are made to fail, are corrupted, and are slowed
-    down if strace is installed. Network partitions require root, which gives each member its own
-    network namespace. The directory with the logs and the history is printed at the end.
+    Clients continuously write, read, delete and compare-and-swap, through v3 and v2. Every
+    linearizable read and every acknowledged write is checked afterwards. Disks are made to fail,
+    are corrupted, and are slowed down if strace is installed. Network partitions require root,
+    which gives each member its own network namespace. The directory with the logs and the history
+    is printed at the end.
     """
     from cli.compiled import prepare
     from cli.protos import activate
