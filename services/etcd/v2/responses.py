@@ -12,7 +12,8 @@ from services.lib.transport.http import Headers, HttpResponse, text_response
 
 JSON_TYPE: Final = ("content-type", "application/json")
 
-_NEEDS_ESCAPE: Final = re.compile(rb"[^ !#-%'-;=?-\[\]-\x7f]")
+_PLAIN: Final = bytes(range(0x20, 0x80)).translate(None, b'"\\<>&')
+"""The bytes that stand for themselves in a JSON string."""
 _RARE: Final = re.compile(r"[\0-\x1f<>&\u2028\u2029\ud800-\udfff]")
 _RARE_ESCAPES: Final = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
@@ -30,7 +31,7 @@ def json_text(text: str) -> str:
 
 def json_bytes(data: bytes) -> bytes:
     """Encode a key or a value as a JSON string."""
-    if _NEEDS_ESCAPE.search(data) is None:
+    if not data.translate(None, _PLAIN):
         return b'"%b"' % data
     return json_text(data.decode("utf-8", "surrogateescape")).encode()
 

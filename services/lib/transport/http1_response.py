@@ -31,9 +31,7 @@ def response_head(version: str, status: int, headers: Headers, framing: str) -> 
     Raises:
         ValueError: a header contains a delimiter.
     """
-    lines = [_lines.get(field) or _header_line(field) for field in headers]
-    lines.sort()
-    fields = "".join(lines)
+    fields = _header_lines(headers)
     reason = _REASONS.get(status, "Unknown")
     date = _date_line(int(time.time()))
     head = f"HTTP/{version} {status} {reason}\r\n{fields}{date}{framing}\r\n"
@@ -50,6 +48,13 @@ def rejection(error: HttpError) -> bytes:
     body = "Unsupported transfer encoding" if error.status == 501 else status
     head = f"HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\n{CLOSE}\r\n"
     return (head + body).encode()
+
+
+@lru_cache(1)
+def _header_lines(headers: Headers) -> str:
+    lines = [_lines.get(field) or _header_line(field) for field in headers]
+    lines.sort()
+    return "".join(lines)
 
 
 def _header_line(field: tuple[str, str]) -> str:

@@ -51,6 +51,8 @@ class KeysApi:
         self.metrics: Final = RequestMetrics()
         self._consensus: Final = backend.consensus
         self._cluster_id: Final = ("x-etcd-cluster-id", f"{backend.cluster_id:x}")
+        self._position = (-1, -1, -1)
+        self._headers: Headers = ()
 
     def serve(self, request: HttpRequest, path: bytes) -> Reply:
         """Handle a request for the key `path`, which is what follows `/v2/keys` in the URL."""
@@ -86,13 +88,17 @@ class KeysApi:
 
     def headers(self, index: int) -> Headers:
         """Return the headers of a successful response. `index` is the store's index."""
-        return (
-            JSON_TYPE,
-            self._cluster_id,
-            ("x-etcd-index", str(index)),
-            ("x-raft-index", str(self._consensus.committed)),
-            ("x-raft-term", str(self._consensus.term)),
-        )
+        committed, term = self._consensus.committed, self._consensus.term
+        if self._position != (index, committed, term):
+            self._position = (index, committed, term)
+            self._headers = (
+                JSON_TYPE,
+                self._cluster_id,
+                ("x-etcd-index", str(index)),
+                ("x-raft-index", str(committed)),
+                ("x-raft-term", str(term)),
+            )
+        return self._headers
 
     def error_response(self, error: V2Error) -> HttpResponse:
         """Return the response for an error."""
