@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from qa.bench import Row
 from qa.bench.etcd.fanout import fan_out
-from qa.bench.etcd.load import resident_bytes
+from qa.bench.etcd.load import LoadError, resident_bytes
 from qa.faults.processes import LocalCluster, Member, Program, wait_healthy
 from tools.testing.ports import reserve_one
 
@@ -45,27 +45,17 @@ def rows(
     """Measure both proxies. `programs` is ours, then the baseline."""
     shutil.rmtree(work, ignore_errors=True)
     progress(f"{WATCHERS} watchers through grpc-proxy")
-    ours, theirs = (measure(program, work / program.name, WATCHERS) for program in programs)
-    name, other = f"grpc-proxy, {WATCHERS} watchers", programs[1].name
+    ours, other = measure(programs[0], work / programs[0].name, WATCHERS), programs[1].name
+    try:
+        theirs = measure(programs[1], work / other, WATCHERS)
+        notes = [f"{other}: {value:.4g}" for value in theirs]
+    except LoadError as error:  # upstream's proxy drops a stream that it cannot write for 50 ms
+        notes = [f"{other}: {error.message}", "", ""]
+    name = f"grpc-proxy, {WATCHERS} watchers"
     return [
-        Row(
-            f"{name}: on the store",
-            ours.store_watchers,
-            "watchers",
-            1,
-            f"{other}: {theirs.store_watchers}",
-            decimals=0,
-        ),
-        Row(
-            f"{name}: an event to all",
-            ours.event_ms,
-            "ms",
-            None,
-            f"{other}: {theirs.event_ms:.1f} ms",
-        ),
-        Row(
-            f"{name}: memory", ours.memory_mib, "MiB", None, f"{other}: {theirs.memory_mib:.1f} MiB"
-        ),
+        Row(f"{name}: on the store", ours.store_watchers, "watchers", 1, notes[0], decimals=0),
+        Row(f"{name}: an event to all", ours.event_ms, "ms", note=notes[1]),
+        Row(f"{name}: memory", ours.memory_mib, "MiB", note=notes[2]),
     ]
 
 
