@@ -135,7 +135,8 @@ class Http1Session:
         self._close()
         self._body.abort()
         if self._task is not None:
-            self._task.cancel()
+            # Cancelling a task before its first step would leave the handler never awaited.
+            self.dispatcher.loop.call_soon(self._task.cancel)
 
     def drain(self) -> None:
         """Close the connection after the current request, if there is one."""

@@ -81,6 +81,25 @@ def test_shielded_handler_finishes_without_its_client():
     asyncio.run(scenario())
 
 
+def test_handler_of_a_reset_connection_starts_and_is_cancelled():
+    async def scenario():
+        cancelled = asyncio.Event()
+
+        async def handler(request):
+            try:
+                await asyncio.sleep(TIMEOUT)
+            finally:
+                cancelled.set()
+
+        session = session_of(handler, asyncio.get_running_loop())
+        session.receive(GET, 0.0)
+        session.abort()
+        await asyncio.wait_for(cancelled.wait(), TIMEOUT / 2)
+        assert not session.data_to_send()
+
+    asyncio.run(scenario())
+
+
 def test_pipelined_requests_wait_for_a_client_that_does_not_read():
     session = session_of(lambda request: HttpResponse(body=b"x" * 30_000))
     session.receive(GET * 100, 0.0)
