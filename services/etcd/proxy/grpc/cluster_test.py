@@ -66,3 +66,27 @@ def test_watches_and_leases_outlive_members_and_report_a_lost_quorum(tmp_path):
         with pytest.raises(urllib.error.HTTPError, match="503"):
             urllib.request.urlopen(f"{front.client_url}/health", timeout=30)
         assert api.Range(key=b"k", serializable=True).kvs
+
+
+def test_a_watch_whose_credentials_no_longer_work_ends_and_does_not_block_others(tmp_path):
+    options = {"bcrypt-cost": "4", "heartbeat-interval": "20", "election-timeout": "200"}
+    with (
+        cluster(tmp_path, options=options) as members,
+        proxy(tmp_path, f"--endpoints={members[0].endpoint}") as front,
+        Api(front.endpoint) as anonymous,
+    ):
+        old = anonymous.duplex("Watch")
+        old.create(b"k")
+        anonymous.UserAdd(name="root", password="pw")
+        anonymous.UserGrantRole(user="root", role="root")
+        anonymous.AuthEnable()
+        members[0].stop(signal.SIGTERM)
+        members[0].start()
+        with pytest.raises(grpc.RpcError, match="cannot resume the watch"):
+            old.receive()
+        token = anonymous.Authenticate(name="root", password="pw").token
+        with Api(front.endpoint, token=token) as root:
+            new = root.duplex("Watch")
+            new.create(b"k")
+            root.Put(key=b"k")
+            assert new.receive().events

@@ -112,7 +112,8 @@ class Hub:
                 connection, token, self._on_response, self._progress.on_answer, self._on_stream_end
             )
         self._streams[token].add(feed)
-        log.debug("watching", extra=fields(key=feed.keys[0], revision=feed.next_revision))
+        key = feed.keys[0].decode(errors="backslashreplace")
+        log.debug("watching", extra=fields(key=key, revision=feed.next_revision))
 
     def _drop(self, feed: Feed) -> None:
         if feed.stream is not None:
