@@ -24,8 +24,9 @@ class Credentials:
         client, peer, v = config.client_tls, config.peer_tls, config.extra
         if bool(v["client_cert_file"]) != bool(v["client_key_file"]):
             raise OptionError("--client-cert-file and --client-key-file must be given together")
-        self.certificate: str = v["client_cert_file"] or client.certificate
-        self.key: str = v["client_key_file"] or client.key
+        # Not from `client`, which may hold the certificate of --auto-tls. No member trusts that.
+        self.certificate: str = v["client_cert_file"] or v["cert_file"]
+        self.key: str = v["client_key_file"] or v["key_file"]
         self.ca = client.trusted_ca or ("" if client.is_set else peer.trusted_ca)
         if not self.certificate:
             self.certificate = peer.dial_certificate or peer.certificate

@@ -234,6 +234,23 @@ def test_the_proxys_certificate_does_not_identify_its_clients(run, tmp_path):
     assert etcdctl(proxy, *same_name, "put", "k", "v").returncode == 0
 
 
+def test_with_auto_tls_the_proxy_presents_its_peer_certificate(run, tmp_path):
+    pem = write_pem(tmp_path)
+    serving = (f"--cert-file={pem['certificate']}", f"--key-file={pem['key']}")
+    checking = (f"--trusted-ca-file={pem['ca']}", "--client-cert-auth")
+    member = run.etcd("member", *serving, *checking, scheme="https")
+    proxy = run.etcd(
+        "proxy",
+        "--proxy=on",
+        "--auto-tls",
+        f"--initial-cluster=m={peer_url(member)}",
+        f"--peer-cert-file={pem['client_certificate']}",
+        f"--peer-key-file={pem['client_key']}",
+    )
+    proxy.wait_ready()
+    assert send(proxy.endpoint, "PUT", "/v2/keys/k").status == 201
+
+
 def test_a_damaged_cluster_file_is_reported(run, tmp_path):
     (tmp_path / "proxy/proxy").mkdir(parents=True)
     (tmp_path / "proxy/proxy/cluster").write_text('{"PeerURLs":')
