@@ -170,10 +170,6 @@ FEATURES = (
     Feature(
         "an etcd member",
         """
-        mkdir -p /etc/systemd/system/etcd.service.d
-        printf '%s\\n' [Service] Environment=ETCD_ENABLE_V2=true \\
-            >/etc/systemd/system/etcd.service.d/v2.conf
-        systemctl daemon-reload
         systemctl enable --now etcd.service
         etcdctl --command-timeout=60s put greeting hello
         """,
@@ -189,7 +185,7 @@ FEATURES = (
             etcdctl --timeout 60s mkdir /v2/empty
             touch /var/lib/v2.written
         fi
-        curl -fsS http://127.0.0.1:2379/v2/keys/v2/empty | grep '"dir":true'
+        curl -fsS http://127.0.0.1:4001/v2/keys/v2/empty | grep '"dir":true'
         curl -fsS http://127.0.0.1:2379/v2/keys/v2/session | grep '"ttl":'
         etcdctl get /v2/session | grep here
         """,
