@@ -64,6 +64,7 @@ MODULES: Final = (
     "services.etcd.raft.unstable",
     "services.etcd.server.append_stats",
     "services.etcd.server.applier",
+    "services.etcd.server.batch_delay",
     "services.etcd.server.commit_delay",
     "services.etcd.server.ids",
     "services.etcd.server.peers.hub",

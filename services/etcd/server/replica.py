@@ -38,6 +38,7 @@ from services.etcd.raft.model import (
 )
 from services.etcd.raft.node import Node
 from services.etcd.raft.sizes import all_normal, payload_size
+from services.etcd.server.batch_delay import BatchDelay
 from services.etcd.server.commit_delay import CommitDelay
 from services.etcd.server.interfaces import Applier, Hooks, Network, Timing
 from services.etcd.server.step_down import leadership_transfer_messages
@@ -110,6 +111,7 @@ class Replica:
         self._waits = AppliedWaits()
         self._failover_window = (0.0, 0.0)
         self._pipeline = Pipeline(IN_FLIGHT)
+        self._batch_delay = BatchDelay()
         self._scheduled = False
         self._sent = self._write_deferred = False
         self._ticker: asyncio.TimerHandle | None = None
@@ -314,10 +316,17 @@ class Replica:
         """
         full = self.wal_writer.busy or (self.is_leader and self._pipeline.full(self.committed))
         queued = self.proposals.queued
-        if queued and self.leader and not full:
+        if queued and self.leader and not full and not self._delays(len(queued)):
             self._propose(queued)
         if self._reads.waiting and self.leader:
             self.node.read_index(self._reads.begin(self._loop.time()))
+
+    def _delays(self, queued: int) -> bool:
+        """Return whether to wait for more proposals. This polls, because timers are too coarse."""
+        waits = self._batch_delay.should_wait(queued, time.monotonic())
+        if waits:
+            self.schedule()
+        return waits
 
     def _propose(self, queued: dict[int, bytes]) -> None:
         try:
@@ -408,9 +417,13 @@ class Replica:
     def _apply_normal(self, entries: Sequence[Entry]) -> None:
         if not entries:
             return
-        resolve = self.proposals.resolve
+        proposals = self.proposals
+        pending = len(proposals)
         for result in self._applier.apply(entries):
-            resolve(result)
+            proposals.resolve(result)
+        answered = pending - len(proposals)
+        if answered > 1:
+            self._batch_delay.answered(answered, time.monotonic(), self.wal_writer.best_latency)
 
     def _apply_change(self, entry: Entry) -> None:
         change = change_of_entry(entry)

@@ -19,7 +19,7 @@ from services.etcd.storage.wal import SnapshotMark, Wal, Write
 
 IN_FLIGHT = 2
 _BATCH_BYTES = 8 << 20
-_INLINE_MAX_BYTES = 4096
+_INLINE_MAX_BYTES = 8192
 _INLINE_MAX_SECONDS = 0.001
 _LATENCY_DECAY = 1.05
 """The factor by which the best recent sync latency may grow with each sync."""
@@ -102,7 +102,7 @@ class WalWriter:
         self._state, _ = storage.initial_state()
         self._unwritten: HardState | None = None
         self._paused = False
-        self._best_latency = _INLINE_MAX_SECONDS
+        self.best_latency = _INLINE_MAX_SECONDS
         """The best recent latency of a write and sync, in seconds.
 
         It estimates the disk's speed without other load.
@@ -226,7 +226,7 @@ class WalWriter:
     @property
     def _disk_is_fast(self) -> bool:
         """Whether an inline write is likely to be faster than waking the sync thread."""
-        return not self._syncer.in_flight and self._best_latency < _INLINE_MAX_SECONDS
+        return not self._syncer.in_flight and self.best_latency < _INLINE_MAX_SECONDS
 
     def _write_inline(self, write: Write, batch: _Batch) -> bool:
         seconds = self._syncer.execute_inline(write)
@@ -238,7 +238,7 @@ class WalWriter:
         return True
 
     def _record_latency(self, seconds: float) -> None:
-        self._best_latency = min(seconds, self._best_latency * _LATENCY_DECAY)
+        self.best_latency = min(seconds, self.best_latency * _LATENCY_DECAY)
         self.on_synced(seconds)
 
     def _done(self, batch: _Batch, seconds: float) -> None:
