@@ -47,6 +47,8 @@ def random_request(rng: Random, first_index: int, index: int) -> Request:
         fields.append(rng.choice(_BROKEN))
     if rng.random() < 0.02:
         method = rng.choice(("HEAD", "OPTIONS", "PATCH", "get", "GET", "PUT", "DELETE"))
+    # The two servers would expire such a node at different moments.
+    fields = [field for field in fields if field != "ttl=0"]
     rng.shuffle(fields)
     in_query = rng.randint(0, len(fields)) if method in ("PUT", "POST") else len(fields)
     query, body = "&".join(fields[:in_query]), "&".join(fields[in_query:])
