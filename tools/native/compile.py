@@ -65,7 +65,8 @@ def _emit(
     files = [module.replace(".", "/") + ".py" for module in modules]
     done = run(
         [python.program, Path(emit.__file__).resolve(), work, "strake", *files],
-        env={"PYTHONPATH": str(mypyc), "PYTHONDONTWRITEBYTECODE": "1"},
+        # The order of sets in mypyc must not vary, or the library would not be reproducible.
+        env={"PYTHONPATH": str(mypyc), "PYTHONDONTWRITEBYTECODE": "1", "PYTHONHASHSEED": "0"},
         cwd=root,
         timeout=EMIT_TIMEOUT_S,
     )
