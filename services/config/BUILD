@@ -1,4 +1,6 @@
-python_sources(sources=["*.py", "!*_test.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit_bombs.py"])
+
+python_test_utils(name="kit", sources=["testkit_bombs.py"])
 
 python_tests(
     name="tests",

@@ -19,6 +19,7 @@ Replication:
     waiters                       pending proposals and linearizable reads
     applier                       applies committed entries to the state machine
     snapshotter, backup           raft snapshots; snapshots for clients in bbolt format
+    batch_delay                   lets a few concurrent clients share one sync
     commit_delay                  piggybacks commit index updates on later messages
     keepalive, step_down          heartbeats during long operations; handover on disk failure
     members, reconfiguration      validation and proposal of membership changes
