@@ -21,7 +21,7 @@ Modules:
 - `backend`: the interface that the node must implement. `observer`: the metrics callback.
 - `state_machine`: applies committed Raft entries and returns a `results.Result` for each.
 - `keys`, `transactions`, `auth_entries`: execute key-value, transaction and auth requests.
-- `v2_metadata`: protects the keys that hold v2's TTLs and directories.
+- `proposal_checks`: the permission checks that run before a proposal.
 - `alarms`, `cluster`: the replicated alarm and membership state.
 - `state_file`: the snapshot format.
 - `errors`: etcd's error messages and gRPC status codes. `validation`: stateless request checks.

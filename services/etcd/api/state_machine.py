@@ -188,11 +188,11 @@ class StateMachine:
     def check_put_permission(self, info: AuthInfo, put: Put) -> None:
         """Raise EtcdError if the user lacks permission for this put."""
         self.auth.check_write(info, put.key)
-        self._check_lease_keys(info, put.lease)
+        self.check_lease_keys(info, put.lease)
         if put.prev_kv:
             self.auth.check_read(info, put.key)
 
-    def _check_lease_keys(self, info: AuthInfo, lease: int) -> None:
+    def check_lease_keys(self, info: AuthInfo, lease: int) -> None:
         """Check write access to all keys of a lease, as needed to revoke it or attach a key."""
         lessor = self.store.lessor
         if self.auth.enabled and lease in lessor and not self.auth.is_admin(info):
@@ -269,7 +269,7 @@ class StateMachine:
 
     def _lease_revoke(self, info: AuthInfo, payload: bytes) -> bytes:
         lease = rpc_pb2.LeaseRevokeRequest.FromString(payload).ID
-        self._check_lease_keys(info, lease)
+        self.check_lease_keys(info, lease)
         self._reject_if_corrupt()
         txn = self.store.begin()
         txn.revoke(lease)

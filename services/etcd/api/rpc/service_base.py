@@ -11,9 +11,9 @@ from services.etcd.api import rpc_pb2
 from services.etcd.api.alarms import NOSPACE
 from services.etcd.api.backend import Backend, Consensus
 from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.api.proposal_checks import check_proposal
 from services.etcd.api.results import Result, ResultCallback, wait_for_callback
 from services.etcd.api.state_machine import RequestField, StateMachine
-from services.etcd.api.v2_metadata import check_proposal
 from services.etcd.api.wire import Headers, entry
 from services.etcd.auth.model import ANONYMOUS, AuthInfo
 from services.lib.transport.grpc import Metadata

@@ -207,6 +207,19 @@ def test_a_v3_range_that_covers_the_metadata_gives_no_power_over_other_keys(serv
     assert server.v3("kv/deleterange", who, key=b64("m"), range_end=b64("~"))["deleted"] == "1"
 
 
+def test_a_v3_transaction_cannot_attach_a_key_to_the_lease_of_another_user(server):
+    owner, other = server.user("owner", write=["/o*"]), server.user("intruder", write=["/p*"])
+    lease = server.v3("lease/grant", owner, TTL=1000)["ID"]
+
+    def attach(who, key):
+        put = {"request_put": {"key": b64(key), "lease": lease}}
+        return server.v3("kv/txn", who, success=[{"request_txn": {"success": [put]}}])
+
+    assert attach(owner, "/o1")["succeeded"] and attach(owner, "/o2")["succeeded"]
+    assert attach(other, "/p")["error"] == "etcdserver: permission denied"
+    assert "error" not in server.v3("lease/revoke", owner, ID=lease)
+
+
 def test_a_trailing_slash_does_not_reach_the_parent(server):
     who = server.user("slash", read=["/secret/*"], write=["/secret/*"])
     for method, query in (("GET", ""), ("PUT", "value=x"), ("DELETE", "recursive=true")):

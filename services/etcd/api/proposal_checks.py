@@ -1,8 +1,11 @@
-"""Keeps v3 users from changing v2's metadata for keys that they may not write.
+"""The permission checks that run before a proposal, because older members lack them.
 
-The metadata holds expiration times, so whoever changes it can delete any path or keep it alive. A
-permission such as "all keys from `m` on" covers it by accident. The check runs before a proposal
-and not when it is applied, because older members must compute the same state.
+All members must compute the same state, so these checks cannot run when the entry is applied.
+
+- A put in a transaction needs the same permission for its lease as any other put. Otherwise a user
+  could attach a key to another user's lease, who could then neither use nor revoke it.
+- v2's metadata holds expiration times, so whoever changes it can delete any path or keep it alive.
+  A permission such as "all keys from `m` on" covers it by accident.
 """
 
 from __future__ import annotations
@@ -26,23 +29,30 @@ _OPERATIONS = {
 def check_proposal(
     machine: StateMachine, info: AuthInfo, field_number: int, payload: bytes
 ) -> None:
-    """Raise EtcdError if a request changes the metadata, unless its user may write all paths."""
+    """Raise EtcdError if the user may not propose this request."""
     user = machine.auth.user(info.username)
     if user is None or user.is_root or field_number not in _OPERATIONS:
         return
     writable = machine.auth.keys(user.roles, WRITE)
-    if not writable.overlaps(PREFIX, PREFIX_END) or writable.covers(b"/", b"0"):
+    protects_metadata = writable.overlaps(PREFIX, PREFIX_END) and not writable.covers(b"/", b"0")
+    is_txn = field_number == RequestField.TXN
+    if not protects_metadata and not is_txn:
         return
     request = rpc_pb2.RequestOp()
     getattr(request, _OPERATIONS[field_number]).ParseFromString(payload)
-    if any(_changes_metadata(machine, operation) for operation in _flattened(request)):
+    operations = list(_flattened(request))
+    if protects_metadata and any(_changes_metadata(machine, each) for each in operations):
         raise EtcdError(ErrorCode.PERMISSION_DENIED)
+    if is_txn:
+        for lease in {operation.request_put.lease for operation in operations}:
+            machine.check_lease_keys(info, lease)
 
 
 def _flattened(operation: rpc_pb2.RequestOp) -> Iterator[rpc_pb2.RequestOp]:
     yield operation
-    for inner in (*operation.request_txn.success, *operation.request_txn.failure):
-        yield from _flattened(inner)
+    if operation.HasField("request_txn"):
+        for inner in (*operation.request_txn.success, *operation.request_txn.failure):
+            yield from _flattened(inner)
 
 
 def _changes_metadata(machine: StateMachine, operation: rpc_pb2.RequestOp) -> bool:
