@@ -27,6 +27,7 @@ from services.etcd.v2.store.model import (
     UPDATE,
     Event,
     Node,
+    along,
     is_clean,
 )
 from services.etcd.v2.store.tree import Tree, set_ttl
@@ -96,12 +97,7 @@ def _removed_directories(
 
 
 def _is_below(path: bytes, directories: set[bytes]) -> bool:
-    slash = path.find(b"/", 1) if directories else -1
-    while slash > 0:
-        if path[:slash] in directories:
-            return True
-        slash = path.find(b"/", slash + 1)
-    return False
+    return len(directories) > 0 and any(found != path for found in along(path, directories))
 
 
 def _written(

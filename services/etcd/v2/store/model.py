@@ -6,6 +6,7 @@ types are plain classes, because mypyc does not compile the constructor of a dat
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
 from typing import Final, final
 
 GET: Final = "get"
@@ -144,3 +145,22 @@ def clean(path: bytes) -> bytes:
         elif name and name != b".":
             names.append(name)
     return b"/".join(names)
+
+
+def along(key: bytes, paths: Collection[bytes]) -> Iterator[bytes]:
+    """Yield those of `paths` that are `key` or one of its ancestors.
+
+    A v3 key can have so many components that looking up each ancestor would take minutes.
+    """
+    if key.count(b"/") > len(paths):
+        for path in paths:
+            if key == path or (key.startswith(path) and key.startswith(b"/", len(path))):
+                yield path
+        return
+    slash = key.find(b"/")
+    while slash >= 0:
+        if key[:slash] in paths:
+            yield key[:slash]
+        slash = key.find(b"/", slash + 1)
+    if key in paths:
+        yield key

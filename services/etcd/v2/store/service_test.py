@@ -12,7 +12,7 @@ from services.etcd.api.wire import entry
 from services.etcd.auth.model import ANONYMOUS
 from services.etcd.v2.store import layout
 from services.etcd.v2.store.errors import Code, V2Error
-from services.etcd.v2.store.model import SECOND, Event, Write, clean
+from services.etcd.v2.store.model import SECOND, Event, Write, along, clean
 from services.etcd.v2.store.testkit import START, Cluster, in_loop, plain
 
 
@@ -125,6 +125,27 @@ async def test_deep_and_wide_trees_are_listed():
     while node.dir:
         (node,) = node.nodes
     assert node.key == b"/d" * 1500
+
+
+@pytest.mark.parametrize("others", [0, 10])
+def test_along(others):
+    paths = {b"", b"/a", b"/a/b", b"/a/bc/d/e"} | {b"/%d" % n for n in range(others)}
+    assert sorted(along(b"/a/bc/d/e/f", paths)) == [b"", b"/a", b"/a/bc/d/e"]
+    assert sorted(along(b"/a/bc/d/e", paths)) == [b"", b"/a", b"/a/bc/d/e"]
+    assert sorted(along(b"", paths)) == [b""]
+
+
+@in_loop
+async def test_a_very_deep_v3_key_takes_limited_time_and_memory():
+    cluster, parent = Cluster(), b"/d" * 500_000
+    _, events = cluster.first.watch(b"/")
+    cluster.v3_put(parent + b"/k")
+    for path in (b"/", parent + b"/absent"):
+        with pytest.raises(V2Error, match="too many directories"):
+            cluster.first.v2.get(path, recursive=True)
+    assert listing(cluster, parent) == [(parent + b"/k", False)]
+    await cluster.write("DELETE", parent, recursive=True)
+    assert [event.action for event in events] == ["set", "delete"]
 
 
 @in_loop

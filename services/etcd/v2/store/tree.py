@@ -16,17 +16,23 @@ from services.etcd.v2.store.layout import DIRS, KEYS, describes, read_metadata
 from services.etcd.v2.store.model import SECOND, Node
 
 _PAUSE_INTERVAL: Final = 500
+_MAX_IMPLIED_BYTES: Final = 64 << 20
+"""The total length of the implied directories that one request may pass through.
+
+Their paths grow with the square of a key's depth, so one v3 key can imply hundreds of gigabytes.
+"""
 
 
 @final
 class Tree:
     """The nodes at `revision`. Paths must be clean. The nodes are returned without their `ttl`."""
 
-    __slots__ = ("_keyspace", "_steps", "revision")
+    __slots__ = ("_implied_bytes", "_keyspace", "_steps", "revision")
 
     def __init__(self, keyspace: Keyspace, revision: int) -> None:
         self._keyspace = keyspace
         self._steps = 0
+        self._implied_bytes = 0
         self.revision: Final = revision
 
     # --- v3 keys
@@ -103,6 +109,7 @@ class Tree:
                     raise self.error(Code.NOT_DIR, ancestor)
                 if self.first_below(ancestor) is None:
                     raise self.error(Code.KEY_NOT_FOUND, ancestor)
+                self._pass_implied(ancestor)
             self._step()
             slash = path.find(b"/", slash + 1)
         raise self.error(Code.KEY_NOT_FOUND, path)
@@ -129,6 +136,8 @@ class Tree:
                 set_ttl(child, now)
                 children.append(child)
                 if recursive and child.dir:
+                    if self.record(DIRS + path) is None:
+                        self._pass_implied(path)
                     pending.append(child)
                 self._step()
             parent.nodes = children
@@ -147,6 +156,11 @@ class Tree:
                 found.add(child[len(prefix) :])
             self._step()
             key = index.first(child + (b"\0" if slash < 0 else b"0"), end)
+
+    def _pass_implied(self, directory: bytes) -> None:
+        self._implied_bytes += len(directory)
+        if self._implied_bytes > _MAX_IMPLIED_BYTES:
+            raise self.error(Code.RAFT_INTERNAL, b"v3 keys imply too many directories")
 
     def _step(self) -> None:
         self._steps += 1

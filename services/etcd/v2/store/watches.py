@@ -20,7 +20,7 @@ from services.etcd.mvcc.watcher import WatcherState
 from services.etcd.v2.store.errors import Code, V2Error
 from services.etcd.v2.store.events import events_of
 from services.etcd.v2.store.layout import DELETION, DIRS
-from services.etcd.v2.store.model import DELETE, EXPIRE, Event
+from services.etcd.v2.store.model import DELETE, EXPIRE, Event, along
 from services.etcd.v2.store.tree import Tree
 
 log = logging.getLogger("strake.etcd.v2")
@@ -252,28 +252,16 @@ def _advance(watch: Watch, revision: int) -> None:
         watch.next_revision, watch.skip = revision + 1, 0
 
 
-def _along(by_path: _ByPath, path: bytes) -> list[dict[Watch, None]]:
-    """Return the watches of a path and of its ancestors."""
-    found: list[dict[Watch, None]] = []
-    end = len(path)
-    while end >= 0:
-        watches = by_path.get(path[:end])
-        if watches is not None:
-            found.append(watches)
-        end = path.rfind(b"/", 0, end)
-    return found
-
-
 def _may_concern(by_path: _ByPath, key: bytes) -> bool:
     """Return whether a change of a v3 key is worth deriving events for."""
     if key.startswith(b"/"):
-        return len(_along(by_path, key)) > 0
+        return next(along(key, by_path), None) is not None
     return key.startswith(DIRS) or key == DELETION
 
 
 def _candidates(by_path: _ByPath, event: Event) -> list[Watch]:
     key = event.node.key
-    groups = _along(by_path, key)
+    groups = [by_path[path] for path in along(key, by_path)]
     if event.node.dir and (event.action == DELETE or event.action == EXPIRE):
         groups += [group for path, group in by_path.items() if path.startswith(key) and path != key]
     return [watch for group in groups for watch in group]
