@@ -18,6 +18,7 @@ from services.etcd.api.raw_text import decode_raw
 from services.etcd.auth.model import User
 from services.etcd.auth.passwords import check_password
 from services.etcd.v2.admin.access import Caller
+from services.lib.transport.errors import HttpError
 from services.lib.transport.http import HttpRequest
 
 log = logging.getLogger("strake.etcd.v2")
@@ -25,6 +26,11 @@ log = logging.getLogger("strake.etcd.v2")
 _MAX_REMEMBERED = 4096
 _MAX_THREADS = 2
 """Wrong passwords must not occupy the threads that snapshots and v3 logins also use."""
+_MAX_WAITING_BYTES = 64 << 20
+"""Requests wait for a thread even after their client has left, so anybody could pile them up."""
+_REQUEST_OVERHEAD = 8 << 10
+_UNREAD_BODY = 512 << 10
+"""About as much as the transport buffers of a body that nobody reads."""
 
 _Attempt = tuple[bytes, bytes]
 """A user's bcrypt hash, and the digest of a password that was sent for that user."""
@@ -43,6 +49,7 @@ class Authenticator:
         self._matched: dict[_Attempt, None] = {}
         """The attempts that succeeded, oldest first."""
         self._threads = asyncio.Semaphore(_MAX_THREADS)
+        self._waiting_bytes = 0
 
     def identify_nowait(self, request: HttpRequest) -> Caller | None:
         """Return the caller, or None if `identify` has to verify a password first."""
@@ -57,13 +64,26 @@ class Authenticator:
         known = self._attempt(user, password) in self._matched
         return Caller(self._machine, user) if known else None
 
-    async def identify(self, request: HttpRequest) -> Caller:
-        """Return the caller. A caller with wrong credentials may do nothing."""
+    async def identify(self, request: HttpRequest, body_read: int = 0) -> Caller:
+        """Return the caller. A caller with wrong credentials may do nothing.
+
+        `body_read` is the number of bytes that have been taken from the request's body.
+
+        Raises:
+            HttpError: too many requests wait for the check of their password.
+        """
         if caller := self.identify_nowait(request):
             return caller
-        async with self._threads:
-            # Requests with the same password have queued up behind the first one.
-            return self.identify_nowait(request) or await self._verify(request)
+        size = _memory_of(request) + body_read
+        if self._waiting_bytes + size > _MAX_WAITING_BYTES:
+            raise HttpError(503, "too many requests wait for the check of a password")
+        self._waiting_bytes += size
+        try:
+            async with self._threads:
+                # Requests with the same password have queued up behind the first one.
+                return self.identify_nowait(request) or await self._verify(request)
+        finally:
+            self._waiting_bytes -= size
 
     async def _verify(self, request: HttpRequest) -> Caller:
         user, password = self._claim(request.header("authorization"))
@@ -97,3 +117,9 @@ class Authenticator:
 
     def _attempt(self, user: User, password: bytes) -> _Attempt:
         return user.password, hashlib.blake2s(password, key=self._secret).digest()
+
+
+def _memory_of(request: HttpRequest) -> int:
+    """Estimate the bytes that a waiting request holds."""
+    head = len(request.target) + sum(len(name) + len(value) for name, value in request.headers)
+    return _REQUEST_OVERHEAD + head + (request.body.size if request.body.ended else _UNREAD_BODY)

@@ -62,6 +62,17 @@ def test_a_password_that_changes_during_its_check_is_refused():
     asyncio.run(run())
 
 
+def test_requests_that_wait_for_bcrypt_hold_limited_memory():
+    async def run():
+        identify = credentials.Authenticator(node_with_root()).identify
+        flood = (identify(request(b"root:wrong"), 10 << 20) for _ in range(10))
+        outcomes = await asyncio.gather(*flood, return_exceptions=True)
+        assert [error.status for error in outcomes[6:]] == [503] * 4
+        assert (await identify(request(b"root:r"), 10 << 20)).is_admin
+
+    asyncio.run(run())
+
+
 def test_a_certificate_counts_only_with_client_cert_auth():
     authenticator = credentials.Authenticator(node_with_root())
     assert authenticator.identify_nowait(request(common_name="root")) is authenticator.guest

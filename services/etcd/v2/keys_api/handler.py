@@ -76,7 +76,7 @@ class KeysApi:
             form = await request.body.read_up_to(MAX_FORM_BYTES + 1) if has_form else b""
         except HttpError as error:
             return self.error_response(V2Error(Code.INVALID_FORM, error.message))
-        caller = await self.authenticator.identify(request)
+        caller = await self.authenticator.identify(request, len(form))
         return await self._start(request, path, form, caller)
 
     def _start(self, request: HttpRequest, path: bytes, form: bytes, caller: Caller) -> Reply:
