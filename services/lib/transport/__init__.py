@@ -22,7 +22,7 @@ The modules, from the socket up:
 
 - Sockets: `server` accepts connections on the listeners that `sockets` binds. `link` moves the
   bytes of one socket. `sniff` detects the protocol. `tls` and `certificate_names` handle TLS, and
-  `peer` describes the client.
+  `peer` describes the client. `incomplete_requests` limits what stalled clients hold in memory.
 - Codecs: `frames`, `hpack`, `huffman`, `grpc`, `websocket`, and `http1` with `http1_head` and
   `http1_response`.
 - Protocol state machines, which do no I/O: `http1_session` for HTTP/1.1 and `connection` for

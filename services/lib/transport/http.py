@@ -126,8 +126,11 @@ class Body:
                 self.size -= len(chunk)
                 self._consumed(len(chunk))
                 yield chunk
+            # The stored error's traceback would keep the readers' data until a garbage collection.
+            if isinstance(self._error, HttpError):
+                raise HttpError(self._error.status, self._error.message)
             if self._error is not None:
-                raise self._error
+                raise CallEnded(self._error.message)
             if self._ended:
                 return
             waiter = self._future()

@@ -56,6 +56,10 @@ class Parser:
         """Add received bytes."""
         self._buffer += data
 
+    def clear(self) -> None:
+        """Discard the bytes that have not been parsed."""
+        self._buffer = bytearray()
+
     def tunnel(self) -> None:
         """Treat all further bytes as an endless body, because the connection was upgraded."""
         self._state = _TUNNEL

@@ -138,6 +138,12 @@ class Http1Session:
             # Cancelling a task before its first step would leave the handler never awaited.
             self.dispatcher.loop.call_soon(self._task.cancel)
 
+    def discard_input(self) -> None:
+        """Free the input after `abort`. The session itself stays until a garbage collection."""
+        self._parser.clear()
+        self._head = self._request = None
+        self._body = self._no_body
+
     def drain(self) -> None:
         """Close the connection after the current request, if there is one."""
         self.draining = True

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
-from contextlib import ExitStack, suppress
+import tracemalloc
+from unittest.mock import Mock
 
 import pytest
 
@@ -12,11 +14,13 @@ from services.lib.transport.dispatch import Dispatcher
 from services.lib.transport.http import HttpResponse, PendingResponse, shielded
 from services.lib.transport.http1_session import Http1Session
 from services.lib.transport.limits import Limits
+from services.lib.transport.link import Link
 from services.lib.transport.methods import MethodTable
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
+from services.lib.transport.server import Server
 from services.lib.transport.testkit import FakeLoop
-from services.lib.transport.testkit_service import TIMEOUT, running
+from services.lib.transport.testkit_service import TIMEOUT
 
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 PUT = b"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n"
@@ -144,18 +148,50 @@ def test_dripping_headers_does_not_extend_the_timeout():
     assert session.timed_out(301.0)
 
 
-def test_largest_slow_requests_are_dropped_when_memory_is_short():
-    with running(Limits(http_slow_requests=100_000)) as server, ExitStack() as stack:
-        address = ("127.0.0.1", server.port)
-        small, large = (
-            stack.enter_context(socket.create_connection(address, TIMEOUT)) for _ in "ab"
-        )
-        small.sendall(GET[:-2])
-        large.sendall(b"GET /" + b"a" * 200_000)
-        with suppress(ConnectionResetError):
-            assert large.recv(1) == b""
-        small.sendall(b"\r\n")
-        assert small.recv(100).startswith(b"HTTP/1.1 200 ")
+class Transport:
+    """An asyncio transport without a socket."""
+
+    def __init__(self, server):
+        self.link = Link(server, server.router, None, True)
+        self.aborted = False
+        self.link.connection_made(self)
+
+    def abort(self):
+        self.aborted = True
+        asyncio.get_running_loop().call_soon(self.link.connection_lost, None)
+
+    def is_closing(self):
+        return self.aborted
+
+    def __getattr__(self, name):
+        return lambda *args, **options: Mock()
+
+
+@pytest.mark.parametrize("start", [b"GET /", PUT % 2_000_000 + b"\r\n"], ids=["head", "body"])
+def test_stalled_requests_never_hold_much_more_than_the_limit(start):
+    async def handler(request):
+        return HttpResponse(body=await request.body.read())
+
+    async def scenario():
+        limits = Limits(http_incomplete_requests=4_000_000)
+        server = Server(MethodTable(()), lambda request: shielded(handler(request)), limits)
+        small = Transport(server)
+        small.link.data_received(GET[:-2])
+        large = [Transport(server) for _ in range(40)]
+        for transport in large:
+            transport.link.data_received(start + b"a" * 900_000)
+            await asyncio.sleep(0)
+        assert [transport.aborted for transport in large] == [True] * 35 + [False] * 5
+        assert not small.aborted
+
+    gc.disable()
+    tracemalloc.start()
+    try:
+        asyncio.run(scenario())
+        assert tracemalloc.get_traced_memory()[1] < 20_000_000
+    finally:
+        tracemalloc.stop()
+        gc.enable()
 
 
 def test_rejected_client_can_finish_sending_and_read_the_response(toy):

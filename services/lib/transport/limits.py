@@ -100,9 +100,9 @@ class Limits:
     http_idle: float = 300.0
     """Idle timeout between HTTP/1.1 requests. It includes the time to receive the headers, and
     also limits a pause in a request's body."""
-    http_slow_requests: int = 64 * MIB
-    """Bytes of incomplete HTTP/1.1 requests that the whole server holds for more than a second.
-    Above this, the connections with the largest requests are closed."""
+    http_incomplete_requests: int = 64 * MIB
+    """Bytes of stalled, incomplete HTTP/1.1 requests that the whole server holds. Requests that
+    are still arriving may take twice as much. Above this, connections are closed."""
     linger: float = 2.0
     """Time for which input is discarded after a final response, so that the client can read it."""
     connections: int = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Protocol, cast
+from typing import Final, Protocol, cast
 
 from services.lib.transport.connection import Connection
 from services.lib.transport.http1_session import Http1Session
@@ -18,12 +18,15 @@ from services.lib.transport.tls import TlsError, TlsLayer, TlsSource
 log = logging.getLogger("strake.etcd.transport")
 
 _PLAIN_ON_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+_SMALL_REQUEST: Final = 4096
+"""An incomplete request of up to this size costs less than its connection, and is not counted."""
 
 
 class LinkOwner(Protocol):
     """The registry of open connections, which `Server` implements."""
 
     def admit(self, link: Link) -> bool: ...
+    def hold(self, link: Link, size: int) -> None: ...
     def forget(self, link: Link) -> None: ...
 
 
@@ -53,7 +56,7 @@ class Link(asyncio.Protocol):
         self._dirty = False
         self._draining = False
         self._linger_until: float | None = None
-        self._incomplete_before = 0
+        self._incomplete_bytes = 0
 
     # --- asyncio.Protocol callbacks
 
@@ -68,6 +71,7 @@ class Link(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._dispatcher.read(self, self._feed, data)
+        self._report_incomplete()
 
     def eof_received(self) -> bool:
         """Close the connection on EOF, unless an HTTP/1.1 client may still wait for responses."""
@@ -82,6 +86,8 @@ class Link(asyncio.Protocol):
         self._owner.forget(self)
         if self._session is not None:
             self._session.abort()
+        if isinstance(self._session, Http1Session):
+            self._session.discard_input()
 
     def pause_writing(self) -> None:
         self._stalled_since = self._dispatcher.loop.time()
@@ -106,6 +112,7 @@ class Link(asyncio.Protocol):
         self._write(session.data_to_send())
         if not session.finished():
             self._check_reading()
+            self._report_incomplete()
         elif isinstance(session, Http1Session) and session.expects_input() and not self._draining:
             self._linger(transport)
         else:
@@ -150,15 +157,17 @@ class Link(asyncio.Protocol):
         elif self._linger_until is not None and now > self._linger_until:
             self.close()
 
-    def slow_request_bytes(self) -> int:
-        """Return the bytes of an incomplete HTTP/1.1 request that the previous call also saw."""
-        session, before = self._session, self._incomplete_before
-        self._incomplete_before = (
-            session.incomplete_bytes() if isinstance(session, Http1Session) else 0
-        )
-        return min(before, self._incomplete_before)
-
     # --- internals
+
+    def _report_incomplete(self) -> None:
+        session = self._session
+        if isinstance(session, Http1Session) and self._transport is not None:
+            size = session.incomplete_bytes()
+            if size <= _SMALL_REQUEST:
+                size = 0
+            if size != self._incomplete_bytes:
+                self._incomplete_bytes = size
+                self._owner.hold(self, size)
 
     def _linger(self, transport: asyncio.Transport) -> None:
         """End the output but keep reading. Closing with unread input would reset the connection."""

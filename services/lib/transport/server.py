@@ -18,6 +18,7 @@ from functools import partial
 from services.lib.transport.call_stats import MethodStats
 from services.lib.transport.dispatch import Dispatcher
 from services.lib.transport.http import HttpHandler
+from services.lib.transport.incomplete_requests import IncompleteRequests
 from services.lib.transport.limits import Limits
 from services.lib.transport.link import Link
 from services.lib.transport.methods import MethodTable
@@ -46,6 +47,7 @@ class Server:
         self.dispatcher = Dispatcher(self._loop, limits)
         self.router = Router(self.dispatcher, methods, http)
         self._links: dict[Link, None] = {}
+        self._incomplete = IncompleteRequests[Link](self.dispatcher.limits.http_incomplete_requests)
         self._servers: list[asyncio.Server] = []
         self._checker: asyncio.TimerHandle | None = None
         self._empty: asyncio.Future[None] | None = None
@@ -134,9 +136,15 @@ class Server:
             self._checker = self._loop.call_later(_CHECK_INTERVAL, self._check)
         return not self._stopping and (not limit or len(self._links) <= limit)
 
+    def hold(self, link: Link, size: int) -> None:
+        """Record the size of a connection's incomplete request, and enforce the limit on all."""
+        for dropped in self._incomplete.resize(link, size, self.dispatcher.bytes_in):
+            dropped.kill()
+
     def forget(self, link: Link) -> None:
         """Unregister a closed connection."""
         self._links.pop(link, None)
+        self.hold(link, 0)
         if not self._links and self._empty is not None and not self._empty.done():
             self._empty.set_result(None)
 
@@ -145,16 +153,6 @@ class Server:
         now = self._loop.time()
         for link in list(self._links):
             link.check_timeouts(now)
-        self._shed_slow_requests()
         self._checker = None
         if self._links:
             self._checker = self._loop.call_later(_CHECK_INTERVAL, self._check)
-
-    def _shed_slow_requests(self) -> None:
-        """Close the connections with the largest slow requests, until the rest fit the limit."""
-        sizes = {link: size for link in self._links if (size := link.slow_request_bytes())}
-        room = self.dispatcher.limits.http_slow_requests
-        for link in sorted(sizes, key=sizes.__getitem__):
-            room -= sizes[link]
-            if room < 0:
-                link.kill()
