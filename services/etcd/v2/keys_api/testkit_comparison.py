@@ -20,7 +20,6 @@ _FRAMING = ("Content-Length", "Transfer-Encoding")
 _EXPIRATION = re.compile(rb'"expiration":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{0,8}[1-9])?Z"')
 _TTL = re.compile(rb'"ttl":(\d+)')
 _CHUNK_FRAMING = re.compile(rb"[0-9a-f]+\r\n(.+?)\r\n", re.DOTALL)
-_EVENT_SECONDS = 5.0
 _BUG_OF_3_5 = b'"cause":"nodePath '
 """Unlike etcd 3.4, etcd 3.5 fails to update a directory."""
 
@@ -68,7 +67,7 @@ def compare_round(upstream: str, ours: str, seed: int, requests: int) -> None:
                 watches.append((request, expected, got))
             index = max(index, int(dict(expected.headers).get("X-Etcd-Index", 0)))
         for request, expected, got in watches:
-            deadline = time.monotonic() + _EVENT_SECONDS
+            deadline = time.monotonic() + TIMEOUT
             while not _same_events(expected.read_events(), got.read_events(), request):
                 assert time.monotonic() < deadline, _report(seed, history, request, expected, got)
                 time.sleep(0.01)
