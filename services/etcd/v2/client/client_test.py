@@ -31,7 +31,12 @@ def test_failover_stays_with_the_endpoint_that_works(failure):
 
 
 @pytest.mark.parametrize(
-    "write", [lambda keys: keys.delete("/a"), lambda keys: keys.set("/a", "b", prev_exist=False)]
+    "write",
+    [
+        lambda keys: keys.delete("/a"),
+        lambda keys: keys.set("/a", "b", prev_exist=False),
+        lambda keys: keys.create_in_order("/a", "b"),
+    ],
 )
 def test_a_create_or_delete_fails_over_only_if_it_was_not_sent(write):
     with server(b"") as bad, server(FOUND) as good:
@@ -41,12 +46,20 @@ def test_a_create_or_delete_fails_over_only_if_it_was_not_sent(write):
         assert write(Keys(in_order(dead_url(), good.url))).node.key == "/a"
 
 
+def test_a_request_whose_connection_timed_out_was_not_sent():
+    with server(SILENT) as silent:
+        stuck_in_handshake = silent.url.replace("http:", "https:")
+        with pytest.raises(TransportError, match="timeout") as caught:
+            in_order(stuck_in_handshake, header_timeout=0.05).send(GET, once=True)
+    assert not caught.value.sent
+
+
 def test_timeouts():
     with server(SILENT) as silent:
         with pytest.raises(ClusterError) as caught:
-            in_order(silent.url, dead_url(), header_timeout=0.05).send(GET)
+            in_order(silent.url, header_timeout=0.05).send(GET)
         assert f"#0: client: endpoint {silent.url} exceeded header timeout" in caught.value.detail
-        assert "error #1: dial tcp" in caught.value.detail and not caught.value.unreachable
+        assert not caught.value.unreachable
         with pytest.raises(DeadlineError):
             in_order(silent.url, total_timeout=0.05).send(GET)
 

@@ -9,6 +9,7 @@ from urllib.parse import urljoin
 
 from services.etcd.v2.client.errors import (
     ClusterError,
+    ConnectTimeoutError,
     DeadlineError,
     NoEndpointsError,
     TransportError,
@@ -108,7 +109,10 @@ class Cluster:
         except TimeoutError as error:
             if deadline is not None and time.monotonic() >= deadline:
                 raise DeadlineError from error
-            raise TransportError(f"client: endpoint {endpoint} exceeded header timeout") from error
+            raise TransportError(
+                f"client: endpoint {endpoint} exceeded header timeout",
+                sent=not isinstance(error, ConnectTimeoutError),
+            ) from error
 
 
 def _server_error(endpoint: str, response: Response) -> TransportError:

@@ -29,6 +29,10 @@ class TransportError(ClientError):
         self.sent, self.unreachable = sent, unreachable
 
 
+class ConnectTimeoutError(TimeoutError):
+    """A deadline passed before the connection was established, so nothing was sent."""
+
+
 class DeadlineError(ClientError):
     """The total timeout of a call has passed."""
 

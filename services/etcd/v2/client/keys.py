@@ -79,7 +79,7 @@ class Keys:
     def create_in_order(self, directory: str, value: str, *, ttl: int = 0) -> Result:
         """Create a key whose name sorts after the names of all keys created this way before."""
         request = _request("POST", directory, {}, {"value": value, "ttl": ttl or None})
-        return _result(self._cluster.send(request))
+        return _result(self._cluster.send(request, once=True))
 
     def delete(
         self,

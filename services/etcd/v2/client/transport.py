@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from services.etcd.v2.client import sockets
-from services.etcd.v2.client.errors import ClientError, TransportError
+from services.etcd.v2.client.errors import ClientError, ConnectTimeoutError, TransportError
 from services.lib import http_client
 from services.lib.http_client import Response
 
@@ -72,7 +72,7 @@ class Transport:
 
         Raises:
             TimeoutError: the headers are not complete at `header_deadline`, or the body is not
-                complete at `deadline`.
+                complete at `deadline`. It is a ConnectTimeoutError if nothing was sent.
             TransportError: any other failure.
         """
         parts = _split(url)
@@ -105,7 +105,7 @@ class Transport:
             return self._establish(url, proxy, min(limit, deadline or limit))
         except TimeoutError:
             if deadline is not None and deadline <= limit:
-                raise
+                raise ConnectTimeoutError from None
             message = f"dial tcp {sockets.authority(proxy or url)}: i/o timeout"
             raise TransportError(message, sent=False, unreachable=True) from None
 
