@@ -137,7 +137,7 @@ ROOT = Command("etcdctl", "", "A command-line client for the v2 API of etcd.", "
         Flag("dry-run", "bool", "report what would be imported, and write nothing"),
         Flag("keys-only", "bool", "do not import users and roles"),
         Flag("hidden", "list", "no effect: hidden keys are always imported"),
-        Flag("c", "int", "no effect: keys are written in batches"),
+        Flag("c", "int", "no effect: the number of concurrent writes is fixed"),
     )),
     Command("member", "", "Manage cluster membership.", subcommands=(
         Command("list", "", "List all members.", "member:list_members"),

@@ -174,7 +174,10 @@ def test_import(env, tmp_path):
     node = {"key": "/imported", "value": "old", "createdIndex": 7, "modifiedIndex": 7}
     dump = {"action": "get", "node": {"dir": True, "nodes": [node]}}
     (tmp_path / "dump.json").write_text(json.dumps(dump))
-    outcome = etcdctl(f"import --snap {tmp_path}/dump.json --hidden /_x -c 4", env, program=OURS)
+    line = f"import --snap {tmp_path}/dump.json --hidden /_x -c 4"
+    hurried = etcdctl(f"--total-timeout 1ns {line}", env, program=OURS)
+    assert hurried.status == 1 and "the import stopped" in hurried.err
+    outcome = etcdctl(f"{PATIENT} {line}", env, program=OURS)
     assert outcome.status == 0 and outcome.out.endswith("finished importing 1 keys\n")
     assert ok("get /imported", env) == "old\n"
     assert etcdctl("import", env) == (1, "no snapshot file provided (use --snap)\n", "")

@@ -58,12 +58,12 @@ def listed(paths: Iterable[bytes]) -> str:
 
 
 def _read_file(path: Path, data: bytes, now: int) -> Source:
-    stale = "a snapshot lacks the writes that followed it: import the data directory to get those"
+    stale = "a snapshot lacks the writes that followed it; to get those"
     if documents.SNAPSHOT_0_4.match(data):
-        stale = f"a snapshot lacks the writes that followed it: to get those, import {_EXPORT}"
-        return Source(documents.from_snapshot_0_4(data), [stale])
+        return Source(documents.from_snapshot_0_4(data), [f"{stale}, export the keys: {_EXPORT}"])
     if data.startswith(b"\x08"):
-        return Source(documents.from_store(json.loads(wal.decode_snapshot(data).store)), [stale])
+        tree = documents.from_store(json.loads(wal.decode_snapshot(data).store))
+        return Source(tree, [f"{stale}, import the data directory"])
     with suppress(CorruptError):
         BoltReader(data)
         message = f"{path} is a v3 snapshot, which has no v2 keys"

@@ -46,6 +46,7 @@ def _client_config(invocation: Invocation) -> ClientConfig:
         endpoints=endpoints,
         tls=tls if secure else None,
         credentials=Credentials(*credentials) if credentials else None,
+        timeout=invocation.get_duration("total-timeout"),
     )
 
 
