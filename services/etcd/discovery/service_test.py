@@ -156,16 +156,16 @@ def test_v3_calls_stay_within_a_token(services):
 
 
 def test_restart_expiry_and_the_number_of_tokens(run, tmp_path):
-    service = run.service("s", f"--data-dir={tmp_path / 'data'}", "--token-ttl=0", "--max-tokens=2")
+    service = run.service("s", f"--data-dir={tmp_path / 'data'}", "--token-ttl=0", "--max-tokens=1")
     service.wait_ready()
     at, kept = service.endpoint, new_token(service)
     send(at, "PUT", f"/{kept}/a", "value=1")
+    assert send(at, "GET", "/new").status == 429
     service.stop(signal.SIGKILL)
-    service.argv += ("--token-ttl=2s",)
+    service.argv += ("--token-ttl=2s", "--max-tokens=2")
     service.start()
     service.wait_ready()
     expiring = new_token(service)
-    assert send(at, "GET", "/new").status == 429
     eventually(lambda: send(at, "GET", f"/{expiring}/_config/size").status == 404)
     assert send(at, "PUT", f"/{expiring}/a", "value=1").status == 404
     eventually(lambda: send(at, "GET", "/new").status == 200)

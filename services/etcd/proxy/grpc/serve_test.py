@@ -90,7 +90,7 @@ def test_renewals_share_a_stream_and_requests(member, api):
             stream.send(ID=lease_id)
     for stream in streams:
         assert [stream.receive().TTL for _ in range(3)] == [60, 0, 60]
-    assert count("started") == 1 and count("msg_received") < 30
+    assert count("started") == 1 and count("msg_received") < 3 * len(streams)
     api.LeaseRevoke(ID=lease)
     streams[0].send(ID=lease)
     streams[0].half_close()

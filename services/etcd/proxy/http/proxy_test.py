@@ -135,7 +135,8 @@ def test_upstreams_proxy_finds_our_members(nodes, run):
 def test_membership_and_failover_with_upstream_members(run, tmp_path):
     first = run.etcd("first", "--strict-reconfig-check=false", upstream=True)
     cluster = f"--initial-cluster=first={peer_url(first)}"
-    proxy = run.etcd("proxy", "--proxy=on", cluster, "--proxy-refresh-interval=100")
+    timing = ("--proxy-refresh-interval=100", "--proxy-failure-wait=600000")
+    proxy = run.etcd("proxy", "--proxy=on", cluster, *timing)
     proxy.wait_ready()
     peer = f"http://127.0.0.1:{reserve_one()}"
     assert etcdctl(proxy, "member", "add", "second", f"--peer-urls={peer}").returncode == 0
