@@ -5,7 +5,6 @@ Exit status: 0 after a shutdown signal, 1 if the service fails, and 2 for a usag
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import os
 import sys
@@ -14,6 +13,7 @@ from collections.abc import Sequence
 from services.etcd.discovery.settings import help_text, parse
 from services.etcd.server import logs
 from services.etcd.server.errors import OptionError
+from services.etcd.server.process import run_server
 from services.lib.errors import StrakeError
 
 
@@ -31,7 +31,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         logs.configure("info", "console", ["stderr"])
         logging.getLogger(f"{logs.ROOT}.raft").setLevel(logging.WARNING)
-        asyncio.run(serve(settings))
+        run_server(serve(settings))
     except StrakeError as error:
         print(error.render(), file=sys.stderr)
         return 2 if isinstance(error, OptionError) else 1

@@ -5,5 +5,5 @@
     tcp   `etcd gateway`, which forwards connections
 
 `command` and `targets` hold what the last two share: the command line, and finding and dialling
-endpoints.
+endpoints. `errors` words connection errors for all three.
 """

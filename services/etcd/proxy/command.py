@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 import os
-import resource
 import signal
 import sys
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -20,6 +19,7 @@ from typing import Any
 from services.etcd.server import logs
 from services.etcd.server.errors import OptionError
 from services.etcd.server.options import Option, SupportLevel
+from services.etcd.server.process import run_server
 from services.etcd.urls import Address, address_of
 from services.lib.errors import StrakeError
 from services.lib.systemd.notify import sd_notify
@@ -80,8 +80,7 @@ class Command:
             flags = self.parse(argv, os.environ)
             logs.configure("debug" if flags.values.get("debug") else "info", "json", ["stderr"])
             self._log_settings(flags)
-            _raise_file_limit()
-            _run(_until_signal(serve(flags)))
+            run_server(_until_signal(serve(flags)))
         except StrakeError as error:
             print(error.render(), file=sys.stderr)
             return 1
@@ -151,22 +150,6 @@ class Command:
             note = f" ({option.support.value})" if option.support.value else ""
             lines += [f"  --{option.name} '{option.default}'", f"    {option.help}{note}"]
         return "\n".join(lines) + "\n"
-
-
-def _raise_file_limit() -> None:
-    """Allow as many connections as the hard limit does. The usual soft limit is only 1024."""
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    with contextlib.suppress(ValueError):  # the kernel rejects an infinite limit
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-
-
-def _run(program: Coroutine[Any, Any, None]) -> None:
-    try:
-        import uvloop
-    except ImportError:
-        asyncio.run(program)
-    else:
-        uvloop.run(program)
 
 
 async def _until_signal(program: Coroutine[Any, Any, None]) -> None:

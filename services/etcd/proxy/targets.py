@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from services.etcd.client.endpoints import Endpoint
 from services.etcd.proxy.command import Flags, fields, join_host_port, log
+from services.etcd.proxy.errors import describe
 from services.etcd.server.errors import OptionError
 from services.etcd.srv import find_records
 from services.lib.tls import client_context
@@ -34,11 +35,6 @@ class Target:
 def socket_path(endpoint: Endpoint) -> str:
     """Return the path of an endpoint's Unix socket, or '' for a TCP endpoint."""
     return "" if endpoint.host else endpoint.target.removeprefix("unix:")
-
-
-def describe(error: Exception) -> str:
-    """Return the text of a connection error. A timeout has none of its own."""
-    return str(error) or "timed out"
 
 
 def bind_listeners(flags: Flags) -> Sockets:

@@ -4,6 +4,7 @@ Configuration and startup:
 
     options, flags, config        the flag table, its parser, and the validated configuration
     serve                         startup as a member or a proxy, and graceful shutdown
+    process                       the event loop and the limit of open files
     bootstrap, initial_cluster    creating, joining or restarting in a cluster
     discovery_srv                 finding the initial members through DNS
     discovery_protocol            finding them through a discovery service

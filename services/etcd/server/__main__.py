@@ -6,7 +6,6 @@ or to continue, with `error:` and `hint:` lines; 2 for a usage error.
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import logging
 import os
@@ -78,6 +77,7 @@ def _run(parsed: ParsedFlags) -> int:
     from services.etcd.server import logs
     from services.etcd.server.config import configure
     from services.etcd.server.log_rotation import read_rotation
+    from services.etcd.server.process import run_server
     from services.etcd.server.serve import serve
     from services.lib import compiled
 
@@ -93,11 +93,7 @@ def _run(parsed: ParsedFlags) -> int:
         log.warning(text, ", ".join(ignored))
     sys.setswitchinterval(_SWITCH_SECONDS)
     gc.set_threshold(*_GC_THRESHOLDS)
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.run(serve(config))
-    return int(uvloop.run(serve(config)))
+    return run_server(serve(config))
 
 
 def _python() -> str:

@@ -111,3 +111,12 @@ def write_certificate(
     with os.fdopen(descriptor, "wb") as file:
         file.write(private)
     cert_file.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
+
+
+def common_name(file: str) -> str:
+    """Return the common name of a PEM certificate, or ''. Raises OSError, ValueError."""
+    from cryptography import x509  # slow to load
+
+    subject = x509.load_pem_x509_certificate(Path(file).read_bytes()).subject
+    names = subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return next((str(name.value) for name in names if name.value), "")

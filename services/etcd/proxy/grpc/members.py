@@ -17,8 +17,9 @@ from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode
 from services.etcd.client.endpoints import Endpoint
 from services.etcd.proxy.command import fields, log
+from services.etcd.proxy.errors import describe
 from services.etcd.proxy.grpc.connection import Connection
-from services.etcd.proxy.targets import DIAL_TIMEOUT, describe, dial
+from services.etcd.proxy.targets import DIAL_TIMEOUT, dial
 from services.lib.errors import StrakeError
 from services.lib.transport.errors import GrpcError
 from services.lib.transport.sockets import Sockets

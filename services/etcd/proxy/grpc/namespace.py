@@ -7,6 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from services.etcd.client.ops import prefix_end
 from services.etcd.mvcc.index import TO_THE_END
 
 _KEYS = {
@@ -23,12 +24,6 @@ _KEYS = {
 _RANGES = {"etcdserverpb.RangeRequest", "etcdserverpb.DeleteRangeRequest", "etcdserverpb.Compare"}
 _LEASE_KEYS = "etcdserverpb.LeaseTimeToLiveResponse"
 _SERVICES = {"etcdserverpb.KV", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"}
-
-
-def prefix_end(prefix: bytes) -> bytes:
-    """Return the range end that selects all keys with a prefix."""
-    stem = prefix.rstrip(b"\xff")
-    return stem[:-1] + bytes((stem[-1] + 1,)) if stem else TO_THE_END
 
 
 class Namespace:

@@ -14,12 +14,12 @@ import socket
 
 from services.etcd.api import kv_pb2, rpc_pb2
 from services.etcd.client.endpoints import Endpoint
+from services.etcd.client.ops import prefix_end
 from services.etcd.proxy.command import fields, log
+from services.etcd.proxy.errors import describe
 from services.etcd.proxy.grpc.cluster import Cluster
 from services.etcd.proxy.grpc.keepalives import Keepalives
-from services.etcd.proxy.grpc.namespace import prefix_end
 from services.etcd.proxy.grpc.reads import RANGE
-from services.etcd.proxy.targets import describe
 from services.lib.errors import StrakeError
 from services.lib.transport.errors import GrpcError
 from services.lib.transport.stream_calls import StreamCall

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from services.etcd.client.endpoints import Endpoint
 from services.etcd.proxy.command import Flags, fields, log
-from services.etcd.server.certificates import write_certificate
+from services.etcd.server.certificates import common_name, write_certificate
 from services.etcd.server.errors import OptionError
 from services.etcd.server.tls import ciphers
 from services.lib.tls import client_context
@@ -94,7 +94,7 @@ class MemberTls:
             context = client_context(
                 ca_file=self._ca, cert_file=self._certificate, key_file=self._key
             )
-            name = _common_name(self._certificate) if self._certificate else ""
+            name = common_name(self._certificate) if self._certificate else ""
         except (OSError, ValueError) as error:
             files = ", ".join(filter(None, (self._ca, self._certificate, self._key)))
             raise OptionError(f"cannot set up TLS from {files}: {error}") from error
@@ -107,11 +107,3 @@ class MemberTls:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         return context
-
-
-def _common_name(file: str) -> str:
-    # Imported lazily, because it is slow to load.
-    from cryptography import x509
-
-    subject = x509.load_pem_x509_certificate(Path(file).read_bytes()).subject
-    return "".join(str(part.value) for part in subject.get_attributes_for_oid(x509.OID_COMMON_NAME))

@@ -137,8 +137,3 @@ def host_header(url: str) -> str:
     """Return the value of the Host header for a request to `url`."""
     scheme, _, authority = url.partition("://")
     return authority.rstrip("/").rpartition("@")[2] if scheme.startswith("http") else "localhost"
-
-
-def describe(error: Exception) -> str:
-    """Return the text of a connection error. Timeouts have none of their own."""
-    return str(error) or ("timed out" if isinstance(error, TimeoutError) else repr(error))

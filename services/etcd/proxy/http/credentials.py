@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import ssl
 from functools import cached_property
-from pathlib import Path
 
+from services.etcd.server.certificates import common_name
 from services.etcd.server.config import Config
 from services.etcd.server.errors import OptionError
 from services.lib.tls import client_context
@@ -63,9 +63,4 @@ class Credentials:
 
     @cached_property
     def _name(self) -> str:
-        # Imported lazily, because it is slow to load and few clients have certificates.
-        from cryptography import x509
-
-        subject = x509.load_pem_x509_certificate(Path(self.certificate).read_bytes()).subject
-        names = subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
-        return str(names[0].value) if names else ""
+        return common_name(self.certificate)

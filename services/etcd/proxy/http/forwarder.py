@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from services.etcd.proxy.http.connections import Connection, Connections, describe, host_header
+from services.etcd.proxy.errors import describe
+from services.etcd.proxy.http.connections import Connection, Connections, host_header
 from services.etcd.proxy.http.endpoints import Endpoints
 from services.lib.http_client import Response, encode_request
 from services.lib.transport.errors import GrpcError, HttpError, Status

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from services.etcd.proxy.http.connections import Connections, Timeouts, describe, host_header
+from services.etcd.proxy.errors import describe
+from services.etcd.proxy.http.connections import Connections, Timeouts, host_header
 from services.etcd.proxy.http.endpoints import Endpoints
 from services.etcd.server.errors import PeerError
 from services.etcd.server.peers.rpc_client import call_url

@@ -8,7 +8,8 @@ from collections.abc import Coroutine, Sequence
 from random import Random
 
 from services.etcd.proxy.command import Flags, fields, log
-from services.etcd.proxy.targets import Target, bind_listeners, describe, dial, find_targets
+from services.etcd.proxy.errors import describe
+from services.etcd.proxy.targets import Target, bind_listeners, dial, find_targets
 from services.etcd.proxy.tcp.balancer import Balancer
 from services.etcd.proxy.tcp.relay import End
 from services.lib.gotext import format_duration
