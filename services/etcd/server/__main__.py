@@ -79,15 +79,12 @@ def _run(parsed: ParsedFlags) -> int:
     from services.etcd.server.log_rotation import read_rotation
     from services.etcd.server.process import run_server
     from services.etcd.server.serve import serve
-    from services.lib import compiled
 
     config = configure(parsed)
     v = config.extra
     rotation = read_rotation(v["log_rotation_config_json"]) if v["enable_log_rotation"] else None
     logs.configure(v["log_level"], v["log_format"], v["log_outputs"].split(","), rotation)
     log = logging.getLogger(f"{logs.ROOT}.server")
-    modules = "with compiled modules" if compiled.is_active() else "without compiled modules"
-    log.info("running on %s, %s", _python(), modules)
     if ignored := parsed.ignored_settings():
         text = "ignoring settings that have no effect in this implementation: %s"
         log.warning(text, ", ".join(ignored))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import platform
 import signal
 import time
 from collections.abc import Awaitable, Callable, Coroutine
@@ -24,6 +25,7 @@ from services.etcd.server.listeners import bind_url
 from services.etcd.server.node import Node
 from services.etcd.server.peers.rpc_client import call_url
 from services.etcd.storage.layout import DataDir
+from services.lib import compiled
 from services.lib.systemd.notify import sd_notify
 
 log = logging.getLogger("strake.etcd.server")
@@ -144,6 +146,8 @@ def _report_ready(node: Node) -> None:
     Dependent units and rolling restarts wait for the notification, and scripts match the log
     message.
     """
+    modules = "with compiled modules" if compiled.is_active() else "without compiled modules"
+    log.info("running on Python %s, %s", platform.python_version(), modules)
     log.info(
         "ready to serve client requests",
         extra={"fields": {"member": f"{node.member_id:x}", "cluster": f"{node.cluster_id:x}"}},

@@ -163,8 +163,11 @@ class Transport:
     def is_closing(self):
         return self.aborted
 
+    def get_extra_info(self, name, default=None):
+        return Mock()
+
     def __getattr__(self, name):
-        return lambda *args, **options: Mock()
+        return lambda *args, **options: None
 
 
 @pytest.mark.parametrize("start", [b"GET /", PUT % 2_000_000 + b"\r\n"], ids=["head", "body"])
