@@ -37,8 +37,8 @@ def test_sha1_certificate_is_served_unless_clients_are_verified(tmp_path):
             assert client.getresponse().read() == b"GET /a 0 1.1"
     # Some versions of OpenSSL accept a self-signed SHA-1 certificate at their default level.
     try:
-        level = make_context(replace(config, client_ca=pem["ca"])).security_level
+        outcome = make_context(replace(config, client_ca=pem["ca"])).security_level
     except TlsError as error:
-        assert "signed with SHA-1" in str(error)
-    else:
-        assert level == ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).security_level
+        outcome = error.message
+    default_level = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).security_level
+    assert outcome in (default_level, f"{config.certificate} is signed with SHA-1 or MD5")
