@@ -285,11 +285,15 @@ STEPS = (
     Step("add a custom CA", _ADD_CA, r"own\.pem: OK\n\S+own\.pem: OK$"),
     Step(
         "write and read an etcd key",
-        "sudo systemctl start etcd-member\netcdctl put message Hello\netcdctl get message\n"
-        "sudo systemctl stop etcd-member",
+        "sudo systemctl start etcd-member\netcdctl put message Hello\netcdctl get message",
         r"^OK\nmessage\nHello$",
     ),
-    Step("etcdctl v2 commands print a hint", "etcdctl set message Hello", "etcdctl put"),
+    Step(
+        "write an etcd key with the v2 API",
+        "etcdctl set /message Hello\ncurl -sS http://127.0.0.1:2379/v2/keys/message\n"
+        "sudo systemctl stop etcd-member",
+        r'^Hello\n.*"value":"Hello"',
+    ),
     Step(
         "add a user",
         "sudo useradd -m -G sudo,wheel,docker alice\ngetent passwd alice",
