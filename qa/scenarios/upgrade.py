@@ -21,6 +21,13 @@ from tools.vm import Machine
 _SYSTEM_DISK_MIB = 4096
 """The image's own STATE partition is too small for two builds of the Docker extension."""
 _DATA_DISK_BYTES = 64 << 20
+_NO_UPDATE_CHECKS = r"""
+cd /etc/systemd/system
+mkdir -p update-engine-check.service.d
+printf '[Service]\nExecStart=\nExecStart=true\n' >update-engine-check.service.d/manual.conf
+systemctl daemon-reload
+"""
+"""The timer would otherwise install the next release and reboot in the middle of a step."""
 _RETRY = """
 script=$(cat)
 for _ in $(seq 40); do
@@ -49,6 +56,7 @@ def run_upgrade(
     setup = replace(setup, automatic_reboots=True, disk_size=_SYSTEM_DISK_MIB)
     with _with_data_disk(setup).machine(fresh=True) as machine:
         start = update.wait_booted(machine)
+        machine.ssh("sudo sh -e", stdin=_NO_UPDATE_CHECKS.encode())
         if copied_extension:
             machine.ssh("cat >/var/tmp/docker.raw", stdin=copied_extension.read_bytes())
         for feature in FEATURES:
@@ -116,7 +124,7 @@ def _check(machine: Machine, running: Generation, log: Log) -> None:
             timeout=UPDATE_TIMEOUT_S,
         )
         if result.returncode != 0:
-            log(f"FAILED: {feature.name}\n{result.text}")
+            log(f"FAILED with status {result.returncode}: {feature.name}\n{result.text}")
             broken.append(feature.name)
     if broken:
         log(machine.ssh("strakectl status", check=False).text)
