@@ -88,7 +88,7 @@ WantedBy=multi-user.target
 """
 _MISSING_DEPENDENCY = """\
 [Unit]
-Requires=flanneld.service
+Requires=early-docker.service
 
 [Service]
 ExecStart=/usr/bin/sleep infinity
@@ -254,7 +254,7 @@ STEPS = (
         "a missing dependency is reported",
         "sudo systemctl enable lost.service\nsudo systemctl restart strake-units\n"
         "systemctl --failed\ncat /run/motd.d/*",
-        r"strake-units(?s:.*)lost\.service needs flanneld\.service, which does not exist",
+        r"strake-units(?s:.*)lost\.service needs early-docker\.service, which does not exist",
         ("/etc/systemd/system/lost.service", _MISSING_DEPENDENCY),
     ),
     Step(
@@ -371,7 +371,7 @@ VM_STEPS = (
     Step(
         "a unit that cannot start is reported at login",
         "cat /run/motd.d/*",
-        r"lost\.service needs flanneld\.service",
+        r"lost\.service needs early-docker\.service",
     ),
     Step("the firewall is restored", "sudo iptables-save", "--dport 4001 -j DROP"),
     Step("no ordering cycles", "sudo journalctl -q -t systemd -g 'ordering cycle'", r"\A\Z"),
