@@ -6,10 +6,12 @@ The tests share the machine and run in order. Fixtures provide any state that la
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from services.lib.proc import ProgramTimeout
 from tests.boot.conftest import LOGIN_TIMEOUT_S, TINY_IMAGE_TAR, Boot, log_in, root, wait_for_boot
 from tools.vm import Machine
 from tools.vm.first_boot import first_boot_variables
@@ -241,7 +243,8 @@ def digest(machine: Machine, tiny: str) -> list[str]:
     machine.ssh("sudo sh", stdin=WAIT_FOR_FLUSH.encode())
     assert root(machine, "systemctl show -P RuntimeWatchdogUSec") == "1min"
     mark = machine.console.mark()
-    machine.ssh("sudo sh -e", stdin=HANG.encode(), check=False)
+    with suppress(ProgramTimeout):  # The reset may come before the session has been closed.
+        machine.ssh("sudo sh -e", stdin=HANG.encode(), check=False, timeout=60)
     machine.monitor.wait_event("RESET", LOGIN_TIMEOUT_S)
     log_in(machine, since=mark)
     return digest
