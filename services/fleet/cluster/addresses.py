@@ -1,0 +1,42 @@
+"""The addresses of members: IP addresses or host names, without a port or brackets."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_address
+
+from services.lib.errors import StrakeError
+
+CLIENT_PORT, PEER_PORT, API_PORT = 2379, 2380, 49153
+_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
+_HOST_NAME = re.compile(rf"(?=.{{1,253}}$)({_LABEL}\.)*(?![0-9]+$){_LABEL}")
+
+
+class AddressError(StrakeError):
+    """A text is neither an IP address nor a host name."""
+
+
+def parse(text: str) -> str:
+    """Return the canonical form of an IP address or a host name. Raises AddressError."""
+    host = text.strip().lower()
+    if is_ip(bare := host.removeprefix("[").removesuffix("]")) and "%" not in bare:
+        return str(ip_address(bare))
+    if _HOST_NAME.fullmatch(host := host.removesuffix(".")):
+        return host
+    raise AddressError(
+        f"{text.strip()!r} is not an IP address or a host name",
+        "write it without a scheme or a port, such as 10.0.0.1 or one.example.com",
+    )
+
+
+def is_ip(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def url(host: str, port: int) -> str:
+    """Return the HTTPS URL of a port on a member."""
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
