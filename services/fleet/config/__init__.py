@@ -1,0 +1,10 @@
+"""Configuration from etcd: configs that are stored for groups of machines, and rolled out.
+
+A *group* is `all`, or the machines that have some metadata. Each group has numbered *revisions*. A
+machine runs one *layer* for each group that it belongs to. The engine's leader changes a machine's
+layers by writing its *target*, and the machine answers in its *status*.
+
+- `model` and `keys` are the contract between the leader and the machines.
+- `machine` is the machine's side, which applies a target, checks health and reverts.
+- `feature` hosts both sides in fleetd.
+"""

@@ -1,0 +1,112 @@
+"""The values that the leader and a machine exchange, and the protocol that they follow.
+
+1. Whenever a machine gets a new lease, it writes its status and its `live` key.
+2. A target is an order that is carried out once: only if its serial is greater than that of the
+   machine's status. A missing or older target changes nothing, so an empty or restored etcd takes
+   nothing away. A machine without stored state adopts the serial of a target that it finds before
+   it first writes its status, because that order was meant for the machine before its reset.
+3. The machine writes `APPLYING` before it changes anything, in a transaction that requires the
+   target to be unchanged. The leader blames a config for a machine's silence only after that.
+4. The machine writes `APPLIED` once it is healthy. If it is not, or if it cannot write that in
+   time, it goes back to the layers that it had, and writes `FAILED` as soon as it can.
+5. A target that arrives in the meantime is carried out afterwards.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+MAX_CONFIG_BYTES = 1 << 20
+"""The size limit of a stored config. etcd accepts requests of up to 1.5 MB."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layer:
+    """One revision of one group's config."""
+
+    group: str
+    """`all`, or a selector such as `disk=ssd,role=web`."""
+    revision: int
+    digest: str
+    """The SHA-256 of the file, which is stored exactly as it was given."""
+    time: float = 0.0
+    """When the revision was set. It shows that a machine knows more than a restored etcd."""
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The leader's order to a machine to run exactly these layers. Later layers win."""
+
+    serial: int
+    layers: tuple[Layer, ...] = ()
+
+
+class State(StrEnum):
+    """What a machine did with the last target that it took."""
+
+    IDLE = "idle"
+    """It has not carried out any target."""
+    APPLYING = "applying"
+    """It is applying the target, checking its health, or reverting."""
+    APPLIED = "applied"
+    FAILED = "failed"
+    """The target could not be applied or made the machine unhealthy, and the machine reverted."""
+    POSTPONED = "postponed"
+    """It keeps its layers for a reason that says nothing about the config, such as a reboot for an
+    update. The leader passes over the machine, and orders it again later."""
+    UNSUPPORTED = "unsupported"
+    """It has no config service, and takes no targets."""
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """A machine's report. It has no lease, so it also describes a machine that is down."""
+
+    serial: int = 0
+    """The serial of the last target that the machine took."""
+    state: State = State.IDLE
+    layers: tuple[Layer, ...] = ()
+    """The layers that the machine would boot with. They change only with `APPLIED`."""
+    detail: str = ""
+    """The cause of a failure, or a remark. Every reader sees it, so it never quotes a config."""
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    """The metadata that the machine declares, as returned by `own_metadata`."""
+    address: str = ""
+    hostname: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """The result of validating a config. Each entry is complete, with its line number."""
+
+    errors: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def digest_of(data: bytes) -> str:
+    """Return the digest under which a config is stored."""
+    return hashlib.sha256(data).hexdigest()
+
+
+def shadow(
+    shadowed: Mapping[str, str], before: Mapping[str, str], after: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the original values of the metadata keys that layers have changed.
+
+    `before` and `after` are the machine's metadata around one target, and `shadowed` is the
+    previous result. An empty value stands for a missing key.
+    """
+    changed = {key for key in (*before, *after) if before.get(key) != after.get(key)}
+    original = {key: before.get(key, "") for key in changed} | dict(shadowed)
+    return {key: value for key, value in original.items() if value != after.get(key, "")}
+
+
+def own_metadata(current: Mapping[str, str], shadowed: Mapping[str, str]) -> dict[str, str]:
+    """Return the metadata that a machine would have without its layers.
+
+    Only this selects groups. Otherwise a config could deselect itself, over and over.
+    """
+    return {key: value for key, value in {**current, **shadowed}.items() if value}
