@@ -56,6 +56,8 @@ def decode_status(value: bytes) -> Status:
         {key: str(text) for key, text in fields.get("metadata", {}).items()},
         str(fields.get("address", "")),
         str(fields.get("hostname", "")),
+        tuple(map(str, fields.get("notes", ()))),
+        tuple(map(str, fields.get("templates", ()))),
     )
 
 

@@ -71,19 +71,15 @@ class Status:
     layers: tuple[Layer, ...] = ()
     """The layers that the machine would boot with. They change only with `APPLIED`."""
     detail: str = ""
-    """The cause of a failure, or a remark. Every reader sees it, so it never quotes a config."""
+    """Why the target failed or was postponed. Every reader sees it, so it quotes no config."""
     metadata: Mapping[str, str] = field(default_factory=dict)
     """The metadata that the machine declares, as returned by `own_metadata`."""
     address: str = ""
     hostname: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """The result of validating a config. Each entry is complete, with its line number."""
-
-    errors: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    """Remarks on the last target, such as changes that need a reboot or cannot be undone."""
+    templates: tuple[str, ...] = ()
+    """The current errors of templates. They do not affect a rollout."""
 
 
 def digest_of(data: bytes) -> str:
