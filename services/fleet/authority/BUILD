@@ -1,0 +1,1 @@
+python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])

@@ -1,0 +1,12 @@
+"""Who belongs to a secure cluster: join tokens, certificates, eviction and the CA's rotation.
+
+- `records` defines what is stored in etcd, and `directory` keeps a member's copy of it current.
+- On members, `bootstrap` prepares etcd, `admission` answers machines and people who join or renew,
+  and `tokens`, `users`, `grants`, `eviction` and `rotation` implement the administrator's commands.
+  `routes` is their HTTP API. `duties` finishes evictions and rotations on the engine's leader.
+- On every machine, `renewal` keeps the certificates, the CA bundle and the members' addresses
+  current. `joining` is the client of `admission`, and `proof` identifies the holder of a key.
+- `etcd_auth` and `etcd_members` change etcd's users, roles and members.
+- fleetd does not import `cryptography`: `signer` runs `signing` as a child process, and
+  `certificate` reads the few fields that it needs itself.
+"""
