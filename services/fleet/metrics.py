@@ -25,12 +25,17 @@ class Metrics:
     """The metric values of one process."""
 
     def __init__(self) -> None:
-        self._values: dict[str, dict[Labels, float]] = {name: {} for name in SERIES}
+        self._values: dict[str, dict[Labels, float]] = {}
         self._registry = Registry()
-        self._registry.families += [
+        for name, (kind, description) in SERIES.items():
+            self.declare(name, kind, description)
+
+    def declare(self, name: str, kind: str, description: str) -> None:
+        """Add a metric. `kind` is `gauge` or `counter`."""
+        self._values[name] = {}
+        self._registry.families.append(
             Family(name, kind, description, partial(self._samples, name))
-            for name, (kind, description) in SERIES.items()
-        ]
+        )
 
     def add(self, name: str, amount: float = 1, **labels: str) -> None:
         """Add `amount` to the sample with these labels."""

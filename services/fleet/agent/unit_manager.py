@@ -47,6 +47,7 @@ class UnitManager:
         self._states = UnitStates(machine_id, files, systemd, self._ownership)
         self._states.changed = self._on_changed
         self._entries = self._states.entries
+        self._observers: list[Callable[[str], object]] = []
         self._to_revive: set[str] = set()
         self._cleanups: dict[str, asyncio.Task[None]] = {}
 
@@ -59,6 +60,10 @@ class UnitManager:
     def declared_disk(self) -> int:
         """The total bytes of disk that the local units request."""
         return sum(entry.unit.requirements.resources.disk for entry in self._entries.values())
+
+    def observe(self, observer: Callable[[str], object]) -> None:
+        """Call `observer` with a unit's name whenever its entry in `local` has changed or gone."""
+        self._observers.append(observer)
 
     async def open(self) -> None:
         """Adopt the units that a previous agent installed, and resume its interrupted stops."""
@@ -146,6 +151,7 @@ class UnitManager:
         """Remove a unit file and unload it from systemd."""
         await self._uninstall(name)
         self._states.forget(name)
+        self._notify(name)
 
     async def stop_cut_off_units(self) -> None:
         """Stop and unload the `CutOff=stop` units, because the lease will no longer be renewed."""
@@ -233,6 +239,11 @@ class UnitManager:
         if _is_up(state) and before and not _is_up(before):
             self._revive_dependents(name)
         self.changed()
+        self._notify(name)
+
+    def _notify(self, name: str) -> None:
+        for observer in self._observers:
+            asyncio.get_running_loop().call_soon(observer, name)  # Its errors must not reach us.
 
     def _revive_dependents(self, name: str) -> None:
         for other in self._dependents(name):

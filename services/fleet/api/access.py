@@ -55,7 +55,7 @@ class Access:
 
     def role(self, peer: Peer, authorization: str) -> Role:
         """Return the highest role granted to a peer, given its `Authorization` header."""
-        if not _TCP.fullmatch(peer.address):
+        if not is_tcp(peer):
             return Role.ADMIN
         scheme, _, token = authorization.partition(" ")
         bearer = token.strip() if scheme.lower() == "bearer" else ""
@@ -64,6 +64,11 @@ class Access:
             self.certificates.get(peer.common_name, Role.NONE),
             self.tokens.get(sha256(bearer.encode()).hexdigest(), Role.NONE),
         )
+
+
+def is_tcp(peer: Peer) -> bool:
+    """Return whether a client is connected over TCP, and not to a Unix socket."""
+    return _TCP.fullmatch(peer.address) is not None
 
 
 def read(path: Path) -> Access:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import binascii
 import struct
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeVar
 
+from services.fleet.api.routes import Json, Request, reply
 from services.fleet.api.schema import BodyError
+from services.lib.transport.http import HttpResponse
 
 DEFAULT_SIZE = 100
 MAX_SIZE = 10_000
@@ -50,3 +52,12 @@ def _page(tokens: Sequence[str], size: int) -> int:
     if limit != size or page == 0:
         raise BodyError("nextPageToken does not match this request")
     return int(page)
+
+
+def page(
+    request: Request, name: str, rows: Sequence[T], encode: Callable[[T], Json]
+) -> HttpResponse:
+    """Respond with the requested page of `rows`, in the field `name`."""
+    selected, token = paginate(rows, request.query)
+    found: Json = {name: [encode(row) for row in selected]} if selected else {}
+    return reply({**found, "nextPageToken": token} if token else found)

@@ -8,12 +8,14 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 
+import pytest
+
 from services.fleet.api import journal_relay
 from services.fleet.api.access import Access
 from services.fleet.api.cluster import UnitQuery
 from services.fleet.api.handler import Api
-from services.fleet.api.memory_cluster import MemoryCluster
 from services.fleet.api.registry_cluster import RegistryCluster
+from services.fleet.api.router import Router
 from services.fleet.engine.leader import Engine
 from services.fleet.model import JobState, Machine, Outcome, UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
@@ -59,13 +61,24 @@ class ClusterApi(Api):
         self._started: AbstractAsyncContextManager[RegistryCluster] | None = None
         self._members = machines
         self.journal: list[str] = []
-        super().__init__(MemoryCluster(()), access)
+        self._roles = access
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
         if self._started is None:
             self._started = running(*self._members, journal=self.journal)
-            self._cluster = await self._started.__aenter__()
+            super().__init__(await self._started.__aenter__(), self._roles)
         return await super().__call__(request)
+
+
+def serve_only(monkeypatch: pytest.MonkeyPatch, is_known: Callable[[str], bool]) -> None:
+    """Make all API handlers behave like an older server, which knows only some routes' paths."""
+    match = Router._match
+
+    def older(router: Router, segments: Sequence[str]) -> object:
+        routes, names = match(router, segments)
+        return {method: route for method, route in routes.items() if is_known(route.path)}, names
+
+    monkeypatch.setattr(Router, "_match", older)
 
 
 async def _fake_etcd_health() -> Sequence[MemberHealth]:

@@ -6,11 +6,10 @@ import os
 import sys
 from argparse import Namespace
 from collections.abc import Sequence
-from importlib import import_module
 
 from services.fleet.ctl import flags as flag_parser
-from services.fleet.ctl.command_table import COMMANDS, Command, command
-from services.fleet.ctl.errors import CommandError, UsageError
+from services.fleet.ctl.command_table import COMMANDS, Command, require_command
+from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.flags import GLOBAL, HELP, VERSION
 
 _DEPRECATED_FLAGS = {
@@ -23,18 +22,18 @@ _DEPRECATED_FLAGS = {
 def parse_command_line(argv: Sequence[str]) -> tuple[Command, Namespace]:
     """Parse the command line into a command and its flags. Raises UsageError."""
     shared = (*GLOBAL, HELP, VERSION)
-    index = next(flag_parser.positional_indexes(argv, shared), len(argv))
-    name = argv[index] if index < len(argv) else ""
-    selected = command(name or "help")
-    if selected is None:
-        raise UsageError(f'unknown command "{name}" for "fleetctl"{_suggestion(name)}')
-    flags = flag_parser.parse(
-        [*argv[:index], *argv[index + 1 :]], (*selected.flags, *shared), selected.max_interspersed
-    )
+    words, rest, table, selected = list[str](), list(argv), COMMANDS, _command_named("help")
+    while (index := next(flag_parser.positional_indexes(rest, shared), None)) is not None:
+        selected = require_command(rest.pop(index), table, words)
+        words.append(selected.name)
+        if not selected.is_group:
+            break
+        table = selected.load()
+    flags = flag_parser.parse(rest, (*selected.flags, *shared), selected.max_interspersed)
     for old, new in _DEPRECATED_FLAGS.items():
         setattr(flags, new, getattr(flags, new) or getattr(flags, old))
-    if flags.help:
-        flags.args = [selected.name] if name else []
+    if flags.help or selected.is_group:
+        flags.args = words
         return _command_named("help"), flags
     return (_command_named("version") if flags.version else selected), flags
 
@@ -43,17 +42,9 @@ def _command_named(name: str) -> Command:
     return next(row for row in COMMANDS if row.name == name)
 
 
-def _suggestion(name: str) -> str:
-    from difflib import get_close_matches
-
-    matches = get_close_matches(name, [row.name for row in COMMANDS], 1)
-    return f"\n\nDid you mean this?\n\t{matches[0]}\n" if matches else ""
-
-
 def run(selected: Command, flags: Namespace) -> int:
     """Import and run a command, and return its exit status. Raises CommandError."""
-    module, _, name = selected.function.partition(":")
-    function = getattr(import_module(f"services.fleet.ctl.{module}"), name)
+    function = selected.load()
     if not selected.needs_api:
         return int(function(flags))
     from services.fleet.ctl.endpoint import connect

@@ -146,8 +146,13 @@ class Client:
 
     # --- requests
 
-    def call(self, method: str, path: str, body: Json | None = None) -> Json:
-        """Send a request and return the JSON object of the response. Raises ApiError."""
+    def call(self, method: str, path: str, body: Json | None = None, wait: float = 0.0) -> Json:
+        """Send a request and return the JSON object of the response. Raises ApiError.
+
+        `wait` is the minimum timeout in seconds, for a request that takes the server long.
+        """
+        if wait:
+            self._connections[0].extend_timeout(wait)
         return _object(self._round_trip(method, path, body)[1])
 
     def _round_trip(

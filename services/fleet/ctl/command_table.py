@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Sequence
+from importlib import import_module
+from typing import Any, NamedTuple
 
+from services.fleet.ctl.errors import UsageError
 from services.fleet.ctl.flags import Flag
 
 FULL = Flag("full", False, "Do not abbreviate machine IDs and hashes", "l")
@@ -29,6 +32,17 @@ class Command(NamedTuple):
     max_interspersed: int = 0
     """Stop parsing flags after this many positional arguments. 0 means no limit."""
     needs_api: bool = True
+    is_group: bool = False
+    """Whether `function` names a tuple of further commands, as `config` has `config set`."""
+
+    def load(self) -> Any:
+        """Import and return what `function` names."""
+        module, _, name = self.function.partition(":")
+        return getattr(import_module(f"services.fleet.ctl.{module}"), name)
+
+
+def _group(name: str, description: str, table: str) -> Command:
+    return Command(name, "COMMAND", description, table, is_group=True)
 
 
 def _fields(default: str) -> Flag:
@@ -227,8 +241,19 @@ COMMANDS = (
 )
 
 
-def command(name: str) -> Command | None:
-    """Look up a command by its name or by an unambiguous prefix."""
-    matches = [row for row in COMMANDS if row.name.startswith(name) and name]
-    exact = [row for row in matches if row.name == name]
+def command(name: str, table: Sequence[Command] = COMMANDS) -> Command | None:
+    """Look up a command by its name or, unless it is a group, by an unambiguous prefix."""
+    matches = [row for row in table if row.name.startswith(name) and name and not row.is_group]
+    exact = [row for row in table if row.name == name]
     return exact[0] if exact else matches[0] if len(matches) == 1 else None
+
+
+def require_command(name: str, table: Sequence[Command], groups: Sequence[str]) -> Command:
+    """Look up a command in the table of the group `groups`. Raises UsageError."""
+    if found := command(name, table):
+        return found
+    from difflib import get_close_matches
+
+    matches = get_close_matches(name, [row.name for row in table], 1)
+    suggestion = f"\n\nDid you mean this?\n\t{matches[0]}\n" if matches else ""
+    raise UsageError(f'unknown command "{name}" for "{" ".join(("fleetctl", *groups))}"{suggestion}')

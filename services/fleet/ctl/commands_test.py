@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.api import handler
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_cluster import MemoryCluster
+from services.fleet.api.testkit import serve_only
 from services.fleet.ctl import remote, waiting
 from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.testkit import check_transcript, programs
@@ -724,8 +724,7 @@ def test_falls_back_to_the_api_if_ssh_fails(transcript, tmp_path):
 
 def test_falls_back_to_interactive_ssh_if_the_api_fails(transcript, tmp_path, monkeypatch):
     """A fleet 1.0 server has no routes for the status and the journal."""
-    known = [route for route in handler.ROUTES if not route.path.endswith(("status", "journal"))]
-    monkeypatch.setattr(handler, "ROUTES", known)
+    serve_only(monkeypatch, lambda path: not path.endswith(("status", "journal")))
     prompting_ssh = "#!/bin/sh\ncase $* in *BatchMode*) exit 255; esac\necho asked, and let in\n"
     programs(tmp_path / "bin", ssh=prompting_ssh)
     transcript("""

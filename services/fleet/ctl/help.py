@@ -6,8 +6,7 @@ import sys
 from argparse import Namespace
 from collections.abc import Iterable
 
-from services.fleet.ctl.command_table import COMMANDS, Command, command
-from services.fleet.ctl.errors import UsageError
+from services.fleet.ctl.command_table import COMMANDS, Command, require_command
 from services.fleet.ctl.flags import GLOBAL, HELP, VERSION, Flag
 from services.fleet.model import VERSION as FLEET_VERSION
 
@@ -17,20 +16,21 @@ def show(flags: Namespace) -> int:
     if not flags.args:
         sys.stdout.write(overview())
         return 0
-    found = command(flags.args[0])
-    if found is None:
-        raise UsageError(f'unknown command "{flags.args[0]}" for "fleetctl"')
-    sys.stdout.write(usage(found))
+    found, words = require_command(flags.args[0], COMMANDS, ()), list[str]()
+    for name in flags.args[1:]:
+        if found.is_group:
+            words.append(found.name)
+            found = require_command(name, found.load(), words)
+    sys.stdout.write(usage(found._replace(name=" ".join((*words, found.name)))))
     return 0
 
 
 def overview() -> str:
     """Return the list of commands and global flags."""
-    rows = [(row.name, row.help) for row in COMMANDS if row.help]
     return (
         f"fleetctl {FLEET_VERSION}: run and manage systemd units across a cluster\n\n"
         "USAGE: fleetctl [FLAGS] COMMAND [FLAGS] [ARGS]\n\n"
-        f"COMMANDS:\n{_aligned(rows)}\n"
+        f"COMMANDS:\n{_commands(COMMANDS)}\n"
         "GLOBAL FLAGS (also read from environment variables such as FLEETCTL_ENDPOINT):\n"
         f"{_flags((*GLOBAL, HELP, VERSION))}"
     )
@@ -39,7 +39,8 @@ def overview() -> str:
 def usage(row: Command) -> str:
     """Return the help text of one command."""
     flags = f"\nFLAGS:\n{_flags(row.flags)}" if any(flag.help for flag in row.flags) else ""
-    return f"fleetctl {row.name}: {row.help}\n\nUSAGE: fleetctl {row.name} {row.usage}\n{flags}"
+    details = f"\nCOMMANDS:\n{_commands(row.load())}" if row.is_group else flags
+    return f"fleetctl {row.name}: {row.help}\n\nUSAGE: fleetctl {row.name} {row.usage}\n{details}"
 
 
 def version(flags: Namespace) -> int:
@@ -55,6 +56,10 @@ def verify(flags: Namespace) -> int:
         file=sys.stderr,
     )
     return 2
+
+
+def _commands(table: Iterable[Command]) -> str:
+    return _aligned(sorted((row.name, row.help) for row in table if row.help))
 
 
 def _flags(flags: Iterable[Flag]) -> str:

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 import pytest
 
-from services.fleet.api import handler
+from services.fleet.api import monitoring_routes
 from services.fleet.api.inprocess import serving
-from services.fleet.api.testkit import ClusterApi
+from services.fleet.api.testkit import ClusterApi, serve_only
 from services.fleet.ctl import cache, waiting
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.model import Machine
@@ -77,8 +77,7 @@ EXTENSIONS = ("events", "units/*/reasons", "units/*/restart")
 
 def test_polls_a_fleet_1_0_server(cluster, capfd, monkeypatch):
     """A fleet 1.0 server has no event stream, so the client polls."""
-    known = [route for route in handler.ROUTES if route.path not in EXTENSIONS]
-    monkeypatch.setattr(handler, "ROUTES", known)
+    serve_only(monkeypatch, lambda path: path not in EXTENSIONS)
     names = [f"web@{index}.service" for index in range(20)]
     for command, each in (("start", 2), ("stop", 1), ("start", 1), ("unload", 1)):
         cluster.requests.clear()
@@ -93,13 +92,13 @@ def test_recovers_from_lost_event_streams(cluster, capfd, monkeypatch):
     """Each stream ends after at most one event, so the client must refetch what it missed."""
     streams = []
 
-    async def cut(events, stream=handler._stream):
+    async def cut(events, stream=monitoring_routes._stream):
         streams.append(events)
         chunks = stream(events)
         for _ in range(len(streams) % 3):
             yield await anext(chunks)
 
-    monkeypatch.setattr(handler, "_stream", cut)
+    monkeypatch.setattr(monitoring_routes, "_stream", cut)
     for command in ("start", "stop", "unload"):
         assert fleetctl([command, *(f"web@{index}" for index in range(20))]) == 0
         out, _ = capfd.readouterr()

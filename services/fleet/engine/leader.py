@@ -16,6 +16,7 @@ from contextlib import suppress
 from services.fleet.engine.cluster import Cluster
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.engine.scheduler import Decision, step
+from services.fleet.leadership import Leadership
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Change, Guard, Registry, StoreError
@@ -37,12 +38,13 @@ class Engine:
     """A candidate in the leader election, which runs the scheduler while it is the leader."""
 
     def __init__(
-        self, registry: Registry, machine_id: str, ttl: int = TTL_S, metrics: Metrics | None = None
+        self, registry: Registry, machine_id: str, ttl: int = TTL_S, metrics: Metrics | None = None, leadership: Leadership | None = None
     ) -> None:
         self.cluster: Cluster | None = None
         """The scheduler's state, or None if this engine is not the leader."""
         self._registry, self._machine_id, self._ttl = registry, machine_id, ttl
         self._metrics = metrics or Metrics()
+        self._leadership = leadership or Leadership()
 
     async def run(self) -> None:
         """Campaign for leadership and lead, repeatedly, until cancelled."""
@@ -82,10 +84,12 @@ class Engine:
         """Lead until the lease is lost. Raises StoreError."""
         keep_alive = asyncio.create_task(self._keep_alive(lease))
         leading = asyncio.create_task(self._lead(leader_guard))
+        self._leadership.begin(leader_guard)
         try:
             await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)
         finally:
             self.cluster = None
+            self._leadership.end()
             self._metrics.clear("fleet_engine_leader_start_time")
             for task in (leading, keep_alive):
                 task.cancel()

@@ -79,14 +79,16 @@ class GatewayStore:
                 raise
 
     def _key(self, name: str) -> str:
-        return _base64((self._prefix + name).encode())
+        return _base64((self._prefix + name).encode(errors="surrogateescape"))
 
     def _range(self, prefix: str) -> Json:
         start = (self._prefix + prefix).encode()
+        if not start:
+            return {"key": _base64(b"\0"), "range_end": _base64(b"\0")}  # All keys.
         return {"key": _base64(start), "range_end": _base64(start[:-1] + bytes((start[-1] + 1,)))}
 
     def _item(self, kv: Json, kind: str = "PUT") -> Item:
-        name = b64decode(kv["key"]).decode()[len(self._prefix) :]
+        name = b64decode(kv["key"]).decode(errors="surrogateescape")[len(self._prefix) :]
         value = None if kind == "DELETE" else b64decode(kv.get("value", ""))
         return Item(name, value, int(kv["mod_revision"]))
 

@@ -1,0 +1,151 @@
+"""Who may use which route: by the access file, and in a secure cluster by its certificates."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+
+from services.fleet.api.access import Access, Role, is_tcp
+from services.fleet.api.routes import Caller, RequestError, Route
+from services.fleet.registry.store import StoreError
+from services.lib.transport.http import HttpRequest, HttpResponse
+from services.lib.transport.peer import Peer
+
+_MACHINE = "machine:"
+"""The prefix of a machine's common name."""
+
+
+class OpenGate:
+    """Grants the roles of the access file. It is the gate of an open cluster."""
+
+    def __init__(self, access: Callable[[], Access] = Access) -> None:
+        self._access = access
+
+    async def admit(self, request: HttpRequest, route: Route) -> Caller:
+        peer = request.peer
+        role = self._access().role(peer, request.header("authorization"))
+        if role < route.role:
+            message = (
+                f"the {route.role.name.lower()} role is required:"
+                " present a token or certificate that grants it"
+            )
+            raise RequestError(403 if role else 401, message)
+        return Caller(role, peer.common_name, "", _host(peer))
+
+    def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
+        return response
+
+
+class Users:
+    """The current users of a secure cluster. The feature that manages them sets `role_of`."""
+
+    def __init__(self) -> None:
+        self.role_of: Callable[[Peer], Awaitable[Role]] = _only_root
+        """Returns the role of a verified certificate, or NONE if it is unknown or revoked.
+
+        A member has the role ADMIN, and a worker VIEWER. It may raise StoreError.
+        """
+        self.next_change = asyncio.Event()
+        """Is set, and replaced, by `changed`."""
+
+    def changed(self) -> None:
+        """Announce that a user was removed or changed, so that open streams are checked again."""
+        event, self.next_change = self.next_change, asyncio.Event()
+        event.set()
+
+
+async def _only_root(peer: Peer) -> Role:
+    return Role.ADMIN if peer.common_name == "root" else Role.NONE
+
+
+class ClusterGate:
+    """Grants the roles of a secure cluster's users to their certificates."""
+
+    def __init__(self, users: Users) -> None:
+        self._users = users
+
+    async def admit(self, request: HttpRequest, route: Route) -> Caller:
+        peer = request.peer
+        name, role = peer.common_name, Role.NONE
+        if name and _time_left(peer) > 0:
+            role = await self._users.role_of(peer)
+        if not role:
+            if route.role:
+                raise RequestError(401, _why_unknown(peer))
+            return Caller(role, address=_host(peer))
+        machine = name.removeprefix(_MACHINE) if name.startswith(_MACHINE) else ""
+        if role < route.role and not (route.machines and machine):
+            raise RequestError(403, WORKERS_CANNOT if machine else _why_denied(name, route))
+        return Caller(role, name, machine, _host(peer))
+
+    def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
+        if isinstance(response.body, bytes):
+            return response
+        body = _until(response.body, lambda: self._wait_for_denial(request, route))
+        return HttpResponse(response.status, response.headers, body)
+
+    async def _wait_for_denial(self, request: HttpRequest, route: Route) -> None:
+        with suppress(RequestError, StoreError):
+            while True:
+                change = self._users.next_change
+                await self.admit(request, route)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_time_left(request.peer)):
+                        await change.wait()
+
+
+WORKERS_CANNOT = (
+    "a worker may not do this: run the command on a member, or use the administrator's credentials"
+)
+
+
+async def _until(
+    chunks: AsyncIterator[bytes], end: Callable[[], Awaitable[None]]
+) -> AsyncIterator[bytes]:
+    """Yield chunks until `end` returns."""
+    ended = asyncio.ensure_future(end())
+    chunk = asyncio.ensure_future(anext(chunks, None))
+    try:
+        while True:
+            await asyncio.wait((chunk, ended), return_when=asyncio.FIRST_COMPLETED)
+            if ended.done() or (data := chunk.result()) is None:
+                return
+            yield data
+            chunk = asyncio.ensure_future(anext(chunks, None))
+    finally:
+        ended.cancel()
+        chunk.cancel()
+        await asyncio.gather(ended, chunk, return_exceptions=True)
+        if isinstance(chunks, AsyncGenerator):
+            await chunks.aclose()
+
+
+def _time_left(peer: Peer) -> float:
+    """Return the seconds for which a certificate is still valid. A connection can outlive it."""
+    now = time.time()
+    if now < ssl.cert_time_to_seconds(peer.certificate["notBefore"]):
+        return 0.0
+    return ssl.cert_time_to_seconds(peer.certificate["notAfter"]) - now
+
+
+def _why_unknown(peer: Peer) -> str:
+    name = peer.common_name
+    if not name:
+        return "this cluster requires a client certificate"
+    if _time_left(peer) <= 0:
+        start, end = peer.certificate["notBefore"], peer.certificate["notAfter"]
+        return f"the certificate of {name} is valid only from {start} to {end}"
+    if name.startswith(_MACHINE):
+        return f"{name} is not part of this cluster: it has been evicted, or has never joined"
+    return f"{name} is not a user of this cluster, or its certificate has been revoked"
+
+
+def _why_denied(name: str, route: Route) -> str:
+    return f"the {route.role.name.lower()} role is required, which {name} does not have"
+
+
+def _host(peer: Peer) -> str:
+    return peer.address.rpartition(":")[0].strip("[]") if is_tcp(peer) else ""

@@ -1,0 +1,118 @@
+"""The routes for machines and for the maintenance of the cluster."""
+
+from __future__ import annotations
+
+import re
+
+from services.fleet.api import schema
+from services.fleet.api.access import Role
+from services.fleet.api.cluster import (
+    Cluster,
+    MetadataChange,
+)
+from services.fleet.api.pagination import page
+from services.fleet.api.routes import JSON_HEADERS, Request, RequestError, Route, no_content, reply
+from services.fleet.api.schema import BodyError
+from services.fleet.model import Machine
+from services.lib.transport.http import HttpResponse
+
+_METADATA_PATH = re.compile(r"/([^/]+)/metadata/([A-Za-z0-9_.-]+)")
+
+
+class MachineRoutes:
+    """The handlers of `machines`, `rebalance`, `recover` and `etcd`."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.routes = (
+            Route("GET", "etcd", Role.VIEWER, self._show_etcd),
+            Route("POST", "recover", Role.ADMIN, self._recover),
+            Route("GET", "machines", Role.VIEWER, self._list_machines),
+            Route("PATCH", "machines", Role.ADMIN, self._patch_machines),
+            Route("POST", "machines/*/cordon", Role.ADMIN, self._cordon),
+            Route("POST", "machines/*/uncordon", Role.ADMIN, self._uncordon),
+            Route("POST", "machines/*/drain", Role.ADMIN, self._drain),
+            Route("POST", "rebalance", Role.ADMIN, self._rebalance),
+        )
+
+    async def _list_machines(self, request: Request) -> HttpResponse:
+        machines = sorted(await self._cluster.machines(), key=lambda machine: machine.id)
+        return page(request, "machines", machines, schema.machine_json)
+
+    async def _patch_machines(self, request: Request) -> HttpResponse:
+        operations = schema.read_json(request.body)
+        if not isinstance(operations, list):
+            raise BodyError("unable to decode body: expected a list of operations")
+        changes = [_metadata_change(operation) for operation in operations]
+        machine_ids = {machine.id for machine in await self._cluster.machines()}
+        for change in changes:
+            if change.machine not in machine_ids:
+                raise RequestError(404, f'machine "{change.machine}" does not exist')
+        await self._cluster.update_metadata(changes)
+        return HttpResponse(204, JSON_HEADERS)
+
+    async def _cordon(self, request: Request) -> HttpResponse:
+        request.require_json()
+        await self._cluster.cordon((await self._require_machine(request.name)).id, True)
+        return no_content()
+
+    async def _uncordon(self, request: Request) -> HttpResponse:
+        request.require_json()
+        await self._cluster.cordon((await self._require_machine(request.name)).id, False)
+        return no_content()
+
+    async def _drain(self, request: Request) -> HttpResponse:
+        request.require_json()
+        staying = await self._cluster.drain(
+            (await self._require_machine(request.name)).id,
+            force=schema.read_switch(request.body, "force"),
+            keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
+        )
+        rows = [{"name": unit_name, "reason": reason} for unit_name, reason in staying.items()]
+        return reply({"staying": rows}) if rows else no_content()
+
+    async def _recover(self, request: Request) -> HttpResponse:
+        request.require_json()
+        await self._cluster.recover(*schema.read_recovery(request.body))
+        return no_content()
+
+    async def _show_etcd(self, request: Request) -> HttpResponse:
+        rows = [
+            {"name": member.name, "url": member.url, "healthy": not member.error}
+            | ({"error": member.error} if member.error else {})
+            for member in await self._cluster.etcd_health()
+        ]
+        return reply({"members": rows})
+
+    async def _rebalance(self, request: Request) -> HttpResponse:
+        request.require_json()
+        moves = await self._cluster.rebalance()
+        rows = [{"name": m.unit, "machineID": m.machine, "reason": m.reason} for m in moves]
+        return reply({"moves": rows})
+
+    async def _require_machine(self, machine_id: str) -> Machine:
+        for machine in await self._cluster.machines():
+            if machine.id == machine_id:
+                return machine
+        raise RequestError(404, "machine does not exist")
+
+
+def _metadata_change(operation: object) -> MetadataChange:
+    if not isinstance(operation, dict):
+        raise BodyError("unable to decode body: an operation is not an object")
+    operation = {name.lower(): field for name, field in operation.items()}
+    if operation.get("op") not in ("add", "remove", "replace"):
+        raise BodyError("invalid op: expect add, remove, or replace")
+    path = _METADATA_PATH.fullmatch(str(operation.get("path")))
+    if path is None:
+        raise BodyError("machine metadata path invalid")
+    if operation["op"] == "remove":
+        return MetadataChange(path[1], path[2])
+    value = operation.get("value")
+    if isinstance(value, dict):
+        value = value.get("value")
+    if not isinstance(value, str) or not value:
+        raise BodyError("invalid value: add and replace require a value")
+    return MetadataChange(path[1], path[2], value)
+
+

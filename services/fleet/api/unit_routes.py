@@ -1,0 +1,201 @@
+"""The routes for units, their states and their journals."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.fleet.api import causes, schema
+from services.fleet.api.access import Role
+from services.fleet.api.cluster import (
+    Cluster,
+    ScheduledUnit,
+    UnitQuery,
+)
+from services.fleet.api.pagination import page
+from services.fleet.api.routes import Request, RequestError, Route, no_content, reply
+from services.fleet.api.schema import BodyError, Json
+from services.fleet.model import JobState, Outcome, Unit
+from services.fleet.unit import check_name, dump, parse, unit, wants
+from services.lib.transport.http import HttpResponse
+
+_DEFAULT_LINES = 100
+OUTPUTS = (
+    "short-iso", "short", "short-full", "short-iso-precise", "short-precise",
+    "short-monotonic", "short-delta", "short-unix", "verbose", "export", "with-unit",
+    "json", "json-pretty", "json-sse", "json-seq", "cat",
+)  # fmt: skip
+"""The values of `journalctl --output`. The first is the default."""
+
+
+class UnitRoutes:
+    """The handlers of `units` and `state`."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.routes = (
+            Route("GET", "state", Role.VIEWER, self._list_states),
+            Route("GET", "state/*", Role.VIEWER, self._get_state),
+            Route("GET", "units", Role.VIEWER, self._list_units),
+            Route("GET", "units/*", Role.VIEWER, self._get_unit),
+            Route("PUT", "units/*", Role.OPERATOR, self._set_unit),
+            Route("DELETE", "units/*", Role.OPERATOR, self._delete_unit),
+            Route("GET", "units/*/reasons", Role.VIEWER, self._explain_unit),
+            Route("GET", "units/*/journal", Role.VIEWER, self._show_journal),
+            Route("GET", "units/*/status", Role.VIEWER, self._show_status),
+            Route("POST", "units/*/restart", Role.OPERATOR, self._restart_unit),
+            Route("POST", "units/*/start", Role.OPERATOR, self._revive_unit),
+            Route("POST", "units/*/stop", Role.OPERATOR, self._stop_unit),
+        )
+
+    async def _list_units(self, request: Request) -> HttpResponse:
+        units = sorted(await self._cluster.units(), key=lambda scheduled: scheduled.unit.name)
+        return page(request, "units", units, schema.unit_json)
+
+    async def _get_unit(self, request: Request) -> HttpResponse:
+        return reply(schema.unit_json(await self._require_unit(request.name)))
+
+    async def _set_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        request.require_json()
+        body_name, options, desired = schema.read_unit(request.body)
+        if body_name not in ("", name):
+            message = f'name in URL "{name}" differs from unit name in request body "{body_name}"'
+            raise RequestError(400, message)
+        parts = check_name(name)
+        scheduled = await self._cluster.unit(name)
+        if scheduled is None and not options:
+            raise RequestError(409, "unit does not exist and options field empty")
+        if options and (scheduled is None or dump(parse(dump(options))) != scheduled.unit.contents):
+            new = unit(name, dump(options), desired or JobState.INACTIVE)
+            await self._launch_wants(new)
+            await self._cluster.put(new)
+            return HttpResponse(201)
+        if desired is None:
+            raise RequestError(409, "must provide DesiredState to update existing unit")
+        if parts.is_template and desired is not JobState.INACTIVE:
+            raise RequestError(400, f'cannot activate template "{name}"')
+        if scheduled is not None:
+            await self._launch_wants(replace(scheduled.unit, desired=desired))
+        await self._cluster.set_desired(name, desired, scheduled)
+        return no_content()
+
+    async def _launch_wants(self, first: Unit) -> None:
+        """When `first` is launched, also launch the submitted units in its transitive `Wants=`."""
+        if first.desired is not JobState.LAUNCHED:
+            return
+        found, seen = list[ScheduledUnit](), {first.name}
+        units = [first]
+        for current in units:  # Breadth-first search: the list grows during iteration.
+            for name in wants(current):
+                scheduled = None if name in seen else await self._cluster.unit(name)
+                seen.add(name)
+                if scheduled is not None and not check_name(name).is_template:
+                    found.append(scheduled)
+                    units.append(scheduled.unit)
+        for scheduled in reversed(found):
+            if scheduled.unit.desired is not JobState.LAUNCHED:
+                await self._cluster.set_desired(scheduled.unit.name, JobState.LAUNCHED, scheduled)
+
+    async def _delete_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        await self._require_unit(name)
+        await self._cluster.destroy(name)
+        return no_content()
+
+    async def _restart_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        request.require_json()
+        if (await self._require_unit(name)).unit.desired is not JobState.LAUNCHED:
+            raise RequestError(409, "unit is not started")
+        await self._cluster.restart(name)
+        return reply({"restarted": (await self._require_unit(name)).unit.restarted})
+
+    async def _revive_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        request.require_json()
+        if (await self._require_unit(name)).unit.desired is not JobState.LAUNCHED:
+            raise RequestError(409, "unit is not started")
+        await self._cluster.revive(name)
+        return no_content()
+
+    async def _stop_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        request.require_json()
+        if (await self._require_unit(name)).unit.desired is JobState.INACTIVE:
+            raise RequestError(409, "unit is not loaded")
+        await self._cluster.stop(name)
+        return no_content()
+
+    async def _explain_unit(self, request: Request) -> HttpResponse:
+        name = request.name
+        cluster, scheduled = self._cluster, await self._cluster.unit(name)
+        reported = list(causes.reasons(name, await cluster.states(name), await cluster.machines()))
+        if scheduled is None:
+            if not reported:
+                raise RequestError(404, "unit does not exist")
+            return reply({"reasons": [f"{name} is not in the registry", *reported]})
+        found: Json = {"reasons": [*await cluster.explain(name), *reported]}
+        if scheduled.unit.requirements.is_global:
+            found["machineIDs"] = sorted(await cluster.global_targets(name))
+        return reply(found)
+
+    async def _show_journal(self, request: Request) -> HttpResponse:
+        lines, output, after = (
+            request.query.get(key, [""])[0] for key in ("lines", "output", "after")
+        )
+        if lines and not lines.isdecimal():
+            raise BodyError("lines must be a number")
+        if output and output not in OUTPUTS:
+            raise BodyError(f"output must be one of {', '.join(OUTPUTS)}")
+        query = UnitQuery(request.name, int(lines or _DEFAULT_LINES), output or OUTPUTS[0], after)
+        return await self._query_machine(request, query)
+
+    async def _show_status(self, request: Request) -> HttpResponse:
+        return await self._query_machine(request, UnitQuery(request.name))
+
+    async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
+        name, machine = query.unit, request.query.get("machineID", [""])[0]
+        scheduled = await self._require_unit(name)
+        states = await self._cluster.states(name)
+        machine_ids = [state.machine for state in states]
+        for state in states:
+            is_foreign = state.outcome is Outcome.REFUSED and state.load == "error"
+            if is_foreign and state.machine == (machine or scheduled.machine):
+                raise RequestError(409, state.cause)  # The output would be another unit's.
+        if (machine or scheduled.machine) not in machine_ids:
+            hint = (
+                f"set machineID to one of {', '.join(sorted(machine_ids))}"
+                if machine_ids
+                else "start it"
+            )
+            raise RequestError(409, f"unit is not on {machine or 'a single machine'} ({hint})")
+        result = await self._cluster.query_machine(machine or scheduled.machine, query)
+        headers = (
+            ("content-type", "text/plain; charset=utf-8"),
+            ("x-content-type-options", "nosniff"),
+            ("fleet-note", result.trailer),
+        )
+        return HttpResponse(200, headers, result.output.encode())
+
+    async def _require_unit(self, name: str) -> ScheduledUnit:
+        scheduled = await self._cluster.unit(name)
+        if scheduled is None:
+            raise RequestError(404, "unit does not exist")
+        return scheduled
+
+    async def _list_states(self, request: Request) -> HttpResponse:
+        machine, unit_name = (request.query.get(key, [""])[0] for key in ("machineID", "unitName"))
+        states = [
+            state
+            for state in await self._cluster.states(unit_name)
+            if machine in ("", state.machine)
+        ]
+        states.sort(key=lambda state: (state.name, state.machine))
+        return page(request, "states", states, schema.state_json)
+
+    async def _get_state(self, request: Request) -> HttpResponse:
+        found = await self._cluster.states(request.name)
+        if not found:
+            raise RequestError(404, "unit state does not exist")
+        return reply(schema.state_json(min(found, key=lambda state: state.machine)))
+
