@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
@@ -32,6 +32,7 @@ from services.fleet.agent.tasks import until_first_error
 from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, JobState, Machine, Outcome, Unit, UnitState
 from services.fleet.registry import Registry, StoreError, changes
+from services.fleet.terms import Terms
 from services.lib.systemd.manager import SystemdError
 
 log = logging.getLogger("strake.fleet.agent")
@@ -105,6 +106,11 @@ class Agent:
         self._registered = machine()
         self._wakeup = asyncio.Event()
         self._lease = 0
+        self.leases = Terms[int]()
+        """The leases with which the machine has registered."""
+        self.start_barrier: list[Callable[[], Awaitable[None]]] = []
+        """What has to return before the first unit is loaded."""
+        self._may_load = asyncio.Event()
         self._current = False
         machine_id = self._registered.id
         self._continuity = RegistryLossGuard(self._store, machine_id, record, self._wakeup.set)
@@ -123,11 +129,30 @@ class Agent:
         """Run the agent until it is cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._stay_connected(), name="fleet-session")
+            group.create_task(self._pass_barrier(), name="fleet-barrier")
             while True:
                 self._reconcile(group)
                 # Reconciliation gets slower with more units, so batch changes for longer.
                 await asyncio.sleep(min(len(self._assigned) * _DELAY_PER_UNIT_S, _MAX_DELAY_S))
                 await self._wait()
+
+    async def _pass_barrier(self) -> None:
+        waits = (wait() for wait in self.start_barrier)
+        for error in filter(None, await asyncio.gather(*waits, return_exceptions=True)):
+            log.warning("loading units without waiting any longer: %s", error)
+        self._may_load.set()
+
+    async def retire(self) -> None:
+        """Stop and unload all units, because the cluster has evicted this machine."""
+        self._current = False
+        self._assigned.clear()
+        while self._units.local:
+            names = self._units.local.keys() - self._busy
+            self._busy.update(names)
+            steps = Stop(), Unload()
+            await asyncio.gather(*(self._run_steps(name, steps) for name in names))
+            if not names:
+                await asyncio.sleep(RETRY_DELAY_S)
 
     async def _wait(self) -> None:
         """Wait for a change, or until the `CutOff=stop` units must be stopped.
@@ -224,6 +249,8 @@ class Agent:
         if register or not alive or machine != self._registered:
             await self._registry.join(machine, self._lease)
             self._registered = machine
+            if self.leases.current != self._lease:
+                self.leases.begin(self._lease)
         if self._time_to_cut_off() <= 0:
             self._wakeup.set()  # The `CutOff=stop` units may run again.
         self._expires = self._record.lease = max(self._expires, sent + self._ttl)
@@ -261,6 +288,7 @@ class Agent:
             for step in steps:
                 match step:
                     case Load(unit, stop_request):
+                        await self._may_load.wait()
                         await self._units.load(unit, stop_request)
                     case Start():
                         await self._start(name)

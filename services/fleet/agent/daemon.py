@@ -8,6 +8,7 @@ import logging
 import math
 import os
 import signal
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -24,7 +25,6 @@ from services.fleet.api.handler import Api
 from services.fleet.api.registry_cluster import RegistryCluster
 from services.fleet.api.server import Listener, activated, listen, serve
 from services.fleet.engine.leader import TTL_S, Engine
-from services.fleet.leadership import Leadership
 from services.fleet.metrics import Metrics
 from services.fleet.model import Machine
 from services.fleet.registry import Registry, Store, StoreError
@@ -34,6 +34,7 @@ from services.fleet.registry.members import Members
 from services.fleet.registry.migration import PREFIX as OLD_PREFIX
 from services.fleet.registry.migration import V2Keys, migrate
 from services.fleet.registry.store import PREFIX
+from services.fleet.terms import Terms
 from services.lib.errors import StrakeError
 from services.lib.systemd.manager import connected
 from services.lib.systemd.notify import sd_notify
@@ -53,6 +54,7 @@ class Daemon:
         self._file, self._machine_id = file, host.read_machine_id()
         self.settings, self._access = self._read()
         self._at_start = self.settings
+        self._on_reload: list[Callable[[], object]] = []
 
     def _read(self) -> tuple[settings.Settings, access.Access]:
         loaded = settings.load(os.environ, self._file)
@@ -76,6 +78,8 @@ class Daemon:
             self.settings, self._access = loaded, roles
             for name in settings.needing_restart(self._at_start, loaded):
                 log.warning("the change of %s takes effect after `systemctl restart fleet`", name)
+            for callback in self._on_reload:
+                asyncio.get_running_loop().call_soon(callback)
 
     def _machine(self, units: UnitManager) -> Machine:
         return host.machine(self._machine_id, self.settings, units.declared_disk)
@@ -102,8 +106,22 @@ class Daemon:
             machine = partial(self._machine, units)
             agent = Agent(registry, machine, units, files, self.settings.agent_ttl)
             hosted = Host(
-                self._machine_id, lambda: self.settings, machine, etcd, registry, systemd, units,
-                None, Leadership(), MemberClient(etcd, self.settings.etcd), metrics, Users(),
+                self._machine_id,
+                lambda: self.settings,
+                machine,
+                etcd,
+                registry,
+                systemd,
+                units,
+                None,
+                Terms(),
+                agent.leases,
+                agent.retire,
+                MemberClient(etcd=etcd),
+                metrics,
+                Users(),
+                agent.start_barrier,
+                self._on_reload,
             )
             loaded = features.create(hosted)
             api = Api(
@@ -124,7 +142,9 @@ class Daemon:
                 tasks = [group.create_task(part) for part in parts]
                 tasks += [group.create_task(features.supervise(*pair)) for pair in loaded.items()]
                 if not self.settings.disable_engine:
-                    engine = Engine(registry, self._machine_id, self._engine_ttl(), metrics, hosted.leadership)
+                    engine = Engine(
+                        registry, self._machine_id, self._engine_ttl(), metrics, hosted.leadership
+                    )
                     tasks.append(
                         group.create_task(_lead(registry, old, engine, agent, self.settings))
                     )
@@ -201,5 +221,3 @@ async def _migrate_v2(store: Store, config: settings.Settings) -> None:
 def _old_prefix(config: settings.Settings) -> str:
     """Return fleet 1.0's key prefix. A custom `etcd_key_prefix` applies to both versions."""
     return OLD_PREFIX if config.etcd_key_prefix == PREFIX else config.etcd_key_prefix
-
-

@@ -41,7 +41,7 @@ async def supervise(name: str, feature: Feature) -> None:
         started = loop.time()
         try:
             return await feature.run()
-        except Exception as raised:  # noqa: BLE001  (it is logged)
+        except Exception as raised:  # (it is logged)
             if (task := asyncio.current_task()) and task.cancelling():
                 raise asyncio.CancelledError from raised
             if loop.time() - started > _RECOVERED_S:

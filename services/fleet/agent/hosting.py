@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from services.fleet.api.gates import Users
     from services.fleet.api.routes import Route
     from services.fleet.cluster.identity import Identity
-    from services.fleet.leadership import Leadership
     from services.fleet.metrics import Metrics
     from services.fleet.model import Machine
-    from services.fleet.registry import Registry
+    from services.fleet.registry import Guard, Registry
     from services.fleet.registry.gateway_client import GatewayClient
+    from services.fleet.terms import Terms
     from services.lib.systemd.manager import Systemd
 
 
@@ -36,11 +36,21 @@ class Host:
     units: UnitManager
     identity: Identity | None
     """This machine's place in a secure cluster when fleetd started, or None in an open one."""
-    leadership: Leadership
+    leadership: Terms[Guard]
+    """The terms in which this machine's engine leads. A leader notices late that it has been
+    replaced, so it must add the term's guard to its transactions."""
+    lease: Terms[int]
+    """The leases to which this machine's registration is attached, one after another."""
+    retire: Callable[[], Awaitable[None]]
+    """Stops and unloads all units of fleet, because the machine has been evicted."""
     members: MemberClient
     """Calls the API of a member. It works only in a secure cluster."""
     metrics: Metrics
     users: Users
+    start_barrier: list[Callable[[], Awaitable[None]]]
+    """`create` may append a function that must return before the agent loads its first unit."""
+    on_reload: list[Callable[[], object]]
+    """`create` may append a function to call after the settings have been reloaded."""
 
 
 class Feature(Protocol):

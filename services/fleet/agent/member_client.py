@@ -1,6 +1,7 @@
 """A client for the API of a secure cluster's members, with this machine's certificate.
 
-The members are the hosts of the etcd servers, so the client follows changes of the membership.
+It reads the identity and its certificates for each request, and also tries the hosts of the etcd
+servers that fleetd has discovered, so it follows renewals and changes of the membership.
 """
 
 from __future__ import annotations
@@ -13,14 +14,16 @@ from contextlib import closing
 from typing import Any
 from urllib.parse import urlsplit
 
-from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient
+from services.fleet.cluster import identity
+from services.fleet.cluster.addresses import API_PORT
+from services.fleet.cluster.identity import PATHS, Paths
+from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.store import StoreError
 from services.lib.http_client import AsyncConnection, Response, encode_request
 from services.lib.tls import client_context
 
 Json = dict[str, Any]
 
-PORT = 49153
 _CONNECT_TIMEOUT_S = 3.0
 _UNAVAILABLE = 503
 
@@ -36,8 +39,10 @@ class MemberError(StoreError):
 class MemberClient:
     """Sends each request to the member that responded last, or else to the next one."""
 
-    def __init__(self, etcd: GatewayClient, config: EtcdConfig, port: int = PORT) -> None:
-        self._etcd, self._config, self._port = etcd, config, port
+    def __init__(
+        self, paths: Paths = PATHS, etcd: GatewayClient | None = None, port: int = API_PORT
+    ) -> None:
+        self._paths, self._etcd, self._port = paths, etcd, port
         self._preferred = ""
 
     async def call(
@@ -90,9 +95,9 @@ class MemberClient:
         body: bytes | None,
         anonymous: bool = False,
     ) -> tuple[Response, AsyncConnection]:
-        config = self._config
-        certificate, key = ("", "") if anonymous else (config.certfile, config.keyfile)
-        context = client_context(ca_file=config.cafile, cert_file=certificate, key_file=key)
+        paths = self._paths
+        certificate, key = ("", "") if anonymous else (str(paths.certificate), str(paths.key))
+        context = client_context(ca_file=str(paths.ca), cert_file=certificate, key_file=key)
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             streams = await asyncio.open_connection(host, self._port, ssl=context)
         connection = AsyncConnection(*streams)
@@ -104,9 +109,14 @@ class MemberClient:
             raise
 
     def _hosts(self) -> list[str]:
-        hosts = list({urlsplit(url).hostname or "" for url in self._etcd.servers})
+        own = identity.load(self._paths)
+        if own is None:
+            raise StoreError("this machine is not part of a secure cluster")
+        urls = (*own.api_urls, *(self._etcd.servers if self._etcd else ()))
+        hosts = list({urlsplit(url).hostname or "" for url in urls})
         random.shuffle(hosts)  # Spread the workers over the members.
-        return sorted(hosts, key=lambda host: host != self._preferred)
+        first = urlsplit(urls[0]).hostname if own.is_member else self._preferred
+        return sorted(hosts, key=lambda host: host != first)
 
 
 def _describe(host: str, error: Exception) -> str:

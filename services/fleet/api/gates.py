@@ -10,12 +10,10 @@ from contextlib import suppress
 
 from services.fleet.api.access import Access, Role, is_tcp
 from services.fleet.api.routes import Caller, RequestError, Route
+from services.fleet.cluster.identity import ADMIN_NAME, MACHINE_PREFIX
 from services.fleet.registry.store import StoreError
 from services.lib.transport.http import HttpRequest, HttpResponse
 from services.lib.transport.peer import Peer
-
-_MACHINE = "machine:"
-"""The prefix of a machine's common name."""
 
 
 class OpenGate:
@@ -58,7 +56,7 @@ class Users:
 
 
 async def _only_root(peer: Peer) -> Role:
-    return Role.ADMIN if peer.common_name == "root" else Role.NONE
+    return Role.ADMIN if peer.common_name == ADMIN_NAME else Role.NONE
 
 
 class ClusterGate:
@@ -76,7 +74,7 @@ class ClusterGate:
             if route.role:
                 raise RequestError(401, _why_unknown(peer))
             return Caller(role, address=_host(peer))
-        machine = name.removeprefix(_MACHINE) if name.startswith(_MACHINE) else ""
+        machine = name.removeprefix(MACHINE_PREFIX) if name.startswith(MACHINE_PREFIX) else ""
         if role < route.role and not (route.machines and machine):
             raise RequestError(403, WORKERS_CANNOT if machine else _why_denied(name, route))
         return Caller(role, name, machine, _host(peer))
@@ -138,7 +136,7 @@ def _why_unknown(peer: Peer) -> str:
     if _time_left(peer) <= 0:
         start, end = peer.certificate["notBefore"], peer.certificate["notAfter"]
         return f"the certificate of {name} is valid only from {start} to {end}"
-    if name.startswith(_MACHINE):
+    if name.startswith(MACHINE_PREFIX):
         return f"{name} is not part of this cluster: it has been evicted, or has never joined"
     return f"{name} is not a user of this cluster, or its certificate has been revoked"
 

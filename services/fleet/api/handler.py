@@ -42,7 +42,7 @@ class Api(Router):
         super().__init__(routes, gate or OpenGate(access), _dashboard, metrics, join_error)
 
 
-async def _dashboard(request: HttpRequest, body: bytes) -> HttpResponse:
+async def _dashboard(request: HttpRequest) -> HttpResponse:
     if request.path == "/" and request.method == "GET" and "text/html" in request.header("accept"):
         from services.fleet.api import web_page
 

@@ -114,5 +114,3 @@ def _metadata_change(operation: object) -> MetadataChange:
     if not isinstance(value, str) or not value:
         raise BodyError("invalid value: add and replace require a value")
     return MetadataChange(path[1], path[2], value)
-
-

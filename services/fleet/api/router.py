@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Protocol
 from urllib.parse import parse_qs, unquote_to_bytes
 
@@ -18,11 +19,13 @@ from services.lib.transport.http import HttpRequest, HttpResponse
 PREFIXES = ("/fleet/v1", "/v1-alpha")
 _MAX_BODY_BYTES = 4 << 20
 """Large enough for the largest unit file encoded as JSON."""
+_MAX_STRANGER_BYTES = 16 << 10
+"""The limit for a caller without a role, such as a machine that joins."""
 _MAX_DRAIN_BYTES = 64 << 20
-"""An oversized body is drained up to this size, so that the client can receive the error."""
+"""An unread body is drained up to this size, so that the client can receive the error."""
 
-Fallback = Callable[[HttpRequest, bytes], Awaitable[HttpResponse]]
-"""Handles a request, given with its body, whose path has no route."""
+Fallback = Callable[[HttpRequest], Awaitable[HttpResponse]]
+"""Handles a request whose path has no route."""
 
 
 class Gate(Protocol):
@@ -64,7 +67,9 @@ class Router:
         """Handle one request, and convert errors to JSON error responses."""
         try:
             response = await self._dispatch(request)
-        except (RequestError, HttpError) as error:
+        except RequestError as error:
+            response = _error_response(error.status, error.message, error.hint)
+        except HttpError as error:
             response = _error_response(error.status, error.message)
         except CallEnded:
             raise
@@ -76,6 +81,7 @@ class Router:
             hint = f" ({error.hint})" if error.hint else ""
             status = 504 if isinstance(error, MachineTimeout) else 400
             response = _error_response(status, f"{error.message}{hint}")
+        await _drain(request)
         self._metrics.add(
             "fleet_api_requests_total", method=request.method, code=str(response.status)
         )
@@ -83,17 +89,17 @@ class Router:
         return HttpResponse(response.status, headers, response.body)
 
     async def _dispatch(self, request: HttpRequest) -> HttpResponse:
-        body = await _read_body(request)
         routes, names = self._match(_segments(request.target))
         if not routes:
-            return await self._fallback(request, body)
+            return await self._fallback(request)
         route = routes.get(request.method)
         if route is None:
             message = f"only {_join_words(list(routes))} supported against this resource"
             is_discovery = any(other.path == "discovery" for other in routes.values())
             raise RequestError(400 if is_discovery else 405, message)
         caller = await self._gate.admit(request, route)
-        if join_error := self._join_error():
+        body = await read_body(request, _MAX_BODY_BYTES if caller.role else _MAX_STRANGER_BYTES)
+        if route.role and (join_error := self._join_error()):
             raise Unavailable(join_error)
         query, content_type = parse_qs(request.query), request.header("content-type")
         response = await route.call(Request(caller, names, query, content_type, body))
@@ -128,22 +134,25 @@ def _join_words(words: Sequence[str]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def _error_response(status: int, message: str) -> HttpResponse:
-    response = reply({"error": {"code": status, "message": message}}, status)
+def _error_response(status: int, message: str, hint: str = "") -> HttpResponse:
+    fields = {"code": status, "message": message} | ({"hint": hint} if hint else {})
+    response = reply({"error": fields}, status)
     if status == 401:
         response.headers += (("www-authenticate", "Bearer"),)
     return response
 
 
-async def _read_body(request: HttpRequest) -> bytes:
-    chunks: list[bytes] = []
+async def read_body(request: HttpRequest, limit: int = _MAX_BODY_BYTES) -> bytes:
+    """Read the whole body. Raises RequestError if it has more than `limit` bytes."""
+    body = await request.body.read_up_to(limit + 1)
+    if len(body) > limit:
+        raise RequestError(413, f"request body larger than {limit} bytes")
+    return body
+
+
+async def _drain(request: HttpRequest) -> None:
     size = 0
-    async for chunk in request.body:
-        size += len(chunk)
-        if size <= _MAX_BODY_BYTES:
-            chunks.append(chunk)
-        elif size > _MAX_DRAIN_BYTES:
-            break
-    if size > _MAX_BODY_BYTES:
-        raise RequestError(413, f"request body larger than {_MAX_BODY_BYTES} bytes")
-    return b"".join(chunks)
+    with suppress(HttpError):
+        async for chunk in request.body:
+            if (size := size + len(chunk)) > _MAX_DRAIN_BYTES:
+                return

@@ -18,10 +18,9 @@ JSON_HEADERS = (("content-type", "application/json"),)
 class RequestError(Exception):
     """An error that is returned to the client with an HTTP status code."""
 
-    def __init__(self, status: int, message: str = "") -> None:
+    def __init__(self, status: int, message: str = "", hint: str = "") -> None:
         super().__init__(message)
-        self.status = status
-        self.message = message
+        self.status, self.message, self.hint = status, message, hint
 
 
 @dataclass(frozen=True, slots=True)

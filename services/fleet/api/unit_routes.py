@@ -198,4 +198,3 @@ class UnitRoutes:
         if not found:
             raise RequestError(404, "unit state does not exist")
         return reply(schema.state_json(min(found, key=lambda state: state.machine)))
-

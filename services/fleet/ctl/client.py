@@ -139,9 +139,8 @@ class Client:
         Return the output and the `Fleet-Note` header, which has the journal cursor or the exit
         status.
         """
-        self._connections[0].extend_timeout(_RELAY_TIMEOUT_S)
         query_string = urlencode({"machineID": machine_id, **query})
-        headers, data = self._round_trip("GET", f"{path}?{query_string}")
+        headers, data = self._round_trip("GET", f"{path}?{query_string}", wait=_RELAY_TIMEOUT_S)
         return data.decode("utf-8", "replace"), headers.get("fleet-note", "")
 
     # --- requests
@@ -151,15 +150,15 @@ class Client:
 
         `wait` is the minimum timeout in seconds, for a request that takes the server long.
         """
-        if wait:
-            self._connections[0].extend_timeout(wait)
-        return _object(self._round_trip(method, path, body)[1])
+        return _object(self._round_trip(method, path, body, wait)[1])
 
     def _round_trip(
-        self, method: str, path: str, body: Json | None = None
+        self, method: str, path: str, body: Json | None = None, wait: float = 0.0
     ) -> tuple[Headers, bytes]:
         connection, started = self._connections[0], time.monotonic()
         connection.send(self.request(method, path, body))
+        if wait:
+            connection.extend_timeout(wait)
         return self._receive(method, connection, path, started)
 
     def _receive(
@@ -171,7 +170,8 @@ class Client:
             print(f"{method} {path}: {status} after {elapsed * 1000:.0f} ms", file=sys.stderr)
         if not 200 <= status < 300:
             error = _object(data).get("error", {})
-            raise ApiError(error.get("message") or f"the server returned status {status}", status)
+            message = error.get("message") or f"the server returned status {status}"
+            raise ApiError(message, status, error.get("hint", ""))
         return headers, data
 
     def stream(self, path: str) -> Stream | None:

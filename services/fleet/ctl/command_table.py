@@ -256,4 +256,6 @@ def require_command(name: str, table: Sequence[Command], groups: Sequence[str]) 
 
     matches = get_close_matches(name, [row.name for row in table], 1)
     suggestion = f"\n\nDid you mean this?\n\t{matches[0]}\n" if matches else ""
-    raise UsageError(f'unknown command "{name}" for "{" ".join(("fleetctl", *groups))}"{suggestion}')
+    raise UsageError(
+        f'unknown command "{name}" for "{" ".join(("fleetctl", *groups))}"{suggestion}'
+    )

@@ -16,10 +16,10 @@ from contextlib import suppress
 from services.fleet.engine.cluster import Cluster
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.engine.scheduler import Decision, step
-from services.fleet.leadership import Leadership
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Change, Guard, Registry, StoreError
+from services.fleet.terms import Terms
 
 log = logging.getLogger("strake.fleet.engine")
 
@@ -38,13 +38,18 @@ class Engine:
     """A candidate in the leader election, which runs the scheduler while it is the leader."""
 
     def __init__(
-        self, registry: Registry, machine_id: str, ttl: int = TTL_S, metrics: Metrics | None = None, leadership: Leadership | None = None
+        self,
+        registry: Registry,
+        machine_id: str,
+        ttl: int = TTL_S,
+        metrics: Metrics | None = None,
+        leadership: Terms[Guard] | None = None,
     ) -> None:
         self.cluster: Cluster | None = None
         """The scheduler's state, or None if this engine is not the leader."""
         self._registry, self._machine_id, self._ttl = registry, machine_id, ttl
         self._metrics = metrics or Metrics()
-        self._leadership = leadership or Leadership()
+        self._leadership = leadership or Terms()
 
     async def run(self) -> None:
         """Campaign for leadership and lead, repeatedly, until cancelled."""

@@ -1,0 +1,82 @@
+"""What a worker may do in etcd. Members are root there, and nobody else has any access.
+
+A worker's user has the role `worker` with the `shared` permissions, and a role with its `own`. It
+asks a member for every other change; see `services.fleet.registry.delegation`.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+Kind = Literal["READ", "WRITE", "READWRITE"]
+
+_SHARED_READS = (
+    "version",
+    "units/",
+    "machines/",
+    "changed/",
+    "holder/",
+    "kept/",
+    "endpoints/",
+    "cluster/trust",
+)
+_OWN_READS = (
+    "placed/{}/",
+    "states/{}/",
+    "seen/{}",
+    "asked/{}/",
+    "cluster/status/{}",
+    "config/target/{}",
+    "config/status/{}",
+    "config/live/{}",
+)
+"""Like `_SHARED_READS`, these are prefixes below the registry's. `{}` is the machine ID."""
+_OWN_WRITES = (
+    "machines/{}",
+    "states/{}/",
+    "seen/{}",
+    "endpoints/{}/",
+    "cluster/status/{}",
+    "config/status/{}",
+    "config/live/{}",
+)
+"""Directories, and single keys. With a prefix, a worker could register further machines."""
+_REBOOT_LOCK = "/coreos.com/updateengine/rebootlock/"
+_NETWORK = "/coreos.com/network/"
+
+
+class Permission(NamedTuple):
+    """A permission of an etcd role. An empty `range_end` means the single key."""
+
+    kind: Kind
+    key: bytes
+    range_end: bytes = b""
+
+
+def under(kind: Kind, prefix: str) -> Permission:
+    """Return a permission for all keys that start with `prefix`, which must not be empty."""
+    start = prefix.encode()
+    return Permission(kind, start, start[:-1] + bytes((start[-1] + 1,)))
+
+
+def shared(prefix: str) -> list[Permission]:
+    """Return the permissions of every worker. `prefix` is the registry's."""
+    return [
+        *(under("READ", prefix + name) for name in _SHARED_READS),
+        under("READWRITE", _REBOOT_LOCK),
+        under("READ", _NETWORK),
+    ]
+
+
+def own(prefix: str, machine_id: str) -> list[Permission]:
+    """Return the permissions that only the worker `machine_id` has."""
+    reads, writes = (
+        [prefix + name.format(machine_id) for name in names] for names in (_OWN_READS, _OWN_WRITES)
+    )
+    return [
+        *(under("READ", key) for key in reads if key not in writes or not key.endswith("/")),
+        *(
+            under("READWRITE", key) if key.endswith("/") else Permission("READWRITE", key.encode())
+            for key in writes
+        ),
+    ]
