@@ -77,6 +77,16 @@ class Paths:
         return self.directory / "bootstrap.json"
 
     @property
+    def endpoints(self) -> Path:
+        """`Identity.etcd_urls` as one comma-separated line, for etcdctl and the reboot lock."""
+        return self.directory / "etcd-endpoints"
+
+    @property
+    def origin(self) -> Path:
+        """The fingerprint of the CA in the seed, which identifies that seed after a rotation."""
+        return self.directory / "origin"
+
+    @property
     def problem(self) -> Path:
         """One line that says why the machine has not joined, for the login message."""
         return self.directory / "problem"
@@ -93,9 +103,12 @@ class Identity:
     """The cluster's name."""
     role: Role
     members: tuple[str, ...]
-    """The last known addresses of the members. With discovery, at first only this machine's."""
+    """The last known addresses of the members."""
     address: str = ""
-    """The address at which other machines reach this member. Empty on a worker."""
+    """The address at which other machines reach this member, and its name in etcd.
+
+    It may be a host name. It is empty on a worker.
+    """
     certificate_lifetime: int = DEFAULT_LIFETIME_S
     """In seconds."""
     metadata: Mapping[str, str] = field(default_factory=dict)
@@ -138,6 +151,7 @@ class Identity:
             "metadata": dict(self.metadata),
             "extra_names": self.extra_names,
         }
+        files.write(self.paths.endpoints, f"{','.join(self.etcd_urls)}\n".encode(), mode=0o644)
         files.write(self.paths.settings, f"{json.dumps(stored, indent=2)}\n".encode(), mode=0o644)
 
 
@@ -177,6 +191,9 @@ class Bootstrap:
     """The key prefixes that every worker may read and write."""
     network: Mapping[str, Any] | None = None
     """flannel's network configuration, or None without a container network."""
+    admin_public_key: str = ""
+    admin_proof: str = ""
+    """The administrator's registered key, with which its certificate can be renewed."""
 
     def to_json(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in self.__dataclass_fields__}

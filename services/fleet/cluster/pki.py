@@ -45,6 +45,10 @@ class PkiError(StrakeError):
     """A key, a request or a certificate is invalid. The message never quotes it."""
 
 
+class FormatError(PkiError):
+    """A text cannot be decoded or decrypted."""
+
+
 @dataclass(frozen=True, slots=True)
 class Authority:
     """A CA that can sign. Its methods return the new certificate, followed by `chain`."""
@@ -164,7 +168,7 @@ def requested_key(request: str) -> str:
         if parsed.is_signature_valid:
             return _encode_public_key(_supported(parsed.public_key()))
     except _INVALID:
-        raise PkiError("not a certificate signing request in PEM format") from None
+        raise FormatError("not a certificate signing request in PEM format") from None
     raise PkiError("the signature of the certificate signing request is wrong")
 
 
@@ -198,7 +202,7 @@ def load_certificates(text: str) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(text.encode())
     except _INVALID:
-        raise PkiError("not a certificate in PEM format") from None
+        raise FormatError("not a certificate in PEM format") from None
 
 
 def load_key(text: str, password: bytes | None = None) -> PrivateKey:
@@ -206,7 +210,7 @@ def load_key(text: str, password: bytes | None = None) -> PrivateKey:
     try:
         key = serialization.load_pem_private_key(text.encode(), password)
     except _INVALID:
-        raise PkiError("not a private key in PEM format") from None
+        raise FormatError("not a private key in PEM format") from None
     _supported(key.public_key())
     assert isinstance(key, PrivateKey)
     return key
@@ -217,7 +221,7 @@ def load_public_key(text: str) -> PublicKey:
     try:
         return _supported(serialization.load_pem_public_key(text.encode()))
     except _INVALID:
-        raise PkiError("not a public key in PEM format") from None
+        raise FormatError("not a public key in PEM format") from None
 
 
 def encode_certificates(certificates: Sequence[x509.Certificate]) -> str:
