@@ -2,7 +2,8 @@
 
     config/groups/GROUP     a group's revisions and their outcomes
     config/texts/DIGEST     a config, exactly as it was given; stored once for all machines
-    config/turn             the machine whose turn it is, written by the leader
+    config/edited           written by every edit through the API, so that edits cannot overlap
+    config/turn             {machine, serial, group, revision}: the step that a rollout is at
     config/target/MACHINE   {serial, layers}: written by the leader, read by that machine
     config/status/MACHINE   {serial, state, layers, ...}: written by that machine; no lease
     config/live/MACHINE     empty, on the machine's lease: its fleetd takes part
@@ -17,12 +18,13 @@ from collections.abc import Iterable
 from dataclasses import asdict
 from typing import Any
 
-from services.fleet.config.model import Layer, State, Status, Target
+from services.fleet.config.model import Layer, State, Status, Target, Turn
 from services.fleet.registry.changes import dump, load
 
 PREFIX = "config/"
 GROUPS = "config/groups/"
 TEXTS = "config/texts/"
+EDITED = "config/edited"
 TURN = "config/turn"
 TARGETS = "config/target/"
 STATUSES = "config/status/"
@@ -59,6 +61,15 @@ def decode_status(value: bytes) -> Status:
         tuple(map(str, fields.get("notes", ()))),
         tuple(map(str, fields.get("templates", ()))),
     )
+
+
+def encode_turn(turn: Turn) -> bytes:
+    return dump(asdict(turn))
+
+
+def decode_turn(value: bytes) -> Turn:
+    fields = load(value)
+    return Turn(fields["machine"], int(fields["serial"]), fields["group"], int(fields["revision"]))
 
 
 def decode_layers(entries: Iterable[dict[str, Any]]) -> tuple[Layer, ...]:

@@ -41,7 +41,19 @@ class Target:
     """The leader's order to a machine to run exactly these layers. Later layers win."""
 
     serial: int
+    """0 if the leader has withdrawn the order, because the machine did not take it in time."""
     layers: tuple[Layer, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """The target that the leader waits for before it changes the next machine."""
+
+    machine: str
+    serial: int
+    group: str = ""
+    """The group whose pending revision is on trial. It is empty if the machine catches up."""
+    revision: int = 0
 
 
 class State(StrEnum):
@@ -85,6 +97,14 @@ class Status:
 def digest_of(data: bytes) -> str:
     """Return the digest under which a config is stored."""
     return hashlib.sha256(data).hexdigest()
+
+
+def too_large(count: int) -> tuple[str, str]:
+    """Return the message and the hint for `count` configs that exceed `MAX_CONFIG_BYTES`."""
+    limit = f"larger than {MAX_CONFIG_BYTES >> 20} MiB, which is the limit for etcd"
+    if count > 1:
+        return f"together, the configs are {limit}", "set them one at a time"
+    return f"the config is {limit}", "compress it with gzip, or let it download its large files"
 
 
 def shadow(

@@ -1,0 +1,28 @@
+"""Timeouts for a state machine that looks at its whole state in every step."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Hashable
+
+
+class Timers:
+    """Measures for how long conditions have held. A condition ends when a step omits it."""
+
+    def __init__(self) -> None:
+        self.deadline = math.inf
+        """The time at which the next of this step's timeouts expires."""
+        self._now = 0.0
+        self._since: dict[Hashable, float] = {}
+        self._before: dict[Hashable, float] = {}
+
+    def begin_step(self, now: float) -> None:
+        self._now, self.deadline = now, math.inf
+        self._before, self._since = self._since, {}
+
+    def expired(self, seconds: float, *condition: Hashable) -> bool:
+        """Note that a condition holds, and return whether it has held for `seconds`."""
+        end = self._since.setdefault(condition, self._before.get(condition, self._now)) + seconds
+        if end > self._now:
+            self.deadline = min(self.deadline, end)
+        return end <= self._now
