@@ -4,30 +4,19 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Iterable
-from typing import NamedTuple
 
 from services.fleet.cluster.identity import MACHINE_PREFIX
+from services.fleet.cluster.permissions import Permission
 from services.fleet.registry.gateway_client import GatewayClient, Json, ResponseError
 
 ROOT = "root"
-READ, WRITE, READWRITE = "READ", "WRITE", "READWRITE"
 _NO_USER, _NO_ROLE = "user name not found", "role name not found"
 
 
-class Permission(NamedTuple):
-    """Access to one key, or to the keys from `key` up to `end`."""
-
-    kind: str
-    key: bytes
-    end: bytes = b""
-
-    @classmethod
-    def for_prefix(cls, kind: str, prefix: str) -> Permission:
-        key = prefix.encode()
-        return cls(kind, key, key[:-1] + bytes((key[-1] + 1,)))
-
-    def as_range(self) -> Json:
-        return {"key": b64encode(self.key).decode(), "range_end": b64encode(self.end).decode()}
+def key_range(permission: Permission) -> Json:
+    """Return a permission's keys as the fields of a request."""
+    key, end = (b64encode(each).decode() for each in (permission.key, permission.range_end))
+    return {"key": key, "range_end": end}
 
 
 class EtcdAuth:
@@ -36,10 +25,12 @@ class EtcdAuth:
     def __init__(self, etcd: GatewayClient) -> None:
         self._etcd = etcd
 
-    async def enable(self) -> None:
-        """Create the user `root` and enable authentication."""
+    async def ensure_root(self) -> None:
         await self.ensure_role(ROOT)
         await self.ensure_user(ROOT, (ROOT,))
+
+    async def enable(self) -> None:
+        """Enable authentication, which needs the user `root`."""
         if not (await self._call("status", {})).get("enabled"):
             await self._call("enable", {})
 
@@ -61,11 +52,11 @@ class EtcdAuth:
         present = await self.permissions(name)
         if present is None:
             await self._call("role/add", {"name": name}, "already exists")
-        kinds = {(each.key, each.end): each.kind for each in present or ()}
+        kinds = {(each.key, each.range_end): each.kind for each in present or ()}
         for permission in permissions:
-            kind = kinds.get((permission.key, permission.end))
-            if kind not in (permission.kind, READWRITE):
-                await self.grant(name, permission._replace(kind=READWRITE) if kind else permission)
+            kind = kinds.get((permission.key, permission.range_end))
+            if kind not in (permission.kind, "READWRITE"):
+                await self.grant(name, permission._replace(kind="READWRITE") if kind else permission)
 
     async def permissions(self, role: str) -> list[Permission] | None:
         """Return a role's permissions, or None if it does not exist."""
@@ -73,7 +64,7 @@ class EtcdAuth:
             return None
         return [
             Permission(
-                each.get("permType", READ),
+                each.get("permType", "READ"),
                 b64decode(each.get("key", "")),
                 b64decode(each.get("range_end", "")),
             )
@@ -82,21 +73,21 @@ class EtcdAuth:
 
     async def grant(self, role: str, permission: Permission, *harmless: str) -> None:
         """Add a permission to a role, replacing one for the same keys."""
-        request = {"name": role, "perm": {"permType": permission.kind, **permission.as_range()}}
+        request = {"name": role, "perm": {"permType": permission.kind, **key_range(permission)}}
         await self._call("role/grant", request, *harmless)
 
     async def revoke(self, role: str, permission: Permission) -> None:
-        request = {"role": role, **permission.as_range()}
+        request = {"role": role, **key_range(permission)}
         await self._call("role/revoke", request, _NO_ROLE, "permission is not granted")
 
     async def grant_key(self, machine_id: str, key: str) -> None:
         """Let a worker read and write one key. A member has no role of its own, and needs none."""
-        permission = Permission(READWRITE, key.encode())
+        permission = Permission("READWRITE", key.encode())
         await self.grant(MACHINE_PREFIX + machine_id, permission, _NO_ROLE)
 
     async def revoke_key(self, machine_id: str, key: str) -> None:
         """Undo `grant_key`."""
-        await self.revoke(MACHINE_PREFIX + machine_id, Permission(READWRITE, key.encode()))
+        await self.revoke(MACHINE_PREFIX + machine_id, Permission("READWRITE", key.encode()))
 
     async def remove(self, name: str) -> None:
         """Delete a user, and the role of the same name."""

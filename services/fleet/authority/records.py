@@ -17,6 +17,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Iterable, Mapping
+from copy import copy
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Self
 
@@ -29,14 +30,19 @@ BOOTSTRAPPED, TRUST, ROTATION = "cluster/bootstrapped", "cluster/trust", "cluste
 TOKENS, MACHINES = "cluster/tokens/", "cluster/machines/"
 USERS, STATUS = "cluster/users/", "cluster/status/"
 MEMBER, WORKER = "member", "worker"
+USER_ROLES = ("viewer", "operator", "admin")
+USER_LIFETIME_S = 365 * 86400
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
     """A stored value. Every field has a default, whose type is the field's."""
 
+    def to_json(self) -> dict[str, Any]:
+        return asdict(self)
+
     def encode(self) -> bytes:
-        return changes.dump(asdict(self))
+        return changes.dump(self.to_json())
 
     @classmethod
     def decode(cls, value: bytes) -> Self:
@@ -132,8 +138,8 @@ class Enrollment(Record):
     """The CA of that certificate. For an evicted member, the last CA whose key it may know."""
     revoked: float = 0.0
     """When the machine was evicted or the person's access was revoked. 0 if it was not."""
-    lifetime: float = 0.0
-    """The lifetime of a person's certificates."""
+    until: float = 0.0
+    """When a person's access ends. 0 means never."""
     hostname: str = ""
     address: str = ""
     token: str = ""
@@ -184,6 +190,8 @@ class State:
         self.users: dict[str, Enrollment] = {}
         self.statuses: dict[str, Status] = {}
         self._revisions: dict[str, int] = {}
+        self.others: dict[str, bytes] = {}
+        """The values of the registry's keys that were read along with the records."""
         self.apply(items)
 
     def apply(self, items: Iterable[Item]) -> None:
@@ -209,6 +217,14 @@ class State:
                     table[name] = record
                 else:
                     table.pop(name, None)
+            elif item.value is not None and not item.key.startswith(PREFIX):
+                self.others[item.key] = item.value
+
+    def copy(self) -> State:
+        """Return a copy that later changes do not affect."""
+        other = State()
+        vars(other).update({name: copy(value) for name, value in vars(self).items()})
+        return other
 
     def enrollment(self, common_name: str) -> Enrollment | None:
         prefix, slash, name = enrollment_key(common_name).rpartition("/")

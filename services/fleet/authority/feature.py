@@ -1,0 +1,35 @@
+"""The parts of this package that run in fleetd, on the machines of a secure cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from services.fleet.agent.hosting import Feature, Host
+from services.fleet.agent.tasks import until_first_error
+from services.fleet.api.routes import Route
+from services.fleet.authority.renewal import Renewal
+from services.fleet.authority.signer import Signer
+from services.fleet.authority.standing import Standing
+
+
+def create(host: Host) -> Feature | None:
+    if host.identity is None:
+        return None
+    signer = Signer()
+    standing = Standing(host.machine_id, host.identity.paths, signer)
+    renewal = Renewal(standing, host.etcd, host.registry.store, host.metrics, host.retire)
+    if not host.identity.is_member:
+        return WorkerFeature(renewal)
+    from services.fleet.authority.member_feature import MemberFeature
+
+    return MemberFeature(host, host.identity, signer, renewal)
+
+
+class WorkerFeature:
+    routes: Sequence[Route] = ()
+
+    def __init__(self, renewal: Renewal) -> None:
+        self._renewal = renewal
+
+    async def run(self) -> None:
+        await until_first_error(self._renewal.follow(), self._renewal.maintain())

@@ -1,0 +1,22 @@
+"""Numbers and times in the JSON of the routes."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from services.fleet.api.routes import Json, RequestError
+
+_MAX_COUNT = 100 * 366 * 86400
+
+
+def count(fields: Json, name: str, default: int) -> int:
+    """Return a field that is a number of things or of seconds. Raises RequestError."""
+    value = fields.get(name, default)
+    if type(value) is not int or not 0 <= value <= _MAX_COUNT:
+        raise RequestError(400, f"{name} must be a whole number from 0 to {_MAX_COUNT}")
+    return value
+
+
+def timestamp(seconds: float) -> str | None:
+    """Format a time as in RFC 3339. 0 means that there is none."""
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if seconds > 0 else None
