@@ -11,6 +11,7 @@ from services.fleet.cluster.identity import PEER_NAME, Identity
 from services.lib import files
 
 DROP_IN = Path("/etc/systemd/system/etcd.service.d/10-cluster.conf")
+_IPV6 = Path("/proc/net/if_inet6")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,18 +29,19 @@ class InitialCluster:
 def environment(identity: Identity, initial: InitialCluster | None = None) -> dict[str, str]:
     """Return etcd's variables. They name files, and contain no secret."""
     paths, address = identity.paths, identity.address
-    everywhere = "0.0.0.0" if is_ip(address) and ":" not in address else "::"
+    ipv6 = ":" in address or (not is_ip(address) and _IPV6.exists())
+    everywhere = ("0.0.0.0", "::") if ipv6 else ("0.0.0.0",)
     settings = {
         "NAME": address,
         "ADVERTISE_CLIENT_URLS": url(address, CLIENT_PORT),
-        "LISTEN_CLIENT_URLS": url(everywhere, CLIENT_PORT),
+        "LISTEN_CLIENT_URLS": ",".join(url(host, CLIENT_PORT) for host in everywhere),
         "TRUSTED_CA_FILE": str(paths.ca),
         "CERT_FILE": str(paths.certificate),
         "KEY_FILE": str(paths.key),
         "CLIENT_CERT_AUTH": "true",
         "STRICT_CERT_AUTH": "true",
         "INITIAL_ADVERTISE_PEER_URLS": url(address, PEER_PORT),
-        "LISTEN_PEER_URLS": url(everywhere, PEER_PORT),
+        "LISTEN_PEER_URLS": ",".join(url(host, PEER_PORT) for host in everywhere),
         "PEER_TRUSTED_CA_FILE": str(paths.ca),
         "PEER_CERT_FILE": str(paths.peer_certificate),
         "PEER_KEY_FILE": str(paths.key),

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
 from urllib.parse import urlsplit
 
 from services.fleet.cluster import certificates, discovery, etcd_settings, interfaces, membership, pki
@@ -14,6 +14,9 @@ from services.fleet.cluster.identity import MACHINE_PREFIX, PATHS, Identity, Pat
 from services.fleet.cluster.seed import MemberSeed
 from services.lib import files
 from services.lib.errors import StrakeError
+
+ConfigureEtcd = Callable[[Mapping[str, str]], None]
+"""Gives etcd its variables. That comes before the identity, which lets etcd start."""
 
 
 class NotYetError(StrakeError):
@@ -24,15 +27,17 @@ def join(
     seed: MemberSeed,
     machine_id: str,
     now: float,
+    configure: ConfigureEtcd,
     paths: Paths = PATHS,
-    drop_in: Path = etcd_settings.DROP_IN,
 ) -> Identity:
     """Make one attempt to become a member. Raises StrakeError or OSError."""
     address, founders = _find_place(seed)
     identity = prepare(seed, address, machine_id, now, paths)
     initial = membership.enter(address, founders, seed.ca_fingerprint[:16], paths)
+    if seed.running and not initial.existing:
+        raise NotYetError(f"none of the members {', '.join(founders)} responds")
     identity = replace(identity, members=initial.members)
-    etcd_settings.write_drop_in(etcd_settings.environment(identity, initial), drop_in)
+    configure(etcd_settings.environment(identity, initial))
     identity.save()
     return identity
 
@@ -105,7 +110,7 @@ def move(
     subnet: str,
     machine_id: str,
     now: float,
-    drop_in: Path = etcd_settings.DROP_IN,
+    configure: ConfigureEtcd,
 ) -> Identity:
     """Give a member the address that it has now. Raises StrakeError or OSError."""
     others = tuple(host for host in identity.members if host != identity.address)
@@ -114,7 +119,7 @@ def move(
     certificates.issue_own(moved, machine_id, now)
     membership.move(identity.address, address, others, identity.paths)
     initial = etcd_settings.InitialCluster(moved.members, existing=True)
-    etcd_settings.write_drop_in(etcd_settings.environment(moved, initial), drop_in)
+    configure(etcd_settings.environment(moved, initial))
     moved.save()
     return moved
 

@@ -39,6 +39,8 @@ class MemberSeed:
     """With `discovery`, the number of members. 0 leaves it to the discovery service."""
     subnet: str = ""
     """The subnet in which a member that is not listed in `members` has its address."""
+    running: bool = False
+    """Whether the cluster ran when the seed was made, so that the machine must not found it."""
     bootstrap: Bootstrap = field(default_factory=Bootstrap)
 
     @property
@@ -66,6 +68,7 @@ class MemberSeed:
                 discovery=str(stored["discovery"]),
                 size=int(stored["size"]),
                 subnet=stored["subnet"] and str(ip_network(stored["subnet"])),
+                running=bool(stored["running"]),
                 bootstrap=Bootstrap.from_json(stored["bootstrap"]),
             )
             trusted = seed.ca_fingerprint in token.fingerprints(seed.bundle)

@@ -89,6 +89,13 @@ COMMANDS = (
         "help", "[COMMAND]", "List the commands, or show help for one", "help:show", needs_api=False
     ),
     Command(
+        "join",
+        "TOKEN-FILE|-",
+        "Make this machine a worker of a secure cluster",
+        "join:join",
+        needs_api=False,
+    ),
+    Command(
         "journal",
         "UNIT",
         "Print the journal of a unit",

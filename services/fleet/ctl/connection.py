@@ -12,6 +12,13 @@ from services.lib.http_client import ProtocolError, Response, read_response
 Dial = Callable[[], socket.socket]
 """Opens a socket to the API. Raises ApiError."""
 
+_TLS_HINTS = {
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "renew your certificate with `fleetctl user renew`",
+    "TLSV1_ALERT_UNKNOWN_CA": "the certificate of --cert-file is not from this cluster's CA",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "pass your certificate with --cert-file and --key-file",
+}
+"""With TLS 1.3, a client learns only from the first read that its certificate was rejected."""
+
 
 class Connection:
     """A connection with at most one outstanding request."""
@@ -57,7 +64,8 @@ class Connection:
             raise ApiError(str(error)) from error
         except OSError as error:
             self.close()
-            raise ApiError(f"connection lost: {error.strerror or error}") from error
+            hint = _TLS_HINTS.get(getattr(error, "reason", ""), "")
+            raise ApiError(f"connection lost: {error.strerror or error}", hint=hint) from error
 
     def _receive(self) -> Response:
         if self._socket is None:

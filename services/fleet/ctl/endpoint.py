@@ -19,6 +19,9 @@ _PORTS = {"http": 80, "https": 443}
 _MAX_CONNECTIONS = 64
 """The limit for direct connections. A tunnel uses only one, as each needs its own ssh process."""
 _SSH_EXIT_TIMEOUT_S = 1.0
+_LOCAL_SOCKETS = ("/var/run/fleet.sock", "/run/fleet.sock")
+_JOIN_PENDING = Path("/run/fleet-setup/skipped/fleet.service")
+"""Exists while fleetd waits for its machine to join a secure cluster."""
 
 
 class EndpointError(CommandError):
@@ -40,17 +43,44 @@ def connect(flags: Namespace) -> Iterator[Client]:
         message = f'unrecognized driver "{flags.driver}"'
         raise EndpointError(message, "omit --driver, and select the API with --endpoint")
     first, *others = flags.endpoint.split(",")
-    if others:
+    if others and flags.tunnel:  # A tunnel does not tell whether its far end has connected.
         print(f"multiple endpoints provided but only the first ({first}) is used", file=sys.stderr)
-    url = _url(first)
+        others = []
+    urls = [_url(text) for text in (first, *filter(str.strip, others))]
+    if not flags.tunnel and urls[0].path in _LOCAL_SOCKETS:
+        _check_joined()
     with ExitStack() as cleanup:
-        dial = _dial(flags, url, cleanup)
-        host, max_connections = url.netloc or "domain-sock", 1 if flags.tunnel else _MAX_CONNECTIONS
+        dial = _failing_over([_dial(flags, url, cleanup) for url in urls])
+        host = urls[0].netloc or "domain-sock"
+        max_connections = 1 if flags.tunnel else _MAX_CONNECTIONS
         client = Client(dial, host, _token(flags), flags.debug, max_connections)
         try:
             yield client
         finally:
             client.close()
+
+
+def _check_joined() -> None:
+    if os.path.exists(_JOIN_PENDING):
+        message = "this machine has not joined its cluster"
+        raise EndpointError(message, "`journalctl -u fleet-join` says why")
+
+
+def _failing_over(dials: Sequence[Dial]) -> Dial:
+    """Return a function that connects to the first server that accepts, and then prefers it."""
+    order = list(dials)
+
+    def dial() -> socket.socket:
+        errors = []
+        for _ in dials:
+            try:
+                return order[0]()
+            except ApiError as error:
+                errors.append(error)
+                order.append(order.pop(0))
+        raise ApiError("; ".join(error.message for error in errors), hint=errors[0].hint)
+
+    return dial
 
 
 def _url(text: str) -> SplitResult:
@@ -102,7 +132,9 @@ def _dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
             reason = getattr(error, "strerror", None) or error
             where = url.path if url.scheme in ("unix", "file") else url.netloc
             hint = "check `systemctl status fleet`, or pass --endpoint or --tunnel"
-            if isinstance(error, PermissionError):
+            if url.scheme == "https" and isinstance(error, FileNotFoundError | PermissionError):
+                hint = "check the files of --ca-file, --cert-file and --key-file"
+            elif isinstance(error, PermissionError):
                 hint = "run fleetctl with sudo, or as a member of the group fleet"
             elif hasattr(error, "verify_message"):
                 hint = "pass the certificate of the server's authority with --ca-file"

@@ -2,7 +2,8 @@
 
 In order of precedence, the cluster is named by locksmith's settings, by the local member or proxy
 in `etcd.service`, or by fleet's `etcd_servers`. locksmith's TLS files and user override those of
-the other two.
+the other two. On a machine of a secure cluster, that cluster and the machine's certificate take the
+place of fleet's settings, as they do in fleetd.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from services.update.locksmith.connection import Connection
 from services.update.locksmith.units import Unit
 
 FLEET_CONF = Path("/etc/fleet/fleet.conf")
+CLUSTER_STATE = Path("/var/lib/fleet/cluster")
+"""The state of a machine in a secure cluster, which `services.fleet.cluster.identity` defines."""
 
 _DEFAULT_URL = "http://127.0.0.1:2379"
 _LOOPBACK = re.compile(r"//(127\.[\d.]+|localhost|\[::1\])(:|/|$)")
@@ -50,7 +53,8 @@ def discover(values: Mapping[str, str]) -> EtcdSetup:
 def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit) -> EtcdSetup:
     """Combine locksmith's settings with the configuration of etcd's and fleet's units."""
     given = _connection(values, "LOCKSMITHD_", "ENDPOINT")
-    fleet = _fleet(fleetd, socket)
+    secure = _secure_cluster()
+    fleet = secure or _fleet(fleetd, socket)
     options = _etcd_options(etcd)
     has_data = etcd.customized and _has_data(_data_directory(options))
     member = None
@@ -67,7 +71,8 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
         cluster = overridden(_known(given.endpoints, member, fleet), given)
     elif member is not None and (etcd.active or not _has_others(fleet, member)):
         # A learner does not serve the lock, so the other members are the fallback.
-        peers = _peer_endpoints(options) if etcd.active else ()
+        others = secure.endpoints if secure else _peer_endpoints(options)
+        peers = others if etcd.active else ()
         cluster = replace(member, endpoints=tuple(dict.fromkeys((*member.endpoints, *peers))))
     elif fleet is not None:
         cluster = overridden(fleet, given)
@@ -121,6 +126,15 @@ def _connection(values: Mapping[str, str], prefix: str, servers: str) -> Connect
     )
     password = values.get(f"{prefix}ETCD_PASSWORD", "")
     return Connection(split_urls(values.get(prefix + servers, "")), ca, cert, key, user, password)
+
+
+def _secure_cluster() -> Connection | None:
+    try:
+        endpoints = split_urls((CLUSTER_STATE / "etcd-endpoints").read_text())
+    except FileNotFoundError:
+        return None
+    ca, cert, key = (str(CLUSTER_STATE / name) for name in ("ca.crt", "machine.crt", "machine.key"))
+    return Connection(endpoints, ca, cert, key)
 
 
 def _fleet(fleetd: Unit, socket: Unit) -> Connection | None:
