@@ -27,7 +27,7 @@ def ensure_key(paths: Paths) -> str:
 
 
 def share_key_with_etcd(paths: Paths) -> None:
-    """Let the group `etcd` read the machine's key. Raises OSError, or KeyError without the group."""
+    """Let the group `etcd` read the machine's key. Raises OSError or KeyError."""
     os.chown(paths.key, -1, grp.getgrnam("etcd").gr_gid)
     paths.key.chmod(0o640)
 

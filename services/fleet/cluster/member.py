@@ -8,7 +8,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
-from services.fleet.cluster import certificates, discovery, etcd_settings, interfaces, membership, pki
+from services.fleet.cluster import (
+    certificates,
+    discovery,
+    etcd_settings,
+    interfaces,
+    membership,
+    pki,
+)
 from services.fleet.cluster.addresses import is_ip
 from services.fleet.cluster.identity import MACHINE_PREFIX, PATHS, Identity, Paths
 from services.fleet.cluster.seed import MemberSeed

@@ -78,7 +78,9 @@ class Setup:
         elif own.is_member and member.has_lost_address(own):
             found = seed.load(self.seeds)
             subnet = found.subnet if isinstance(found, MemberSeed) else ""
-            moved = member.move(own, subnet, system.machine_id(), time.time(), system.configure_etcd)
+            moved = member.move(
+                own, subnet, system.machine_id(), time.time(), system.configure_etcd
+            )
             log.info("this member's address changed from %s to %s", own.address, moved.address)
             units = ("etcd.service", "fleet.service", "flanneld.service")
             system.systemctl("--no-block", "try-restart", *units)
@@ -95,7 +97,9 @@ class Setup:
                 f"{directory} holds the data of an earlier etcd member",
                 "close an open cluster with `cluster secure`, or delete that data and reboot",
             )
-        return member.join(found, system.machine_id(), time.time(), system.configure_etcd, self.paths)
+        return member.join(
+            found, system.machine_id(), time.time(), system.configure_etcd, self.paths
+        )
 
     def _await_address(self) -> None:
         """Give an interface that is slow to come up the time to get its address."""
