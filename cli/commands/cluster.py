@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shlex
 import sys
 import time
@@ -19,27 +18,13 @@ import click
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, resolve_from_caller
 from services.config.ssh_keys import is_public_key
-from services.fleet.cluster import addresses, creation, discovery, own_ca, pki
+from services.fleet.cluster import addresses, creation, discovery, env_file, lifetimes, own_ca, pki
 from services.fleet.cluster.creation import CreationError, Plan
 from services.fleet.cluster.identity import Bootstrap
 from services.fleet.flannel.network_config import BACKENDS
 from services.lib import textfile
-from services.lib.gotext import GoError, parse_non_negative_duration
 
 _FILE = CallerPath(dir_okay=False, exists=True)
-
-
-class Duration(click.ParamType):
-    """Seconds, written as a Go duration that may also have days."""
-
-    name = "duration"
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        text = re.sub(r"^(\d{1,5})d", lambda days: f"{int(days[1]) * 24}h", str(value).strip())
-        try:
-            return parse_non_negative_duration(text)
-        except GoError:
-            self.fail(f"{value!r} is not a duration such as 5m, 12h or 90d", param, ctx)
 
 
 @click.group(cls=SubcommandGroup)
@@ -81,14 +66,14 @@ def cluster() -> None:
 )
 @click.option(
     "--certificate-lifetime",
-    type=Duration(),
+    metavar="DURATION",
     default="90d",
     show_default=True,
     help="How long the machines' certificates are valid. They renew themselves.",
 )
 @click.option(
     "--token-lifetime",
-    type=Duration(),
+    metavar="DURATION",
     default="24h",
     show_default=True,
     help="How long from now workers can join with the first token. 0 is forever.",
@@ -183,8 +168,8 @@ def _plan(name: str, options: dict[str, Any]) -> Plan:
         subnet=_subnet(options["advertise_subnet"]),
         extra_names=_hosts(options["san"]),
         ssh_keys=tuple(key for given in options["ssh_key"] for key in _ssh_keys(given)),
-        certificate_lifetime=round(options["certificate_lifetime"]),
-        token_lifetime=options["token_lifetime"],
+        certificate_lifetime=round(lifetimes.parse(options["certificate_lifetime"])),
+        token_lifetime=lifetimes.parse(options["token_lifetime"]),
         metadata=_metadata(options["metadata"]),
         grants=tuple(dict.fromkeys(options["grant"])),
         network="" if options["no_network"] else options["network"] or creation.DEFAULT_NETWORK,
@@ -260,10 +245,10 @@ def _summary(plan: Plan, authority: pki.Authority, bootstrap: Bootstrap) -> dict
     names = {
         "member": plan.member_file,
         "worker": plan.worker_file,
-        "ca": creation.CA_FILE,
-        "certificate": creation.CERTIFICATE_FILE,
-        "key": creation.KEY_FILE,
-        "env": creation.ENV_FILE,
+        "ca": env_file.CA_FILE,
+        "certificate": env_file.CERTIFICATE_FILE,
+        "key": env_file.KEY_FILE,
+        "env": env_file.ENV_FILE,
     }
     return {
         "name": plan.name,
@@ -279,7 +264,7 @@ def _summary(plan: Plan, authority: pki.Authority, bootstrap: Bootstrap) -> dict
 def _next_steps(plan: Plan, directory: Path, bootstrap: Bootstrap) -> str:
     members = ", ".join(plan.members) or "the members"
     expiry = _expiry(bootstrap)
-    env = shlex.quote(str(directory / creation.ENV_FILE))
+    env = shlex.quote(str(directory / env_file.ENV_FILE))
     lines = [
         f"Created the cluster {plan.name} in {directory}/. Keep this directory secret.",
         "",

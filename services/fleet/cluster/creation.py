@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import math
 import re
-import shlex
 import shutil
 import tempfile
 from collections.abc import Mapping
@@ -14,53 +13,20 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
-from services.fleet.authority import proof
-from services.fleet.cluster import addresses, configs, pki, token
+from services.fleet.authority import grants, proof
+from services.fleet.authority.records import USER_LIFETIME_S
+from services.fleet.cluster import addresses, configs, env_file, pki, token
+from services.fleet.cluster.env_file import CA_FILE, CERTIFICATE_FILE, ENV_FILE, KEY_FILE
 from services.fleet.cluster.identity import ADMIN_NAME, DEFAULT_LIFETIME_S, Bootstrap
 from services.fleet.cluster.seed import MemberSeed
 from services.fleet.flannel import network_config
+from services.fleet.registry.store import PREFIX
 from services.lib import files
 from services.lib.errors import StrakeError
 
-CA_FILE, CERTIFICATE_FILE, KEY_FILE, ENV_FILE = "ca.crt", "admin.crt", "admin.key", "env"
-ADMIN_LIFETIME_S = 365 * 86400
 DEFAULT_NETWORK = "10.244.0.0/16"
 MIN_LIFETIME_S = 60
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-
-_ENV = """\
-# Source this file to use fleetctl and etcdctl as the administrator of the cluster {name}.
-cluster_dir=$(dirname -- "${{BASH_SOURCE:-$0}}")
-for cluster_dir in "$cluster_dir" {directory} ./{name} .; do
-    grep -qs {marker} "$cluster_dir/{env}" && break
-done
-cluster_dir=$(CDPATH='' cd -- "$cluster_dir" >/dev/null && pwd)
-{members}
-cluster_urls() {{
-    echo "$cluster_members" | sed "s|[^,][^,]*|https://&:$1|g"
-}}
-export FLEETCTL_ENDPOINT="$(cluster_urls {api_port})"
-export FLEETCTL_CA_FILE="$cluster_dir/{ca}"
-export FLEETCTL_CERT_FILE="$cluster_dir/{certificate}"
-export FLEETCTL_KEY_FILE="$cluster_dir/{key}"
-export ETCDCTL_ENDPOINTS="$(cluster_urls {client_port})"
-export ETCDCTL_CACERT="$FLEETCTL_CA_FILE"
-export ETCDCTL_CERT="$FLEETCTL_CERT_FILE"
-export ETCDCTL_KEY="$FLEETCTL_KEY_FILE"
-unset -f cluster_urls
-unset cluster_dir cluster_members
-"""
-_LISTED = """\
-# Edit this list when the members change.
-cluster_members={members}"""
-_DISCOVERED = """\
-# The members are saved in the file `members`, because the discovery token expires.
-cluster_members=$(echo {request} | curl -gfsL -m 5 -K - | tr , '\\n' |
-    sed -n 's|.*=https://\\(.*\\):{peer_port}".*|\\1|p' | paste -sd, -)
-[ -z "$cluster_members" ] || echo "$cluster_members" >"$cluster_dir/members"
-cluster_members=${{cluster_members:-$(cat "$cluster_dir/members" 2>/dev/null)}}
-[ -n "$cluster_members" ] || echo 'No member is known yet: source this file again later.' >&2
-cluster_members=${{cluster_members:-no-member-known.invalid}}"""
 
 
 class CreationError(StrakeError):
@@ -123,6 +89,8 @@ class Plan:
             raise CreationError(f"the directory {self.directory.parent} does not exist")
         if self.certificate_lifetime < MIN_LIFETIME_S:
             raise CreationError("a certificate's lifetime must be at least one minute")
+        for prefix in self.grants:
+            grants.check(prefix, PREFIX)
         self._check_members()
         if self.network:
             self._check_network()
@@ -157,6 +125,7 @@ def render(plan: Plan, authority: pki.Authority, now: float) -> tuple[dict[str, 
     first = token.generate(authority.fingerprint, plan.members, plan.discovery)
     key = pki.new_key()
     public_key = pki.public_key(key)
+    certificate = authority.issue_user(public_key, ADMIN_NAME, now, USER_LIFETIME_S)
     bootstrap = Bootstrap(
         token_id=first.id,
         token_hash=first.hash,
@@ -166,6 +135,7 @@ def render(plan: Plan, authority: pki.Authority, now: float) -> tuple[dict[str, 
         network=plan.network_config,
         admin_public_key=public_key,
         admin_proof=proof.digest(key.encode()),
+        admin_expires=int(pki.describe(certificate).not_after),
     )
     seed = MemberSeed(
         name=plan.name,
@@ -184,36 +154,13 @@ def render(plan: Plan, authority: pki.Authority, now: float) -> tuple[dict[str, 
         plan.member_file: configs.member_config(seed, *shared, butane=plan.butane),
         plan.worker_file: configs.worker_config(first.encode(), *shared, butane=plan.butane),
         CA_FILE: authority.certificate,
-        CERTIFICATE_FILE: authority.issue_user(public_key, ADMIN_NAME, now, ADMIN_LIFETIME_S),
+        CERTIFICATE_FILE: certificate,
         KEY_FILE: key,
-        ENV_FILE: environment(plan, authority.fingerprint),
+        ENV_FILE: env_file.render(
+            plan.name, plan.directory, authority.fingerprint, plan.members, plan.discovery
+        ),
         ".gitignore": "*\n",
     }, bootstrap
-
-
-def environment(plan: Plan, ca_fingerprint: str) -> str:
-    """Return the shell file that points fleetctl and etcdctl at the cluster.
-
-    It finds its own directory by a part of the fingerprint, so it can be moved or copied.
-    """
-    if plan.discovery:
-        request = shlex.quote(f"url = {json.dumps(plan.discovery)}")
-        members = _DISCOVERED.format(request=request, peer_port=addresses.PEER_PORT)
-    else:
-        hosts = ",".join(f"[{host}]" if ":" in host else host for host in plan.members)
-        members = _LISTED.format(members=shlex.quote(hosts))
-    return _ENV.format(
-        name=plan.name,
-        directory=shlex.quote(str(plan.directory.absolute())),
-        marker=ca_fingerprint[:16],
-        members=members,
-        api_port=addresses.API_PORT,
-        client_port=addresses.CLIENT_PORT,
-        env=ENV_FILE,
-        ca=CA_FILE,
-        certificate=CERTIFICATE_FILE,
-        key=KEY_FILE,
-    )
 
 
 def write(directory: Path, contents: Mapping[str, str]) -> None:

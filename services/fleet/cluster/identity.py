@@ -193,7 +193,8 @@ class Bootstrap:
     """flannel's network configuration, or None without a container network."""
     admin_public_key: str = ""
     admin_proof: str = ""
-    """The administrator's registered key, with which its certificate can be renewed."""
+    admin_expires: int = 0
+    """The administrator's registered key, with which its certificate can be renewed until then."""
 
     def to_json(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in self.__dataclass_fields__}

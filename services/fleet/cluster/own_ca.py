@@ -86,7 +86,13 @@ def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
         name = certificate.subject.rfc4514_string()
         constraints = pki.extension(certificate, x509.BasicConstraints)
         usage = pki.extension(certificate, x509.KeyUsage)
-        if not (constraints and constraints.ca) or (usage and not usage.key_cert_sign):
+        # A version 1 certificate has no extensions, and counts as a CA if it is self-signed.
+        old_root = (
+            certificate.version is x509.Version.v1 and certificate.issuer == certificate.subject
+        )
+        if not (old_root or (constraints and constraints.ca)) or (
+            usage and not usage.key_cert_sign
+        ):
             raise PkiError(
                 f"the certificate of {name} may not sign certificates",
                 "a CA needs basicConstraints=CA:TRUE, and keyCertSign if it has a key usage",
@@ -95,7 +101,7 @@ def _check(chain: list[x509.Certificate], now: float, below: int) -> None:
         if not start.timestamp() <= now < end.timestamp():
             period = f"from {start:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M} UTC"
             raise PkiError(f"the certificate of {name} is valid only {period}")
-        if constraints.path_length is not None and constraints.path_length < depth:
+        if constraints and constraints.path_length is not None and constraints.path_length < depth:
             raise PkiError(
                 f"the path length of {name} allows no CA for the cluster below it",
                 "use a CA that does, or pass --ca-dedicated if this one serves only this cluster",

@@ -12,9 +12,10 @@ from services.lib.http_client import ProtocolError, Response, read_response
 Dial = Callable[[], socket.socket]
 """Opens a socket to the API. Raises ApiError."""
 
+ROTATION_HINT = "check the credentials, or run `fleetctl user renew` if the CA was rotated"
 _TLS_HINTS = {
-    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "renew your certificate with `fleetctl user renew`",
-    "TLSV1_ALERT_UNKNOWN_CA": "the certificate of --cert-file is not from this cluster's CA",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED": "check the clocks, or get a new one: `fleetctl user add`",
+    "TLSV1_ALERT_UNKNOWN_CA": ROTATION_HINT,
     "TLSV13_ALERT_CERTIFICATE_REQUIRED": "pass your certificate with --cert-file and --key-file",
 }
 """With TLS 1.3, a client learns only from the first read that its certificate was rejected."""

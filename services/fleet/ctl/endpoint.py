@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import SplitResult, urlsplit
 
 from services.fleet.ctl.client import Client
-from services.fleet.ctl.connection import Dial
+from services.fleet.ctl.connection import ROTATION_HINT, Dial
 from services.fleet.ctl.errors import ApiError, CommandError
 
 _PORTS = {"http": 80, "https": 443}
@@ -138,6 +138,7 @@ def _dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
                 hint = "run fleetctl with sudo, or as a member of the group fleet"
             elif hasattr(error, "verify_message"):
                 hint = "pass the certificate of the server's authority with --ca-file"
+                hint = ROTATION_HINT if flags.ca_file and flags.cert_file else hint
             raise ApiError(f"cannot connect to {where}: {reason}", hint=hint) from error
 
     return dial

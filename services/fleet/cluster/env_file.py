@@ -1,0 +1,79 @@
+"""The shell file that points fleetctl and etcdctl at a cluster, with the credentials beside it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+from services.fleet.cluster import addresses
+
+CA_FILE, CERTIFICATE_FILE, KEY_FILE, ENV_FILE = "ca.crt", "admin.crt", "admin.key", "env"
+
+_ENV = """\
+# Source this file to use fleetctl and etcdctl with the cluster {name}.
+cluster_dir=$(dirname -- "${{BASH_SOURCE:-$0}}")
+for cluster_dir in "$cluster_dir" {directory} {relative} .; do
+    grep -qs {marker} "$cluster_dir/{env}" && break
+done
+cluster_dir=$(CDPATH='' cd -- "$cluster_dir" >/dev/null && pwd)
+{members}
+cluster_urls() {{
+    echo "$cluster_members" | sed "s|[^,][^,]*|https://&:$1|g"
+}}
+export FLEETCTL_ENDPOINT="$(cluster_urls {api_port})"
+export FLEETCTL_CA_FILE="$cluster_dir/{ca}"
+export FLEETCTL_CERT_FILE="$cluster_dir/{person}.crt"
+export FLEETCTL_KEY_FILE="$cluster_dir/{person}.key"
+export ETCDCTL_ENDPOINTS="$(cluster_urls {client_port})"
+export ETCDCTL_CACERT="$FLEETCTL_CA_FILE"
+export ETCDCTL_CERT="$FLEETCTL_CERT_FILE"
+export ETCDCTL_KEY="$FLEETCTL_KEY_FILE"
+unset -f cluster_urls
+unset cluster_dir cluster_members
+"""
+_LISTED = """\
+# Edit this list when the members change.
+cluster_members={members}"""
+_DISCOVERED = """\
+# The members are saved in the file `members`, because the discovery token expires.
+cluster_members=$(echo {request} | curl -gfsL -m 5 -K - | tr , '\\n' |
+    sed -n 's|.*=https://\\(.*\\):{peer_port}".*|\\1|p' | paste -sd, -)
+[ -z "$cluster_members" ] || echo "$cluster_members" >"$cluster_dir/members"
+cluster_members=${{cluster_members:-$(cat "$cluster_dir/members" 2>/dev/null)}}
+[ -n "$cluster_members" ] || echo 'No member is known yet: source this file again later.' >&2
+cluster_members=${{cluster_members:-no-member-known.invalid}}"""
+
+
+def render(
+    name: str,
+    directory: Path,
+    ca_fingerprint: str,
+    members: Sequence[str],
+    discovery: str = "",
+    person: str = "admin",
+) -> str:
+    """Return the file for a directory that has `ca.crt`, `PERSON.crt` and `PERSON.key`.
+
+    Not every shell tells a sourced file its path, and the directory may have been moved. So the
+    file tries the likely places, and recognizes itself by the CA's fingerprint.
+    """
+    if discovery:
+        request = shlex.quote(f"url = {json.dumps(discovery)}")
+        listed = _DISCOVERED.format(request=request, peer_port=addresses.PEER_PORT)
+    else:
+        hosts = ",".join(f"[{host}]" if ":" in host else host for host in members)
+        listed = _LISTED.format(members=shlex.quote(hosts))
+    return _ENV.format(
+        name=name,
+        directory=shlex.quote(str(directory.absolute())),
+        relative=shlex.quote(f"./{directory.name}"),
+        marker=ca_fingerprint[:16],
+        members=listed,
+        api_port=addresses.API_PORT,
+        client_port=addresses.CLIENT_PORT,
+        env=ENV_FILE,
+        ca=CA_FILE,
+        person=person,
+    )
