@@ -1,0 +1,78 @@
+"""How flanneld hands the network to fleetd, so that no second Python process stays.
+
+flanneld connects to fleetd's socket, sends its options, and replaces itself with a shell that
+copies fleetd's messages to the log. fleetd runs the network for as long as the connection lasts.
+If flanneld is stopped, the connection ends, and fleetd stops. If fleetd ends, the shell becomes
+flanneld again. The unit's main process stays the same throughout.
+
+A fleetd that starts later sends a datagram to flanneld's socket, to make it try again.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+FLEETD_SOCKET = Path("/run/fleet/flannel.sock")
+FLANNELD_SOCKET = Path("/run/flannel/flanneld.sock")
+RESUMED = "FLANNEL_RESUMED"
+"""The variable that tells flanneld that it was not started anew."""
+
+_WAIT = """\
+printf flanneld >/proc/self/comm
+while IFS= read -r line; do printf '%s\\n' "$line"; done <&3
+sleep 1
+exec "$0" "$@" 3<&- 4<&-"""
+_TIMEOUT_S = 5.0
+
+
+def bind(path: Path, kind: socket.SocketKind) -> socket.socket:
+    """Return a non-blocking socket at a path that only root can use. Raises OSError."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    sock = socket.socket(socket.AF_UNIX, kind | socket.SOCK_NONBLOCK)
+    try:
+        os.fchmod(sock.fileno(), 0o600)  # The file gets the socket's mode.
+        sock.bind(os.fspath(path))
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def knock(path: Path = FLANNELD_SOCKET) -> None:
+    """Tell flanneld, if it runs, that fleetd is listening."""
+    kind = socket.SOCK_DGRAM | socket.SOCK_NONBLOCK
+    with suppress(OSError), socket.socket(socket.AF_UNIX, kind) as sock:
+        sock.sendto(b"\n", os.fspath(path))
+
+
+def connect(path: Path = FLEETD_SOCKET) -> socket.socket | None:
+    """Return a connection to fleetd, or None if it is not running."""
+    sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    try:
+        sock.settimeout(_TIMEOUT_S)
+        sock.connect(os.fspath(path))
+    except OSError:
+        sock.close()
+        return None
+    sock.setblocking(True)
+    return sock
+
+
+def wait(
+    sock: socket.socket, options: Mapping[str, object], lock: int, argv: Sequence[str]
+) -> NoReturn:
+    """Send the options, and become the shell. It keeps `lock`, and runs `argv` afterwards."""
+    with suppress(OSError):  # If fleetd has just ended, the shell notices.
+        sock.sendall(json.dumps(options).encode() + b"\n")
+    copies = [fcntl.fcntl(source, fcntl.F_DUPFD_CLOEXEC, 10) for source in (sock.fileno(), lock)]
+    for target, source in enumerate(copies, 3):
+        os.dup2(source, target)
+    os.execve("/bin/sh", ["flanneld", "-c", _WAIT, *argv], {**os.environ, RESUMED: "1"})

@@ -1,0 +1,53 @@
+"""Netlink notifications about changes that may have undone the network's configuration."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+
+_NETLINK_NETFILTER = 12
+_ROUTE_GROUPS = 0x1 | 0x10 | 0x40
+"""Links, IPv4 addresses and IPv4 routes."""
+_NFTABLES_GROUP = 1 << 6
+_LINK_MESSAGES = (16, 17)
+
+
+def concerns_routing(data: bytes) -> bool:
+    """Return False for the link messages that the start or stop of any container causes."""
+    return struct.unpack_from("=H", data, 4)[0] not in _LINK_MESSAGES or b"veth" not in data
+
+
+def concerns_firewall(data: bytes) -> bool:
+    """Return whether a change of nftables names flannel's table or chain."""
+    return b"flannel" in data.lower()
+
+
+@contextmanager
+def watching(changed: Callable[[], object]) -> Iterator[None]:
+    """Call `changed` from the running event loop after such a change. Raises OSError."""
+
+    def receive(sock: socket.socket, concerns: Callable[[bytes], bool]) -> None:
+        try:
+            if not concerns(sock.recv(1 << 16)):
+                return
+        except BlockingIOError:
+            return
+        except OSError:
+            pass  # The buffer has overflowed, so anything may have changed.
+        changed()
+
+    loop = asyncio.get_running_loop()
+    with ExitStack() as stack:
+        for protocol, groups, concerns in (
+            (socket.NETLINK_ROUTE, _ROUTE_GROUPS, concerns_routing),
+            (_NETLINK_NETFILTER, _NFTABLES_GROUP, concerns_firewall),
+        ):
+            sock = stack.enter_context(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol))
+            sock.bind((0, groups))
+            sock.setblocking(False)
+            loop.add_reader(sock, receive, sock, concerns)
+            stack.callback(loop.remove_reader, sock)
+        yield

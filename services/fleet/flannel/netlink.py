@@ -1,0 +1,68 @@
+"""Requests over generic netlink (see netlink(7) and linux/genetlink.h)."""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+from collections.abc import Iterator
+
+_HEADER = struct.Struct("=IHHII")
+"""Length, type, flags, sequence number and port."""
+_COMMAND = struct.Struct("=BBxx")
+_ATTRIBUTE = struct.Struct("=HH")
+_NETLINK_GENERIC = 16
+_REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
+_ERROR, _DONE = 2, 3
+_NESTED, _TYPE_MASK = 0x8000, 0x3FFF
+_CONTROLLER, _GET_FAMILY, _FAMILY_ID, _FAMILY_NAME = 16, 3, 1, 2
+_TIMEOUT_S = 30.0
+
+
+def attribute(kind: int, payload: bytes) -> bytes:
+    """Encode an attribute."""
+    length = _ATTRIBUTE.size + len(payload)
+    return _ATTRIBUTE.pack(length, kind) + payload + bytes(-length % 4)
+
+
+def nested(kind: int, *children: bytes) -> bytes:
+    """Encode an attribute that contains others."""
+    return attribute(kind | _NESTED, b"".join(children))
+
+
+def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the payload of each attribute."""
+    offset = 0
+    while offset + _ATTRIBUTE.size <= len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, offset)
+        yield kind & _TYPE_MASK, data[offset + _ATTRIBUTE.size : offset + length]
+        offset += max(_ATTRIBUTE.size, length + -length % 4)
+
+
+def call(family: str, command: int, payload: bytes, *, dump: bool = False) -> list[bytes]:
+    """Send a command of version 1, and return the attributes of each reply. Raises OSError."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_GENERIC) as sock:
+        sock.settimeout(_TIMEOUT_S)
+        name = attribute(_FAMILY_NAME, family.encode() + b"\0")
+        (description,) = _exchange(sock, _CONTROLLER, _GET_FAMILY, name, _ACK)
+        (number,) = struct.unpack("=H", dict(attributes(description))[_FAMILY_ID])
+        return _exchange(sock, number, command, payload, _DUMP if dump else _ACK)
+
+
+def _exchange(
+    sock: socket.socket, family: int, command: int, payload: bytes, flags: int
+) -> list[bytes]:
+    body = _COMMAND.pack(command, 1) + payload
+    sock.send(_HEADER.pack(_HEADER.size + len(body), family, _REQUEST | flags, 1, 0) + body)
+    replies = []
+    while True:
+        data, offset = sock.recv(1 << 16), 0
+        while offset < len(data):
+            length, kind, *_ = _HEADER.unpack_from(data, offset)
+            message = data[offset + _HEADER.size : offset + length]
+            if kind in (_ERROR, _DONE):  # An acknowledgement is an error with the code 0.
+                if code := -struct.unpack_from("=i", message)[0]:
+                    raise OSError(code, os.strerror(code))
+                return replies
+            replies.append(message[_COMMAND.size :])
+            offset += length + -length % 4
