@@ -13,6 +13,7 @@ log = logging.getLogger("strake.fleet")
 
 # fmt: off
 PACKAGES: tuple[str, ...] = (
+    "flannel",
 )
 # fmt: on
 """The packages below `services.fleet` that have a module `feature`."""

@@ -22,27 +22,12 @@ from services.lib.errors import StrakeError
 from services.lib.systemd.notify import sd_notify
 
 _PROGRAM = "/usr/bin/flanneld"
-_SEEDS = (Path("/etc/fleet/join-token"), Path("/etc/fleet/member.json"))
-_JOIN_RETRY_S = 1.0
 
 
 def _say(message: str) -> None:
     print(message, flush=True)
     if message.startswith(("waiting", "cannot")):
         sd_notify(f"STATUS={message}")
-
-
-async def _identity(given: Options) -> identity.Identity | None:
-    """Return the machine's identity. A machine that is about to join a cluster waits for it."""
-    said = False
-    while (found := identity.load()) is None:
-        if given.etcd_endpoints or PATHS.state.exists() or not any(map(Path.exists, _SEEDS)):
-            break
-        if not said:
-            _say("waiting for this machine to join its cluster: see `systemctl status fleet-setup`")
-        said = True
-        await asyncio.sleep(_JOIN_RETRY_S)
-    return found
 
 
 async def _run(given: Options) -> socket.socket:
@@ -59,7 +44,7 @@ async def _run(given: Options) -> socket.socket:
             await loop.sock_recv(knocks, 1)
         return connection
 
-    machine_id, found = read_machine_id(), await _identity(given)
+    machine_id, found = read_machine_id(), identity.load()
     with handover.bind(handover.FLANNELD_SOCKET, socket.SOCK_DGRAM) as knocks:
         async with asyncio.TaskGroup() as group:
             work = group.create_task(session.run(machine_id, given, found, _say, started.set_result))

@@ -10,6 +10,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
+from http import HTTPStatus
 from typing import TypeVar
 
 from services.fleet.flannel import leases, moves, network_config, state
@@ -21,6 +22,7 @@ from services.fleet.flannel.options import Options
 from services.fleet.flannel.state import Paths, State, StateError
 from services.fleet.flannel.subnets import Acquired, Subnets
 from services.fleet.flannel.uplink import UplinkError
+from services.fleet.registry.gateway_client import ResponseError
 from services.fleet.registry.store import StoreError
 from services.lib.errors import StrakeError
 
@@ -178,18 +180,17 @@ class Controller:
             return True
         self._take_peers(snapshot)
         held = self._holds_lease(snapshot)
-        if held and self.state:
-            await self._renew(snapshot.entries[SUBNETS + leases.name_of(self.state.subnet)].lease)
+        previous = self.state.subnet if self.state else None
+        own = snapshot.entries[SUBNETS + leases.name_of(previous)] if held and previous else None
+        renewed = own is None or await self._renew(own.lease)
         config = self._config(snapshot, held, notes)
         if config is None:
-            return True
+            return renewed
         endpoint = await _in_thread(self._local.endpoint, config.backend, survey.uplink)
-        previous = self.state.subnet if self.state else None
-        if self.state and held and self._paths.settled.exists():
-            entry = snapshot.entries.get(SUBNETS + leases.name_of(self.state.subnet))
-            if entry and entry.value == endpoint.encode():
-                self.state = replace(self.state, config=config)
-                return True
+        is_current = own is not None and own.value == endpoint.encode()
+        if self.state and is_current and renewed and self._paths.settled.exists():
+            self.state = replace(self.state, config=config)
+            return True
         now = asyncio.get_running_loop().time()
         if now < self._next_claim:  # Another writer of the key must not cause a storm.
             return False
@@ -207,7 +208,7 @@ class Controller:
         self.state = State(self._options, config, acquired.subnet, known)
         self._written_at = acquired.revision
         self._paths.settled.touch()
-        return True
+        return renewed
 
     def _holds_lease(self, snapshot: Snapshot) -> bool:
         name = leases.name_of(self.state.subnet) if self.state else ""
@@ -256,12 +257,20 @@ class Controller:
             where = self._subnets.prefix + CONFIG
             raise ConfigError(f"{where} is invalid: {error.message}", error.hint) from None
 
-    async def _renew(self, lease: int) -> None:
+    async def _renew(self, lease: int) -> bool:
+        """Renew an etcd lease if it is due. Return False if this machine may not write its key."""
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
-            ttl, margin = await self._subnets.renew(lease), 60 * self._options.subnet_lease_renew_margin
+            try:
+                ttl = await self._subnets.renew(lease)
+            except ResponseError as error:
+                if error.status != HTTPStatus.FORBIDDEN:
+                    raise
+                return False
+            margin = 60 * self._options.subnet_lease_renew_margin
             self._renewed = lease
             self._renew_at = now + max(_MIN_RETRY_S, ttl - margin if ttl > margin else ttl / 2)
+        return True
 
     def _report(self, notes: Sequence[str]) -> None:
         """Say each note once, for as long as it holds."""
