@@ -112,13 +112,13 @@ def check_overlay(overlay: Iterable[Node], name: str) -> None:
 
 
 def divert(tree: dict[str, Node], overlay: Iterable[Node], name: str) -> None:
-    """Move each program in /usr/bin that the overlay replaces to /usr/libexec/<name>.
+    """Move each program in /usr/bin or /usr/sbin that the overlay replaces to /usr/libexec/<name>.
 
     The overlay's file can then be a wrapper of the package's program.
     """
     for node in overlay:
         folder, _, program = node.path.rpartition("/")
-        if folder == "usr/bin" and node.path in tree:
+        if folder in ("usr/bin", "usr/sbin") and node.path in tree:
             apply.overlay(tree, [replace(tree[node.path], path=f"usr/libexec/{name}/{program}")])
 
 

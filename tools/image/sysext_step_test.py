@@ -37,6 +37,12 @@ def test_a_wrapper_moves_the_packages_program_aside() -> None:
     assert "usr/libexec/docker/ctr" not in tree
 
 
+def test_a_wrapper_moves_a_daemon_aside() -> None:
+    tree = {"usr/sbin/dockerd": file("usr/sbin/dockerd", b"daemon", "package")}
+    divert(tree, [file("usr/sbin/dockerd", b"wrapper", "overlay")], "docker")
+    assert content(tree, "usr/libexec/docker/dockerd") == b"daemon"
+
+
 @pytest.mark.parametrize("path", ["etc/a.conf", "opt/a", "usr/local/bin/a", "usr/lib/os-release"])
 def test_a_file_that_would_have_no_effect_is_an_error(path: str) -> None:
     with pytest.raises(ImageError, match=f"cannot contain /{path}"):

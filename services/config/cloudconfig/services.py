@@ -60,7 +60,8 @@ def files(coreos: Record, report: Report) -> Iterator[File]:
     """Yield flannel's options.env and /etc/oem-release."""
     if values := _variables(coreos.record("flannel"), keys.FLANNEL, report):
         text = "\n".join(f"{name}={value}" for name, value in values)
-        yield File(_FLANNEL_OPTIONS, text.encode(), mode=0o644)
+        is_secret = "FLANNELD_ETCD_PASSWORD" in dict(values)
+        yield File(_FLANNEL_OPTIONS, text.encode(), mode=0o600 if is_secret else 0o644)
     oem = coreos.record("oem")
     if oem.text("id"):
         names = ("id", "version_id", "name", "home_url", "bug_report_url")

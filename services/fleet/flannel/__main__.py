@@ -47,7 +47,9 @@ async def _run(given: Options) -> socket.socket:
     machine_id, found = read_machine_id(), identity.load()
     with handover.bind(handover.FLANNELD_SOCKET, socket.SOCK_DGRAM) as knocks:
         async with asyncio.TaskGroup() as group:
-            work = group.create_task(session.run(machine_id, given, found, _say, started.set_result))
+            work = group.create_task(
+                session.run(machine_id, given, found, _say, started.set_result)
+            )
             connection = await await_fleetd(knocks)
             work.cancel()
     return connection

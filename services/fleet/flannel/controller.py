@@ -239,14 +239,14 @@ class Controller:
             return None
         config = self._parse(snapshot)
         notes += [f"warning: {key}: {note}" for note in config.notes]
-        if self.state and held and self._paths.settled.exists():
-            if not config.admits(self.state.subnet):
-                notes.append(
-                    f"warning: {key} no longer includes {self.state.subnet}. This machine keeps the"
-                    " previous config until `systemctl restart flanneld` or a reboot, which gives"
-                    " its containers new addresses"
-                )
-                return None
+        in_use = self.state.subnet if self.state and held and self._paths.settled.exists() else None
+        if in_use and not config.admits(in_use):
+            notes.append(
+                f"warning: {key} no longer includes {in_use}. This machine keeps the previous"
+                " config until `systemctl restart flanneld` or a reboot, which gives its"
+                " containers new addresses"
+            )
+            return None
         return config
 
     def _parse(self, snapshot: Snapshot) -> NetworkConfig:

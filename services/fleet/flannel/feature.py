@@ -19,7 +19,11 @@ from services.fleet.flannel import handover, moves
 from services.lib.transport.http import HttpResponse
 
 if TYPE_CHECKING:
+    from services.fleet.flannel.controller import Controller
     from services.fleet.flannel.subnets import Subnets
+
+_SERVICE = "flanneld.service"
+_BARRIER_S = 15.0
 
 
 class Flannel:
@@ -27,7 +31,17 @@ class Flannel:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._allocating = asyncio.Lock()
+        self._allocating, self._handed_over = asyncio.Lock(), asyncio.Event()
+
+    async def await_network(self) -> None:
+        """Give a flanneld that is starting some time, so that units get their final addresses."""
+        status = (await self._host.systemd.status([_SERVICE])).get(_SERVICE)
+        if status and status.active == "activating":
+            from services.fleet.flannel.state import PATHS
+
+            if not PATHS.state.exists():  # Otherwise the container engines have the subnet.
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._handed_over.wait(), _BARRIER_S)
 
     @property
     def routes(self) -> Sequence[Route]:
@@ -63,8 +77,9 @@ class Flannel:
         def say(message: str) -> None:
             loop.call_soon_threadsafe(write, message)
 
-        def started(controller: session.Controller) -> None:
+        def started(controller: Controller) -> None:
             controller.ready.set()  # flanneld has seen to that, so no error is fatal any more.
+            self._handed_over.set()
             moves.announce()
 
         options = Options.from_json(json.loads(line))
@@ -98,7 +113,9 @@ class Flannel:
 
 def create(host: Host) -> Flannel:
     """Return the feature. Until flanneld starts, it only listens on a socket."""
-    return Flannel(host)
+    feature = Flannel(host)
+    host.start_barrier.append(feature.await_network)
+    return feature
 
 
 async def release_subnet(host: Host, machine_id: str) -> None:

@@ -33,7 +33,15 @@ def nat_rules(state: State, host_networks: Sequence[IPv4Network]) -> str:
         if device := state.config.backend.device:
             rules.insert(0, f'ip saddr != {network} oifname "{device}" {action}')
     hook = "type nat hook postrouting priority srcnat - 10"
-    lines = (_TABLE, f"delete {_TABLE}", f"{_TABLE} {{", "chain postrouting {", hook, *rules, "}\n}\n")
+    lines = (
+        _TABLE,
+        f"delete {_TABLE}",
+        f"{_TABLE} {{",
+        "chain postrouting {",
+        hook,
+        *rules,
+        "}\n}\n",
+    )
     return "\n".join(lines)
 
 

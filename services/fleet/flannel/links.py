@@ -64,8 +64,10 @@ def tables(config: NetworkConfig, peers: Sequence[Lease], host: HostNetwork) -> 
 def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetwork) -> list[str]:
     """Return the `ip` commands that create or correct the device, and delete previous ones."""
     name, kind = backend.device, _kind(backend, uplink)
-    alias = f"{_MARK}{kind}, {own.endpoint.mac}, {uplink.interface.index}" if own.endpoint.mac else (
-        f"{_MARK}{kind}"
+    alias = (
+        f"{_MARK}{kind}, {own.endpoint.mac}, {uplink.interface.index}"
+        if own.endpoint.mac
+        else (f"{_MARK}{kind}")
     )
     commands = [
         f"link delete {found.name}"
@@ -78,7 +80,10 @@ def device_commands(backend: Backend, own: Lease, uplink: Uplink, host: HostNetw
     mac = f" address {own.endpoint.mac}" if own.endpoint.mac else ""
     if device is None or device.alias != alias:
         # udev replaces a MAC that the kernel has chosen, but not one that is given at creation.
-        commands += [f"link add {name}{mac} mtu {mtu} type {kind}", f'link set {name} alias "{alias}"']
+        commands += [
+            f"link add {name}{mac} mtu {mtu} type {kind}",
+            f'link set {name} alias "{alias}"',
+        ]
         device = None
     elif device.mtu != mtu or (mac and device.mac != own.endpoint.mac):
         commands.append(f"link set {name}{mac} mtu {mtu}")
@@ -127,7 +132,9 @@ def apply_vxlan_entries(device: str, wanted: Tables) -> None:
     """Correct the neighbours and the forwarding entries. Raises ProgramError."""
     entries = ip_json("bridge", "fdb", "show", "dev", device)
     present = {e["mac"]: e["dst"] for e in entries if e.get("state") == "permanent" and "dst" in e}
-    commands = [f"fdb delete {mac} dev {device}" for mac in present.keys() - wanted.forwarding.keys()]
+    commands = [
+        f"fdb delete {mac} dev {device}" for mac in present.keys() - wanted.forwarding.keys()
+    ]
     for mac, address in wanted.forwarding.items():
         if present.get(mac) != address:
             commands.append(f"fdb replace {mac} dev {device} dst {address} self permanent")

@@ -125,7 +125,9 @@ class Local:
             except ProgramError as error:
                 if "Unknown device type" not in str(error):
                     raise
-                raise UplinkError(f"this kernel has no {backend.type}", "use another backend") from None
+                raise UplinkError(
+                    f"this kernel has no {backend.type}", "use another backend"
+                ) from None
             with suppress(FileNotFoundError):  # Accept no router advertisements from peers.
                 (settings / "ipv6/conf" / backend.device / "disable_ipv6").write_text("1")
             host = uplink.read()
@@ -140,7 +142,9 @@ class Local:
         routes = links.route_commands(tables.routes, host, backend.device, [*self._networks])
         try:
             links.run_batch("ip", list(routes))
-        except ProgramError as error:  # One peer's address must not keep this machine from starting.
+        except (
+            ProgramError
+        ) as error:  # One peer's address must not keep this machine from starting.
             tables.notes.append(f"cannot set all routes: {describe(error)}")
         return tables.notes
 

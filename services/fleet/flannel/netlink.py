@@ -54,7 +54,7 @@ def _exchange(
 ) -> list[bytes]:
     body = _COMMAND.pack(command, 1) + payload
     sock.send(_HEADER.pack(_HEADER.size + len(body), family, _REQUEST | flags, 1, 0) + body)
-    replies = []
+    replies: list[bytes] = []
     while True:
         data, offset = sock.recv(1 << 16), 0
         while offset < len(data):

@@ -84,7 +84,9 @@ class _Fields:
         value = self._left.pop(name.lower(), (name, default))[1]
         if type(value) is not type(default):
             kinds = {str: "a string", int: "a whole number", bool: "true or false"}
-            raise ConfigError(f"{self._prefix}{name} is not {kinds.get(type(default), 'an object')}")
+            raise ConfigError(
+                f"{self._prefix}{name} is not {kinds.get(type(default), 'an object')}"
+            )
         return value
 
     def number(self, name: str, default: int, low: int, high: int) -> int:

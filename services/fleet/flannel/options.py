@@ -82,7 +82,7 @@ def _pattern(text: str) -> tuple[str]:
 
 
 def _path(text: str) -> str:
-    return os.path.abspath(text) if text else ""  # noqa: PTH100  (symbolic links must stay)
+    return os.path.abspath(text) if text else ""  # (symbolic links must stay)
 
 
 def _bool(text: str) -> bool:
@@ -142,7 +142,12 @@ _SWITCHES = {
 
 def usage() -> str:
     """Return the help text."""
-    lines = ["Usage: flanneld [FLAG]...", "", "Connect this machine's containers to the others'.", ""]
+    lines = [
+        "Usage: flanneld [FLAG]...",
+        "",
+        "Connect this machine's containers to the others'.",
+        "",
+    ]
     for name, (_, text) in _FLAGS.items():
         default = getattr(Options(), name.replace("-", "_"))
         suffix = f" (default: {str(default).lower()})" if default else ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
@@ -86,9 +86,10 @@ async def run(
             etcd = stack.enter_context(closing(GatewayClient(config)))
         is_member = secure is not None and secure.is_member
         subnets = Subnets(etcd, options.etcd_prefix, EtcdAuth(etcd) if is_member else None)
-        ask = partial(_ask_member, MemberClient(etcd, config))
         local = Local(machine_id, options, member_addresses(identity), PATHS, say)
-        acquire = ask if secure and not is_member else subnets.acquire
+        acquire: Callable[[Claim], Awaitable[Acquired]] = subnets.acquire
+        if secure and not is_member:
+            acquire = partial(_ask_member, MemberClient(secure.paths, etcd))
         controller = Controller(machine_id, options, subnets, acquire, local, PATHS, say)
         stack.enter_context(monitor.watching(controller.wake))
         if options.healthz_port:

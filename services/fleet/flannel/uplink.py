@@ -155,8 +155,10 @@ def choose(host: HostNetwork, options: Options, members: Sequence[IPv4Address] =
         if is_routable(address.ip) and not interface.name.startswith("flannel")
     ]
     wanted = [*options.iface, *options.iface_regex, *filter(None, [options.iface_can_reach])]
-    matches = _named(host, options, candidates) if wanted else (
-        _defaults(host, options, members, candidates)
+    matches = (
+        _named(host, options, candidates)
+        if wanted
+        else (_defaults(host, options, members, candidates))
     )
     for interface, address in matches:
         return Uplink(interface, address, IPv4Address(options.public_ip or address))

@@ -65,7 +65,9 @@ def load_keys(path: Path) -> KeyPair:
     try:
         private = decode_key(path.read_text())
     except ValueError:
-        raise WireGuardError(f"{path} is not a WireGuard key", "delete it to get a new one") from None
+        raise WireGuardError(
+            f"{path} is not a WireGuard key", "delete it to get a new one"
+        ) from None
     argv = ["openssl", "pkey", "-inform", "DER", "-pubout", "-outform", "DER"]
     result = proc.run(argv, stdin=_PKCS8_X25519 + private, timeout=TIMEOUT_S)
     return KeyPair(private, result.stdout[-32:])
@@ -89,13 +91,15 @@ class Device:
 
     def __init__(self) -> None:
         self._written: Mapping[bytes, Peer] = {}
-        """The kernel follows a peer that roams, so its endpoints are not compared with the leases."""
+        """The last peers. The kernel's endpoints may differ, since it follows a peer that roams."""
 
     def configure(self, backend: Backend, keys: KeyPair, peers: Mapping[bytes, Peer]) -> None:
         """Set the key, the port and the peers. Raises WireGuardError."""
         name = attribute(_IFNAME, backend.device.encode() + b"\0")
         # The kernel ignores a key and a port that it has already.
-        identity = attribute(_PRIVATE_KEY, keys.private) + attribute(_LISTEN_PORT, _u16(backend.port))
+        identity = attribute(_PRIVATE_KEY, keys.private) + attribute(
+            _LISTEN_PORT, _u16(backend.port)
+        )
         try:
             netlink.call(_FAMILY, _SET_DEVICE, name + identity)
             present = _allowed_ips(netlink.call(_FAMILY, _GET_DEVICE, name, dump=True))
@@ -112,7 +116,7 @@ class Device:
         self._written = peers
 
 
-def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, set[IPv4Network]]:
+def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, frozenset[IPv4Network]]:
     """Return the IPv4 networks of each peer. A peer can continue in the next reply."""
     found: dict[bytes, set[IPv4Network]] = {}
     for reply in replies:
@@ -123,7 +127,7 @@ def _allowed_ips(replies: Sequence[bytes]) -> dict[bytes, set[IPv4Network]]:
                 fields = dict(attributes(allowed))
                 if fields[_IP_FAMILY] == _u16(socket.AF_INET):
                     networks.add(IPv4Network((fields[_IP_ADDRESS], fields[_IP_PREFIX][0]), False))
-    return found
+    return {key: frozenset(networks) for key, networks in found.items()}
 
 
 def _removal(key: bytes) -> bytes:
