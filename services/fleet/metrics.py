@@ -18,6 +18,8 @@ SERIES = {
     "fleet_unit_states": ("gauge", "Units on machines, by systemd's active state."),
 }
 
+CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
 Labels = tuple[tuple[str, str], ...]
 
 

@@ -32,6 +32,7 @@ from services.fleet.agent.tasks import until_first_error
 from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, JobState, Machine, Outcome, Unit, UnitState
 from services.fleet.registry import Registry, StoreError, changes
+from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.terms import Terms
 from services.lib.systemd.manager import SystemdError
 
@@ -146,7 +147,7 @@ class Agent:
         """Stop and unload all units, because the cluster has evicted this machine."""
         self._current = False
         self._assigned.clear()
-        while self._units.local:
+        while self._units.local and not self._current:
             names = self._units.local.keys() - self._busy
             self._busy.update(names)
             steps = Stop(), Unload()
@@ -177,7 +178,7 @@ class Agent:
 
     async def _stay_connected(self) -> None:
         """Keep the lease alive and watch the assignments, reconnecting after registry errors."""
-        disconnected = False
+        disconnected, retry = False, Retry(RETRY_DELAY_S)
         while True:
             try:
                 revision, announced = await self._connect()
@@ -185,6 +186,7 @@ class Agent:
                 if disconnected:
                     log.info("reconnected to the registry")
                 disconnected, self._current = False, True
+                retry.reset()
                 self._wakeup.set()
                 await until_first_error(
                     self._keep_alive(),
@@ -194,13 +196,12 @@ class Agent:
                 )
             except StoreError as error:
                 if not disconnected:
-                    prefix = "" if self.join_error else _HEARTBEAT_FAILED
+                    prefix = "" if self.join_error or is_denial(error) else _HEARTBEAT_FAILED
                     log.warning("%sunits keep running without the registry: %s", prefix, error)
-                disconnected = True
-            self.join_attempted.set()
-            self._current = False
-            self._wakeup.set()
-            await asyncio.sleep(RETRY_DELAY_S)
+                disconnected, self._current = True, False
+                self.join_attempted.set()
+                self._wakeup.set()
+                await retry.pause(error)
 
     async def _connect(self) -> tuple[int, int]:
         """Join, and verify the registry. Return the revisions of the assignments and kept units."""

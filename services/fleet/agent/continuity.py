@@ -22,6 +22,7 @@ from services.fleet.agent.tasks import until_first_error
 from services.fleet.agent.unit_files import now
 from services.fleet.model import JobState, Outcome, Unit
 from services.fleet.registry import Change, Guard, Store, StoreError, changes
+from services.fleet.registry.kept import announcements
 
 log = logging.getLogger("strake.fleet.agent")
 
@@ -93,7 +94,7 @@ class RegistryLossGuard:
 
     async def may_start_exclusive(self, name: str) -> bool:
         """Return whether it is certain that no other machine keeps a copy of a unit."""
-        return now() >= self._settled_at and not (await self._store.read(f"kept/{name}/"))[0]
+        return now() >= self._settled_at and not (await announcements(self._store, name))[0]
 
     async def announce(self, local: Mapping[str, LocalUnit], lease: int) -> int:
         """Publish the kept units, with all that is needed to submit them. Return the revision."""
@@ -101,8 +102,8 @@ class RegistryLossGuard:
         puts = []
         for name in sorted(self.kept & local.keys()):
             desired = JobState.LAUNCHED if local[name].state.since else JobState.LOADED
-            value = changes.encode_unit(Unit(name, local[name].contents, desired))
-            puts.append(Change((), ((changes.kept_key(name, self._machine_id), value),), (), lease))
+            unit = Unit(name, local[name].contents, desired)
+            puts.append(changes.keep(unit, self._machine_id, lease))
         if not puts:
             return 0
         await self._store.commit(puts)
@@ -131,8 +132,7 @@ class RegistryLossGuard:
     async def _withdraw(self, withdrawn: Callable[[str], object]) -> None:
         while self._announced:
             for name in self._announced - self.kept:
-                keys = changes.kept_key(name, self._machine_id), f"states/{self._machine_id}/{name}"
-                await self._store.commit([Change(deletes=keys)])
+                await self._store.commit([changes.withdraw(name, self._machine_id)])
                 self._announced.discard(name)
                 withdrawn(name)
             await self._shrunk.wait()

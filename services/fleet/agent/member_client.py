@@ -1,7 +1,7 @@
 """A client for the API of a secure cluster's members, with this machine's certificate.
 
-It reads the identity and its certificates for each request, and also tries the hosts of the etcd
-servers that fleetd has discovered, so it follows renewals and changes of the membership.
+It reads the identity for each request, and also tries the hosts of the etcd servers that fleetd has
+discovered, so it follows changes of the membership.
 """
 
 from __future__ import annotations
@@ -17,32 +17,36 @@ from urllib.parse import urlsplit
 from services.fleet.cluster import identity
 from services.fleet.cluster.addresses import API_PORT
 from services.fleet.cluster.identity import PATHS, Paths
-from services.fleet.registry.gateway_client import GatewayClient
+from services.fleet.registry.client_tls import ClientTls
+from services.fleet.registry.gateway_client import GatewayClient, keep_alive, reason
 from services.fleet.registry.store import StoreError
 from services.lib.http_client import AsyncConnection, Response, encode_request
-from services.lib.tls import client_context
 
 Json = dict[str, Any]
 
-_CONNECT_TIMEOUT_S = 3.0
+_CONNECT_TIMEOUT_S = 5.0
+_HEAD_START_S = 0.5
+"""A member that has not completed the handshake in this time competes with the next one."""
 _UNAVAILABLE = 503
 
 
 class MemberError(StoreError):
     """A member has refused a request. `status` is the HTTP status code."""
 
-    def __init__(self, status: int, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, status: int, message: str, hint: str = "") -> None:
+        super().__init__(message, hint)
         self.status = status
 
 
 class MemberClient:
-    """Sends each request to the member that responded last, or else to the next one."""
+    """Prefers the member that responded last. Requests fail over, so they must be repeatable."""
 
     def __init__(
         self, paths: Paths = PATHS, etcd: GatewayClient | None = None, port: int = API_PORT
     ) -> None:
         self._paths, self._etcd, self._port = paths, etcd, port
+        self._tls = ClientTls(str(paths.ca), str(paths.certificate), str(paths.key))
+        self._anonymous_tls = ClientTls(str(paths.ca))
         self._preferred = ""
 
     async def call(
@@ -56,60 +60,102 @@ class MemberClient:
     ) -> Json:
         """Request `/fleet/v1/PATH` and return the JSON object of the response.
 
-        The request must be safe to repeat. An `anonymous` request presents no certificate.
+        An `anonymous` request presents no certificate.
 
         Raises:
             MemberError: a member has refused the request.
             StoreError: no member can serve it.
         """
         data = None if body is None else json.dumps(body).encode()
-        headers = {"Content-Type": "application/json"}
-        errors = []
-        for host in self._hosts():
-            try:
+        target, headers = f"/fleet/v1/{path}", {"Content-Type": "application/json"}
+        response, connection = await self.send(
+            method, target, headers, data, anonymous=anonymous, timeout=timeout
+        )
+        try:
+            with closing(connection):
                 async with asyncio.timeout(timeout):
-                    response, connection = await self._send(
-                        host, method, f"/fleet/v1/{path}", headers, data, anonymous
-                    )
-                    with closing(connection):
-                        fields: Json = json.loads(await connection.read_body() or b"{}")
-            except (OSError, ValueError) as error:
-                errors.append(_describe(host, error))
-                continue
-            message = fields.get("error", {}).get("message") or f"status {response.status}"
-            if response.status == _UNAVAILABLE:
-                errors.append(f"{host}: {message}")
-                continue
-            self._preferred = host
-            if response.status >= 300:
-                raise MemberError(response.status, message)
-            return fields
-        raise StoreError(f"no member's API responds: {'; '.join(sorted(errors))}")
+                    fields = _object(await connection.read_body())
+        except OSError as error:
+            raise StoreError(f"{self._preferred}: {reason(error)}") from error
+        if response.status >= 300:
+            raise _error(response.status, fields)
+        return fields
 
-    async def _send(
+    async def send(
         self,
-        host: str,
         method: str,
         target: str,
         headers: Mapping[str, str],
         body: bytes | None,
+        *,
         anonymous: bool = False,
+        timeout: float = 15.0,
     ) -> tuple[Response, AsyncConnection]:
-        paths = self._paths
-        certificate, key = ("", "") if anonymous else (str(paths.certificate), str(paths.key))
-        context = client_context(ca_file=str(paths.ca), cert_file=certificate, key_file=key)
-        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-            streams = await asyncio.open_connection(host, self._port, ssl=context)
-        connection = AsyncConnection(*streams)
-        try:
-            request = encode_request(method, target, {"Host": "fleet", **headers}, body)
-            return await connection.send(request, max_body_bytes=None), connection
-        except BaseException:
+        """Return the first response that is not a 503, and the connection that has its body.
+
+        The caller must close the connection. Raises StoreError.
+        """
+        hosts, errors = self._hosts(), dict[str, str]()
+        tls = self._anonymous_tls if anonymous else self._tls
+        while found := await self._connect([h for h in hosts if h not in errors], tls, errors):
+            host, connection = found
+            try:
+                request = encode_request(method, target, {"Host": "fleet", **headers}, body)
+                async with asyncio.timeout(timeout):
+                    response = await connection.send(request, max_body_bytes=None)
+                    if response.status != _UNAVAILABLE:
+                        self._preferred = host
+                        return response, connection
+                    errors[host] = _error(
+                        _UNAVAILABLE, _object(await connection.read_body())
+                    ).message
+            except OSError as error:
+                errors[host] = reason(error)
+            except BaseException:
+                connection.close()
+                raise
             connection.close()
-            raise
+        details = "; ".join(f"{host}: {text}" for host, text in sorted(errors.items()))
+        raise StoreError(f"no member can serve the request: {details}")
+
+    async def _connect(
+        self, hosts: list[str], tls: ClientTls, errors: dict[str, str]
+    ) -> tuple[str, AsyncConnection] | None:
+        """Return the first connection that succeeds, and add the failures to `errors`."""
+        attempts: dict[asyncio.Task[AsyncConnection], str] = {}
+        try:
+            while hosts or attempts:
+                if hosts:
+                    host = hosts.pop(0)
+                    attempts[asyncio.create_task(self._open(host, tls))] = host
+                done, _ = await asyncio.wait(
+                    attempts,
+                    timeout=_HEAD_START_S if hosts else None,
+                    return_when=asyncio.FIRST_COMPLETED,
+                )
+                for attempt in done:
+                    host = attempts.pop(attempt)
+                    try:
+                        return host, attempt.result()
+                    except OSError as error:
+                        errors[host] = reason(error)
+            return None
+        finally:
+            for attempt in attempts:
+                if not (attempt.cancel() or attempt.exception()):
+                    attempt.result().close()
+
+    async def _open(self, host: str, tls: ClientTls) -> AsyncConnection:
+        async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+            reader, writer = await asyncio.open_connection(host, self._port, ssl=tls.context())
+        keep_alive(writer)
+        return AsyncConnection(reader, writer)
 
     def _hosts(self) -> list[str]:
-        own = identity.load(self._paths)
+        try:
+            own = identity.load(self._paths)
+        except identity.IdentityError as error:
+            raise StoreError(error.message) from error
         if own is None:
             raise StoreError("this machine is not part of a secure cluster")
         urls = (*own.api_urls, *(self._etcd.servers if self._etcd else ()))
@@ -119,6 +165,14 @@ class MemberClient:
         return sorted(hosts, key=lambda host: host != first)
 
 
-def _describe(host: str, error: Exception) -> str:
-    reason = "request timed out" if isinstance(error, TimeoutError) else str(error)
-    return f"{host}: {getattr(error, 'strerror', None) or reason}"
+def _object(body: bytes) -> Json:
+    try:
+        fields = json.loads(body)
+    except ValueError:
+        return {}
+    return fields if isinstance(fields, dict) else {}
+
+
+def _error(status: int, response: Json) -> MemberError:
+    fields = response.get("error", {})
+    return MemberError(status, fields.get("message") or f"status {status}", fields.get("hint", ""))

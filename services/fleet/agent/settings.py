@@ -6,11 +6,13 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from services.fleet.cluster.addresses import is_ip
+from services.fleet.cluster.identity import Identity
 from services.fleet.registry.gateway_client import EtcdConfig
 from services.fleet.registry.store import PREFIX
 from services.lib import textfile
@@ -159,6 +161,36 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
         except ValueError as error:
             raise SettingsError(f"{where}: {name}={value} is invalid", str(error)) from error
     return _checked(Settings(etcd=EtcdConfig(**etcd), warnings=tuple(warnings), **fields))
+
+
+def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Settings:
+    """Return the settings of a machine in a secure cluster, whose identity says how to reach etcd."""
+    paths, servers = identity.paths, identity.etcd_urls
+    if not identity.is_member and servers:  # Spread the workers over the members.
+        first = int(machine_id, 16) % len(servers)
+        servers = servers[first:] + servers[:first]
+    fixed: dict[str, Any] = {
+        "servers": servers,
+        "cafile": str(paths.ca),
+        "certfile": str(paths.certificate),
+        "keyfile": str(paths.key),
+        "username": "",
+        "password": "",
+    }
+    ignored = [
+        f"etcd_{name} has no effect, because this machine is part of the cluster {identity.name}"
+        for name, value in fixed.items()
+        if getattr(configured.etcd, name) not in (value, getattr(EtcdConfig(), name))
+    ]
+    if configured.take_over_from and not identity.is_member:
+        ignored.append("take_over_from has no effect on a worker: set it on a member")
+    return replace(
+        configured,
+        etcd=replace(configured.etcd, **fixed),
+        public_ip=configured.public_ip or (identity.address if is_ip(identity.address) else ""),
+        metadata={**identity.metadata, **configured.metadata},
+        warnings=(*configured.warnings, *ignored),
+    )
 
 
 def needing_restart(old: Settings, new: Settings) -> list[str]:

@@ -7,7 +7,7 @@ The access file has one rule per line, and `#` starts a comment:
     viewer    anyone
 
 Clients on the Unix socket are always admins; the socket's file mode restricts access. Without an
-access file, all TCP clients are admins too, as in fleet 1.0.
+access file, all TCP clients are admins too, as in fleet 1.0, except in a secure cluster.
 """
 
 from __future__ import annotations
@@ -57,13 +57,14 @@ class Access:
         """Return the highest role granted to a peer, given its `Authorization` header."""
         if not is_tcp(peer):
             return Role.ADMIN
+        by_certificate = self.certificates.get(peer.common_name, Role.NONE)
+        return max(self.anyone, by_certificate, self.token_role(authorization))
+
+    def token_role(self, authorization: str) -> Role:
+        """Return the role of the token in an `Authorization` header."""
         scheme, _, token = authorization.partition(" ")
         bearer = token.strip() if scheme.lower() == "bearer" else ""
-        return max(
-            self.anyone,
-            self.certificates.get(peer.common_name, Role.NONE),
-            self.tokens.get(sha256(bearer.encode()).hexdigest(), Role.NONE),
-        )
+        return self.tokens.get(sha256(bearer.encode()).hexdigest(), Role.NONE)
 
 
 def is_tcp(peer: Peer) -> bool:

@@ -133,7 +133,9 @@ class Cluster(Protocol):
         other machine fits it.
         """
 
-    async def recover(self, names: Collection[str], discard: bool) -> None:
+    async def recover(
+        self, names: Collection[str], discard: bool, trust_workers: bool = False
+    ) -> None:
         """Write units that machines keep back into the registry, or else `discard` them."""
 
     async def etcd_health(self) -> Sequence[MemberHealth]:

@@ -34,6 +34,13 @@ def holder_keys(name: str, keys: Mapping[str, Item]) -> Sequence[str]:
     return f"placed/{machine}/{name}", f"states/{machine}/{name}"
 
 
+def _state(machine: str, name: str, value: bytes | None) -> UnitState | None:
+    try:
+        return changes.decode_state(machine, name, value) if value else None
+    except DECODE_ERRORS:
+        return None
+
+
 def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> ScheduledUnit:
     """Combine a unit with its holder, assignment and state in `keys`. May raise DECODE_ERRORS."""
     if unit.requirements.is_global:
@@ -44,7 +51,7 @@ def as_scheduled(unit: Unit, revision: int, keys: Mapping[str, Item]) -> Schedul
     assignment_value, state_value = (keys[key].value if key in keys else None for key in key_names)
     machine = key_names[0].split("/", 2)[1]
     assignment = changes.decode_assignment(assignment_value) if assignment_value else None
-    state = changes.decode_state(machine, unit.name, state_value) if state_value else None
+    state = _state(machine, unit.name, state_value)
     if assignment and assignment.desired is JobState.INACTIVE is not unit.desired:
         # The unit is being moved, so it counts as unscheduled until it has a new holder.
         return ScheduledUnit(unit, revision=revision)
@@ -67,6 +74,8 @@ class EventTranslator:
         names, machine_ids, states = dict[str, None](), dict[str, None](), list[Event]()
         for item in items:
             kind, _, rest = item.key.partition("/")
+            if kind == "states" and (rest.count("/") != 1 or not rest.isprintable()):
+                continue  # A worker can write any key below its own prefix.
             if kind in _UNIT_KEY_KINDS:
                 names[rest.rpartition("/")[2]] = None
                 self._cache(item)
@@ -74,7 +83,7 @@ class EventTranslator:
                 machine_ids[rest] = None
             if kind == "states":
                 machine, _, name = rest.partition("/")
-                state = changes.decode_state(machine, name, item.value) if item.value else None
+                state = _state(machine, name, item.value)
                 if state is None or state.load:  # An older fleetd also writes incomplete states.
                     states.append(Event("state", name, state, machine))
         await self._fetch_missing(

@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
 from services.fleet.api.access import Access, Role, is_tcp
-from services.fleet.api.routes import Caller, RequestError, Route
+from services.fleet.api.routes import Caller, RequestError, Route, worker_error
 from services.fleet.cluster.identity import ADMIN_NAME, MACHINE_PREFIX
 from services.fleet.registry.store import StoreError
 from services.lib.transport.http import HttpRequest, HttpResponse
@@ -22,16 +22,16 @@ class OpenGate:
     def __init__(self, access: Callable[[], Access] = Access) -> None:
         self._access = access
 
-    async def admit(self, request: HttpRequest, route: Route) -> Caller:
+    async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
         peer = request.peer
-        role = self._access().role(peer, request.header("authorization"))
-        if role < route.role:
+        granted = self._access().role(peer, request.header("authorization"))
+        if granted < role:
             message = (
-                f"the {route.role.name.lower()} role is required:"
+                f"the {role.name.lower()} role is required:"
                 " present a token or certificate that grants it"
             )
-            raise RequestError(403 if role else 401, message)
-        return Caller(role, peer.common_name, "", _host(peer))
+            raise RequestError(403 if granted else 401, message)
+        return Caller(granted, peer.common_name, "", _host(peer))
 
     def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
         return response
@@ -60,24 +60,27 @@ async def _only_root(peer: Peer) -> Role:
 
 
 class ClusterGate:
-    """Grants the roles of a secure cluster's users to their certificates."""
+    """Grants the roles of a secure cluster's users. Of the access file, only the tokens count."""
 
-    def __init__(self, users: Users) -> None:
-        self._users = users
+    def __init__(self, users: Users, access: Callable[[], Access] = Access) -> None:
+        self._users, self._access = users, access
 
-    async def admit(self, request: HttpRequest, route: Route) -> Caller:
-        peer = request.peer
-        name, role = peer.common_name, Role.NONE
-        if name and _time_left(peer) > 0:
-            role = await self._users.role_of(peer)
-        if not role:
-            if route.role:
-                raise RequestError(401, _why_unknown(peer))
-            return Caller(role, address=_host(peer))
+    async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
+        peer, granted = request.peer, Role.NONE
+        if peer.common_name and _time_left(peer) > 0:
+            granted = await self._users.role_of(peer)
+        name = peer.common_name if granted else ""
         machine = name.removeprefix(MACHINE_PREFIX) if name.startswith(MACHINE_PREFIX) else ""
-        if role < route.role and not (route.machines and machine):
-            raise RequestError(403, WORKERS_CANNOT if machine else _why_denied(name, route))
-        return Caller(role, name, machine, _host(peer))
+        granted = granted or self._access().token_role(request.header("authorization"))
+        if granted >= role or (machines and machine):
+            return Caller(granted, name, machine, _host(peer))
+        if not granted:
+            raise RequestError(401, _why_unknown(peer))
+        if machine:
+            raise worker_error("a worker may not do this")
+        raise RequestError(
+            403, f"the {role.name.lower()} role is required, which {name or 'the token'} lacks"
+        )
 
     def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
         if isinstance(response.body, bytes):
@@ -89,15 +92,10 @@ class ClusterGate:
         with suppress(RequestError, StoreError):
             while True:
                 change = self._users.next_change
-                await self.admit(request, route)
+                caller = await self.admit(request, route.role, route.machines)
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_time_left(request.peer)):
+                    async with asyncio.timeout(_time_left(request.peer) if caller.name else None):
                         await change.wait()
-
-
-WORKERS_CANNOT = (
-    "a worker may not do this: run the command on a member, or use the administrator's credentials"
-)
 
 
 async def _until(
@@ -139,10 +137,6 @@ def _why_unknown(peer: Peer) -> str:
     if name.startswith(MACHINE_PREFIX):
         return f"{name} is not part of this cluster: it has been evicted, or has never joined"
     return f"{name} is not a user of this cluster, or its certificate has been revoked"
-
-
-def _why_denied(name: str, route: Route) -> str:
-    return f"the {route.role.name.lower()} role is required, which {name} does not have"
 
 
 def _host(peer: Peer) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from services.fleet.api.access import Access
+from services.fleet.api.access import Access, Role
 from services.fleet.api.cluster import Cluster
 from services.fleet.api.gates import OpenGate
 from services.fleet.api.machine_routes import MachineRoutes
@@ -39,12 +39,15 @@ class Api(Router):
             *MonitoringRoutes(cluster, metrics).routes,
             *more_routes,
         )
-        super().__init__(routes, gate or OpenGate(access), _dashboard, metrics, join_error)
+        # With an access file, the page itself is public, because it asks for a token.
+        self._page_role = Role.VIEWER if gate else Role.NONE
+        super().__init__(routes, gate or OpenGate(access), self._dashboard, metrics, join_error)
 
+    async def _dashboard(self, request: HttpRequest) -> HttpResponse:
+        await self._gate.admit(request, self._page_role)
+        is_browser = request.method == "GET" and "text/html" in request.header("accept")
+        if request.path == "/" and is_browser:
+            from services.fleet.api import web_page
 
-async def _dashboard(request: HttpRequest) -> HttpResponse:
-    if request.path == "/" and request.method == "GET" and "text/html" in request.header("accept"):
-        from services.fleet.api import web_page
-
-        return web_page.response()
-    raise RequestError(405 if request.path in ("/", *PREFIXES) else 404)
+            return web_page.response()
+        raise RequestError(405 if request.path in ("/", *PREFIXES) else 404)

@@ -15,7 +15,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from services.fleet.api.cluster import QueryResult, UnitQuery
-from services.fleet.registry import Change, Guard, Store, StoreError, changes
+from services.fleet.registry import Change, Store, StoreError, changes
+from services.fleet.registry.retry import Retry
 
 log = logging.getLogger("strake.fleet.journal_relay")
 
@@ -78,10 +79,11 @@ def _decode_result(text: str) -> QueryResult:
 
 async def serve_queries(store: Store, machine: str, read: QueryRunner) -> None:
     """Respond to the queries addressed to `machine` until cancelled."""
-    prefix = f"asked/{machine}/"
+    prefix, retry, logged = f"asked/{machine}/", Retry(_RETRY_DELAY_S), False
     while True:
         try:
             _, revision = await store.read(prefix)
+            logged = False
             async with asyncio.TaskGroup() as group:
                 async for items in store.watch(prefix, revision + 1):
                     for item in items:
@@ -90,8 +92,11 @@ async def serve_queries(store: Store, machine: str, read: QueryRunner) -> None:
                             group.create_task(_reply(store, item.key, item.value, read))
         except* StoreError as errors:
             error = errors.exceptions[0]
-            log.warning("cannot serve journal and status requests: %s", error)
-            await asyncio.sleep(_RETRY_DELAY_S)
+            if not logged:
+                log.warning("cannot serve journal and status requests: %s", error)
+                retry.reset()
+            logged = True
+            await retry.pause(error)
 
 
 async def _reply(store: Store, key: str, query: bytes, read: QueryRunner) -> None:
@@ -105,10 +110,8 @@ async def _reply(store: Store, key: str, query: bytes, read: QueryRunner) -> Non
         log.warning("cannot read %s: %s", key, error)
         return
     lease = await store.grant(round(TIMEOUT_S))
-    response_key = f"answered/{key.rpartition('/')[2]}"
-    # Respond only if the request key still exists, which means that the requester is waiting.
-    still_waiting = Guard(key, exists=True)
-    await store.commit([Change((still_waiting,), ((response_key, text[-MAX_BYTES:]),), (), lease)])
+    _, machine, request = key.split("/", 2)
+    await store.commit([changes.answer(machine, request, text[-MAX_BYTES:], lease)])
 
 
 async def run_query(query: UnitQuery) -> bytes:

@@ -13,7 +13,6 @@ from services.fleet.api.cluster import (
 from services.fleet.api.pagination import page
 from services.fleet.api.routes import JSON_HEADERS, Request, RequestError, Route, no_content, reply
 from services.fleet.api.schema import BodyError
-from services.fleet.model import Machine
 from services.lib.transport.http import HttpResponse
 
 _METADATA_PATH = re.compile(r"/([^/]+)/metadata/([A-Za-z0-9_.-]+)")
@@ -29,9 +28,9 @@ class MachineRoutes:
             Route("POST", "recover", Role.ADMIN, self._recover),
             Route("GET", "machines", Role.VIEWER, self._list_machines),
             Route("PATCH", "machines", Role.ADMIN, self._patch_machines),
-            Route("POST", "machines/*/cordon", Role.ADMIN, self._cordon),
-            Route("POST", "machines/*/uncordon", Role.ADMIN, self._uncordon),
-            Route("POST", "machines/*/drain", Role.ADMIN, self._drain),
+            Route("POST", "machines/*/cordon", Role.ADMIN, self._cordon, machines=True),
+            Route("POST", "machines/*/uncordon", Role.ADMIN, self._uncordon, machines=True),
+            Route("POST", "machines/*/drain", Role.ADMIN, self._drain, machines=True),
             Route("POST", "rebalance", Role.ADMIN, self._rebalance),
         )
 
@@ -53,18 +52,18 @@ class MachineRoutes:
 
     async def _cordon(self, request: Request) -> HttpResponse:
         request.require_json()
-        await self._cluster.cordon((await self._require_machine(request.name)).id, True)
+        await self._cluster.cordon(await self._require_machine(request), True)
         return no_content()
 
     async def _uncordon(self, request: Request) -> HttpResponse:
         request.require_json()
-        await self._cluster.cordon((await self._require_machine(request.name)).id, False)
+        await self._cluster.cordon(await self._require_machine(request), False)
         return no_content()
 
     async def _drain(self, request: Request) -> HttpResponse:
         request.require_json()
         staying = await self._cluster.drain(
-            (await self._require_machine(request.name)).id,
+            await self._require_machine(request),
             force=schema.read_switch(request.body, "force"),
             keep_single_writers=schema.read_switch(request.body, "keepSingleWriters"),
         )
@@ -73,7 +72,9 @@ class MachineRoutes:
 
     async def _recover(self, request: Request) -> HttpResponse:
         request.require_json()
-        await self._cluster.recover(*schema.read_recovery(request.body))
+        names, discard = schema.read_recovery(request.body)
+        trust_workers = schema.read_switch(request.body, "trustWorkers")
+        await self._cluster.recover(names, discard, trust_workers)
         return no_content()
 
     async def _show_etcd(self, request: Request) -> HttpResponse:
@@ -90,10 +91,11 @@ class MachineRoutes:
         rows = [{"name": m.unit, "machineID": m.machine, "reason": m.reason} for m in moves]
         return reply({"moves": rows})
 
-    async def _require_machine(self, machine_id: str) -> Machine:
-        for machine in await self._cluster.machines():
-            if machine.id == machine_id:
-                return machine
+    async def _require_machine(self, request: Request) -> str:
+        """Return the ID of the machine to maintain. A worker maintains itself before it reboots."""
+        request.caller.require_own(request.name, "cordon, drain or uncordon")
+        if any(machine.id == request.name for machine in await self._cluster.machines()):
+            return request.name
         raise RequestError(404, "machine does not exist")
 
 

@@ -118,7 +118,9 @@ class MemoryCluster:
                 staying[name] = f"no other machine fits {name}"
         return staying
 
-    async def recover(self, names: Collection[str], discard: bool) -> None:
+    async def recover(
+        self, names: Collection[str], discard: bool, trust_workers: bool = False
+    ) -> None:
         for machine in list(self._machines.values()):
             kept = tuple(name for name in machine.kept if name not in names)
             self._set_machine(replace(machine, kept=kept))

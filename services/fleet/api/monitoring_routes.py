@@ -14,7 +14,7 @@ from services.fleet.api.cluster import (
 )
 from services.fleet.api.discovery import document
 from services.fleet.api.routes import Request, Route, reply
-from services.fleet.metrics import Metrics
+from services.fleet.metrics import CONTENT_TYPE, Metrics
 from services.lib.transport.http import HttpResponse
 
 _KEEPALIVE_S = 15.0
@@ -46,8 +46,7 @@ class MonitoringRoutes:
             metrics.add("fleet_units", desired=scheduled.unit.desired)
         for state in await self._cluster.states():
             metrics.add("fleet_unit_states", active=state.active)
-        kind = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
-        return HttpResponse(200, (kind,), metrics.render().encode())
+        return HttpResponse(200, (("content-type", CONTENT_TYPE),), metrics.render().encode())
 
     async def _events(self, request: Request) -> HttpResponse:
         headers = (("content-type", "text/event-stream"), ("cache-control", "no-cache"))

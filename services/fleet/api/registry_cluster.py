@@ -35,9 +35,10 @@ from services.fleet.engine import Cluster as View
 from services.fleet.engine import Ready, explain, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
-from services.fleet.registry import Change, Guard, Registry, StoreError, changes
+from services.fleet.registry import Change, Guard, Item, Registry, StoreError, changes, kept
 from services.fleet.registry.feed import decode_unit, decode_units
 from services.fleet.registry.members import MemberHealth
+from services.lib.errors import StrakeError
 
 _EPSILON_S = 0.001
 _DISCARD_TTL_S = 30
@@ -225,12 +226,21 @@ class RegistryCluster:
 
     # --- the registry itself
 
-    async def recover(self, names: Collection[str], discard: bool) -> None:
+    async def recover(
+        self, names: Collection[str], discard: bool, trust_workers: bool = False
+    ) -> None:
         store = self._registry.store
         with _translate_errors():
-            for item in (await store.read("kept/"))[0]:
+            current, obsolete = await kept.announcements(store)
+            await store.commit(
+                [Change((Guard(i.key, revision=i.revision),), (), (i.key,)) for i in obsolete]
+            )
+            selected = [item for item in current if item.key.split("/")[1] in names]
+            if not (discard or trust_workers):
+                await self._refuse_workers_files(selected)
+            for item in selected:
                 _, name, machine = item.key.split("/")
-                if name not in names or not item.value:
+                if not item.value:
                     continue
                 if discard:
                     value = changes.dump(changes.load(item.value) | {"discard": True})
@@ -239,6 +249,17 @@ class RegistryCluster:
                     await store.commit([Change((guard,), ((item.key, value),), (), lease)])
                 else:
                     await self._adopt(decode_unit(name, item.value), machine)
+
+    async def _refuse_workers_files(self, announcements: Sequence[Item]) -> None:
+        """Raise if a worker supplies a unit file. Once submitted, it may run on any machine."""
+        for item in filter(kept.is_by_worker, announcements):
+            _, name, machine = item.key.split("/")
+            known = await self._registry.unit(name)
+            if known is None or known.contents != changes.load(item.value or b"")["text"]:
+                raise StrakeError(
+                    f"only the worker {machine[:8]} has this version of {name}",
+                    "submit the unit file yourself, or pass --trust-workers to accept the worker's",
+                )
 
     async def _adopt(self, unit: Unit, machine: str) -> None:
         """Submit a kept unit. The engine places it on the machine that keeps it."""

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Protocol
 from urllib.parse import parse_qs, unquote_to_bytes
 
+from services.fleet.api.access import Role
 from services.fleet.api.cluster import MachineTimeout, Unavailable
 from services.fleet.api.routes import Caller, Request, RequestError, Route, reply
 from services.fleet.metrics import Metrics
@@ -31,8 +32,8 @@ Fallback = Callable[[HttpRequest], Awaitable[HttpResponse]]
 class Gate(Protocol):
     """The authentication and authorization of requests."""
 
-    async def admit(self, request: HttpRequest, route: Route) -> Caller:
-        """Return the caller, if it may use the route. Raises RequestError."""
+    async def admit(self, request: HttpRequest, role: Role, machines: bool = False) -> Caller:
+        """Return the caller, if it has `role` or is one of the `machines`. Raises RequestError."""
 
     def supervise(self, request: HttpRequest, route: Route, response: HttpResponse) -> HttpResponse:
         """Return `response`, such that a stream ends when its caller loses access."""
@@ -97,7 +98,7 @@ class Router:
             message = f"only {_join_words(list(routes))} supported against this resource"
             is_discovery = any(other.path == "discovery" for other in routes.values())
             raise RequestError(400 if is_discovery else 405, message)
-        caller = await self._gate.admit(request, route)
+        caller = await self._gate.admit(request, route.role, route.machines)
         body = await read_body(request, _MAX_BODY_BYTES if caller.role else _MAX_STRANGER_BYTES)
         if route.role and (join_error := self._join_error()):
             raise Unavailable(join_error)

@@ -23,6 +23,12 @@ class RequestError(Exception):
         self.status, self.message, self.hint = status, message, hint
 
 
+def worker_error(message: str) -> RequestError:
+    """Return the error for a request that a worker may not make."""
+    hint = "run the command on a member, or use the administrator's credentials"
+    return RequestError(403, message, hint)
+
+
 @dataclass(frozen=True, slots=True)
 class Caller:
     """The client that sent a request."""
@@ -34,6 +40,11 @@ class Caller:
     """The machine ID, if that certificate is a machine's."""
     address: str = ""
     """The IP address of a TCP client. It is empty on the Unix socket."""
+
+    def require_own(self, machine_id: str, action: str) -> None:
+        """Raise RequestError if the caller is a worker, and `machine_id` is another machine."""
+        if self.machine and self.role < Role.ADMIN and machine_id != self.machine:
+            raise worker_error(f"a worker may not {action} another machine")
 
 
 @dataclass(frozen=True, slots=True)

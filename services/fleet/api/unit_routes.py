@@ -156,6 +156,7 @@ class UnitRoutes:
     async def _query_machine(self, request: Request, query: UnitQuery) -> HttpResponse:
         name, machine = query.unit, request.query.get("machineID", [""])[0]
         scheduled = await self._require_unit(name)
+        request.caller.require_own(machine or scheduled.machine, "read the journal of")
         states = await self._cluster.states(name)
         machine_ids = [state.machine for state in states]
         for state in states:

@@ -148,6 +148,7 @@ COMMANDS = (
         (
             Flag("keep", False, "Write the units into the registry, as and where they run"),
             Flag("discard", False, "Stop or change the units, as the registry says"),
+            Flag("trust-workers", False, "With --keep, accept unit files that only workers have"),
             ATTEMPTS,
             JSON,
         ),

@@ -171,10 +171,11 @@ def _decide(client: Client, flags: Namespace, kept: Sequence[tuple[str, str]]) -
     names, action = sorted({name for name, _ in kept}), "keep" if flags.keep else "discard"
     limit = Namespace(block_attempts=flags.block_attempts or _RECOVER_ATTEMPTS)
     deadline = waiting.Deadline(client, limit)
-    client.call("POST", "recover", {"units": names, "action": action})
+    request = {"units": names, "action": action, "trustWorkers": flags.trust_workers}
+    client.call("POST", "recover", request)
     while left := _kept(client, names):
         if deadline.new_attempt():  # The engine may have overtaken the request.
-            client.call("POST", "recover", {"units": names, "action": action})
+            client.call("POST", "recover", request)
         if not deadline.pause():
             name, machine_id = left[0]
             message = f"Unit {name} is still kept by {machine_label_for(client, machine_id)}"

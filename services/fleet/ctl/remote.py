@@ -19,6 +19,7 @@ from services.fleet.model import NEVER_RAN, Outcome
 from services.fleet.unit import from_argument
 
 MACHINE_ID = Path("/etc/machine-id")
+_FORBIDDEN = 403
 _POLL_S = 1.0
 """The polling interval for `journal --follow` through the API."""
 _MAX_POLL_LINES = 2000
@@ -144,14 +145,16 @@ def _on_machine(
         return exit_status
     try:
         return via_api()
-    except ApiError:
+    except ApiError as error:
+        if error.code == _FORBIDDEN:
+            raise
         return ssh.run([*ssh.command(flags, *target), command])
 
 
 def _status_via_api(client: Client, name: str, machine_id: str) -> int:
     text, status = client.query_machine(f"units/{name}/status", machine_id)
     sys.stdout.write(text)
-    return int(status or 0)
+    return int(status) if status.isdecimal() else 0
 
 
 def _journal_via_api(client: Client, flags: Namespace, name: str, machine_id: str) -> int:

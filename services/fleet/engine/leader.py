@@ -19,6 +19,7 @@ from services.fleet.engine.scheduler import Decision, step
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Change, Guard, Registry, StoreError
+from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.terms import Terms
 
 log = logging.getLogger("strake.fleet.engine")
@@ -53,13 +54,16 @@ class Engine:
 
     async def run(self) -> None:
         """Campaign for leadership and lead, repeatedly, until cancelled."""
+        retry, logged = Retry(RETRY_DELAY_S), ""
         while True:
             try:
                 await self._campaign()
             except StoreError as error:
-                log.warning("engine paused by a registry error: %s", error)
+                if not (is_denial(error) and error.message == logged):
+                    log.warning("engine paused by a registry error: %s", error)
+                logged = error.message
                 self._metrics.add("fleet_engine_reconcile_failure_count_total", type="run")
-                await asyncio.sleep(RETRY_DELAY_S)
+                await retry.pause(error)
 
     async def _campaign(self) -> None:
         """Wait until there is no leader, then try to take over and lead for one term."""

@@ -29,9 +29,9 @@ Get = Callable[[Sequence[str]], Awaitable[Sequence[Item]]]
 async def get(keys: Collection[str], read: Get) -> Mapping[str, Item]:
     """Read any number of keys, in as few transactions as possible."""
     unique, found = list(dict.fromkeys(keys)), dict[str, Item]()
-    groups = [unique[start : start + MAX_TXN_OPS] for start in range(0, len(unique), MAX_TXN_OPS)]
-    for start in range(0, len(groups), MAX_IN_FLIGHT):
-        results = await asyncio.gather(*map(read, groups[start : start + MAX_IN_FLIGHT]))
+    parts = [unique[start : start + MAX_TXN_OPS] for start in range(0, len(unique), MAX_TXN_OPS)]
+    for start in range(0, len(parts), MAX_IN_FLIGHT):
+        results = await asyncio.gather(*map(read, parts[start : start + MAX_IN_FLIGHT]))
         found.update({item.key: item for item in chain.from_iterable(results)})
     return found
 
@@ -46,10 +46,10 @@ async def commit(changes: Sequence[Change], transact: Transact) -> Sequence[bool
 
     succeeded: list[bool] = []
     for independent in _runs(changes):
-        groups = list(_groups(independent))
-        for start in range(0, len(groups), MAX_IN_FLIGHT):
+        pending = list(groups(independent))
+        for start in range(0, len(pending), MAX_IN_FLIGHT):
             for results in await asyncio.gather(
-                *map(commit_group, groups[start : start + MAX_IN_FLIGHT])
+                *map(commit_group, pending[start : start + MAX_IN_FLIGHT])
             ):
                 succeeded += results
     return succeeded
@@ -71,7 +71,7 @@ def _runs(changes: Sequence[Change]) -> Iterator[list[Change]]:
         yield run
 
 
-def _groups(changes: Sequence[Change]) -> Iterator[list[Change]]:
+def groups(changes: Sequence[Change]) -> Iterator[list[Change]]:
     """Split changes into groups that each fit into one transaction."""
     group: list[Change] = []
     guards = operations = size = 0

@@ -10,7 +10,7 @@
     states/MACHINE/NAME   {hash, load, active, sub, ...}: a unit state, on the machine's lease
     seen/MACHINE          a marker by which the machine recognizes a new or restored registry
     kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
-                          registry disagrees; on the machine's lease
+                          registry disagrees; on the machine's lease. See `kept` for a worker's
     engine                the leader's machine ID and lease ID, attached to that lease
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
@@ -20,6 +20,8 @@ Different versions of fleetd share these keys, so they must not change. The JSON
 "alone" and "room" store the fields `contents`, `exclusive` and `capacity`. Decoders ignore
 unknown JSON keys. Version 1 of fleetd rejects them at the top level of a unit state, so newer
 fields of a state are stored in `used.details`.
+
+A worker writes its keys under `machines/` and `states/` itself, so their decoders trust nothing.
 
 A unit's holder changes in only four ways:
 
@@ -34,6 +36,8 @@ An exclusive unit is therefore never reassigned while a live machine runs it.
 from __future__ import annotations
 
 import json
+import re
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
@@ -53,6 +57,11 @@ from services.fleet.registry.store import Change, Guard
 LAYOUT_VERSION = 1
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 _OUTCOMES = {outcome.value: outcome for outcome in Outcome}
+_NOTHING = Resources()
+_MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
+_ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
+"""`fleetctl` passes a machine's address to ssh."""
+_UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
 def dump(value: Any) -> bytes:
@@ -62,7 +71,10 @@ def dump(value: Any) -> bytes:
 
 def load(value: bytes) -> dict[str, Any]:
     """Decode a JSON object. Raises ValueError."""
-    fields = json.loads(value)
+    try:
+        fields = json.loads(value)
+    except RecursionError:
+        raise ValueError("nested too deeply") from None
     if not isinstance(fields, dict):
         raise ValueError("not an object")
     return fields
@@ -129,6 +141,30 @@ def release(name: str, machine: str, revision: int) -> tuple[Change, Change]:
 def kept_key(name: str, machine: str) -> str:
     """Return the key with which a machine announces that it keeps a unit."""
     return f"kept/{name}/{machine}"
+
+
+def keep(unit: Unit, machine: str, lease: int, by_worker: bool = False) -> Change:
+    """Build the transaction that announces a kept unit, with all that is needed to submit it."""
+    value = encode_unit(unit)
+    if by_worker:
+        value = dump(load(value) | {"worker": True})
+    return Change((), ((kept_key(unit.name, machine), value),), (), lease)
+
+
+def withdraw(name: str, machine: str) -> Change:
+    """Build the transaction with which a machine stops keeping a unit."""
+    return Change(deletes=(kept_key(name, machine), f"states/{machine}/{name}"))
+
+
+def answer(machine: str, request: str, text: bytes, lease: int) -> Change:
+    """Build the transaction that responds to a request, if the requester is still waiting."""
+    waiting = Guard(f"asked/{machine}/{request}", exists=True)
+    return Change((waiting,), ((f"answered/{request}", text),), (), lease)
+
+
+def initialize() -> Change:
+    """Build the transaction that writes the layout version into an empty registry."""
+    return Change((Guard("version", exists=False),), (("version", b"%d" % LAYOUT_VERSION),))
 
 
 def report(state: UnitState, lease: int, kept: bool = False) -> Change:
@@ -218,40 +254,73 @@ def _present(**fields: object) -> dict[str, Any]:
 
 
 def decode_resources(fields: dict[str, Any]) -> Resources:
+    """Decode resources, such that the engine can compute with them. Raises DECODE_ERRORS."""
+    cpu, memory, disk = fields.get("cpu", 0.0), fields.get("memory", 0), fields.get("disk", 0)
     ports = frozenset(fields.get("ports", ()))
-    return Resources(fields.get("cpu", 0.0), fields.get("memory", 0), fields.get("disk", 0), ports)
+    if not (
+        (cpu == 0 or _MIN_CPU <= cpu < _MAX_AMOUNT)
+        and 0 <= memory | disk < _MAX_AMOUNT  # The operator rejects all but integers.
+        and (not ports or all(port & 0xFFFF == port for port in ports))
+    ):
+        raise ValueError("an amount is out of range")
+    return Resources(cpu, memory, disk, ports)
 
 
 def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Machine:
-    """Decode a machine and apply the API's overrides. An empty metadata value hides the key."""
-    fields, overrides = load(value), load(changed) if changed else {}
-    metadata = {**fields["metadata"], **overrides.get("metadata", {})}
+    """Decode a machine and apply the API's overrides. An empty metadata value hides the key.
+
+    A machine with a malformed registration is cordoned and has no properties of its own. Ignoring
+    it would leave the engine with what it knew before, and hide the machine from the operator.
+    """
+    overrides = load(changed) if changed else {}
+    try:
+        machine = _decode_registration(machine_id, load(value))
+    except (ValueError, KeyError, TypeError, AttributeError):
+        machine = Machine(machine_id, cordoned=True)
+    if not overrides:
+        return machine
+    metadata = {**machine.metadata, **overrides.get("metadata", {})}
+    return replace(
+        machine,
+        metadata={key: value for key, value in metadata.items() if value},
+        cordoned=machine.cordoned or overrides.get("cordoned", False),
+    )
+
+
+def _decode_registration(machine_id: str, fields: dict[str, Any]) -> Machine:
+    address = fields["address"]
     return Machine(
         machine_id,
-        fields["address"],
-        {key: value for key, value in metadata.items() if value},
+        address if _ADDRESS.fullmatch(address) else "",
+        {_text(key): _text(value) for key, value in fields["metadata"].items() if value},
         decode_resources(fields.get("room", {})),
-        overrides.get("cordoned", False),
-        fields.get("hostname", ""),
-        fields.get("disk_full", False),
-        tuple(fields.get("kept", ())),
+        hostname=_text(fields.get("hostname", "")),
+        disk_full=bool(fields.get("disk_full")),
+        kept=tuple(map(_text, fields.get("kept", ()))),
     )
 
 
 def decode_state(machine: str, name: str, value: bytes) -> UnitState:
+    """Decode a unit state. Raises DECODE_ERRORS."""
     fields = load(value)
     used = fields.get("used", {})
     details = used.get("details", {})
+    digest, loaded = fields["hash"], fields.get("load", "")
+    active, sub = fields.get("active", ""), fields.get("sub", "")
+    since, restarts = fields.get("since", 0.0), details.get("restarts", 0)
+    if "/" in name or not (name and (name + digest + loaded + active + sub).isprintable()):
+        raise ValueError("a name has invalid characters")
+    if not (0 <= since < _MAX_TIME and 0 <= restarts < _MAX_AMOUNT):
+        raise ValueError("a number is out of range")
     return UnitState(
-        name,
-        machine,
-        fields["hash"],
-        fields.get("load", ""),
-        fields.get("active", ""),
-        fields.get("sub", ""),
-        fields.get("since", 0.0),
-        decode_resources(used),
-        _OUTCOMES.get(details.get("outcome"), Outcome.NONE),
-        details.get("cause", ""),
-        details.get("restarts", 0),
+        *(name, machine, digest, loaded, active, sub, since),
+        used=decode_resources(used) if used else _NOTHING,
+        outcome=_OUTCOMES.get(details.get("outcome"), Outcome.NONE),
+        cause=_text(details["cause"]) if "cause" in details else "",
+        restarts=restarts,
     )
+
+
+def _text(value: str) -> str:
+    """Return text that a terminal can show and UTF-8 can encode."""
+    return value if value.isprintable() else _UNPRINTABLE.sub(" ", value)

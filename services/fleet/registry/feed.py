@@ -50,7 +50,7 @@ class EventDecoder:
             try:
                 event = self._event(kind, name, item.value)
             except DECODE_ERRORS as error:
-                log.warning("cannot read %s: %s", item.key, error)
+                log.warning("cannot read %.300r: %s", item.key, error)
                 continue
             if event is not None:
                 yield event

@@ -10,7 +10,7 @@ from services.fleet.registry import batches
 from services.fleet.registry.gateway_client import GatewayClient, Json, ResponseError
 from services.fleet.registry.store import PREFIX, Change, Guard, Item, StoreError
 
-_NOT_FOUND = 404
+_FORBIDDEN, _NOT_FOUND = 403, 404
 
 
 class GatewayStore:
@@ -60,6 +60,8 @@ class GatewayStore:
                     reason = (
                         response.get("cancel_reason") or "the requested revision has been compacted"
                     )
+                    if "permission denied" in reason:
+                        raise ResponseError(_FORBIDDEN, reason)
                     raise StoreError(f"etcd: {reason}")
                 if events := response.get("events"):
                     yield [self._item(event["kv"], event.get("type", "PUT")) for event in events]

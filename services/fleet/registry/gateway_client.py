@@ -12,15 +12,15 @@ import json
 import socket
 import ssl
 from base64 import b64encode
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote, urlsplit
 
+from services.fleet.registry.client_tls import ClientTls
 from services.fleet.registry.store import StoreError
 from services.lib.http_client import AsyncConnection, encode_request
-from services.lib.tls import client_context
 
 Json = dict[str, Any]
 
@@ -34,7 +34,7 @@ _STATUS_BY_GRPC_CODE = {3: 400, 5: _NOT_FOUND, 7: 403, 16: _UNAUTHENTICATED}
 _NO_LEADER = "no leader"
 """The error message with which a member rejects a request before it proposes anything."""
 _STALE_TOKEN = "revision of auth store is old"
-"""etcd's error message for a JWT that was issued before users or roles changed."""
+"""etcd's error message for a request or a JWT from before users or roles changed."""
 _PORT = 2379
 _MAX_ATTEMPTS = 2
 _PROBE_DELAY_S = 0.3
@@ -80,15 +80,21 @@ _FAILURES = (OSError, ValueError)
 class GatewayClient:
     """An etcd client with connection pooling and failover. Every method may raise StoreError."""
 
-    def __init__(self, config: EtcdConfig) -> None:
-        self._config = config
-        self._servers = config.servers
+    def __init__(
+        self, config: EtcdConfig, current: Callable[[], Sequence[str]] | None = None
+    ) -> None:
+        """Create the client. After each failure, `current` replaces the configured servers."""
+        self._config, self._current = config, current
+        self._servers = self._configured = config.servers
+        self._discovered: tuple[str, ...] = ()
+        self._tls = ClientTls(config.cafile, config.certfile, config.keyfile)
         self._url = config.servers[0]
         self._failed = False
         """Whether the member at `_url` has failed, so that the next request must choose another."""
         self._choosing = asyncio.Lock()
         self._idle: list[AsyncConnection] = []
         self._streams: set[asyncio.WriteTransport] = set()
+        self._idle_context: ssl.SSLContext | None = None
         self._token = ""
 
     def close(self) -> None:
@@ -103,14 +109,15 @@ class GatewayClient:
 
     def set_discovered(self, urls: Iterable[str]) -> None:
         """Replace the members that the client may use in addition to the configured ones."""
-        self._servers = tuple(dict.fromkeys((*self._config.servers, *urls)))
+        self._discovered = tuple(urls)
+        self._servers = tuple(dict.fromkeys((*self._configured, *self._discovered)))
 
     async def health(self, url: str) -> str:
         """Return why the member at `url` is unhealthy, or an empty string if it is healthy."""
         try:
             _, response = await self._get(url, "/health", {})
         except _FAILURES as error:
-            return _reason(error)
+            return reason(error)
         return (
             "" if response.get("health") == "true" else str(response.get("reason") or "unhealthy")
         )
@@ -123,8 +130,8 @@ class GatewayClient:
         try:
             return await self._call_with_failover(path, request, mutating)
         except ResponseError as error:
-            stale = error.status == _UNAUTHENTICATED or _STALE_TOKEN in error.message
-            if not (stale and self._config.username):
+            expired = error.status == _UNAUTHENTICATED and self._config.username
+            if not (expired or _STALE_TOKEN in error.message):
                 raise
         self._token = ""
         return await self._call_with_failover(path, request, mutating)
@@ -145,7 +152,7 @@ class GatewayClient:
                 sent = sent and _NO_LEADER not in error.message
                 errors[error.message] = None
             except _FAILURES as error:
-                errors[f"{url}: {_reason(error)}"] = None
+                errors[f"{url}: {reason(error)}"] = None
             self._fail(url)
             if sent and mutating:
                 break
@@ -178,7 +185,7 @@ class GatewayClient:
             if transport is not None and transport not in self._streams:
                 raise StoreError(f"{url} has failed: switching to {self._url}") from error
             self._fail(url)
-            raise StoreError(f"{url}: {_reason(error)}") from error
+            raise StoreError(f"{url}: {reason(error)}") from error
         finally:
             if transport is not None:
                 self._streams.discard(transport)
@@ -197,7 +204,7 @@ class GatewayClient:
             status, response = await self._get(url, f"/v2/keys{quote(key)}?recursive=true", headers)
         except _FAILURES as error:
             self._fail(url)
-            raise StoreError(f"{url}: {_reason(error)}") from error
+            raise StoreError(f"{url}: {reason(error)}") from error
         if status != _NOT_FOUND and "node" not in response:
             raise StoreError(f"{url}: {response.get('message', status)}")
         return dict(response.get("node", {}))
@@ -213,7 +220,10 @@ class GatewayClient:
 
     def _fail(self, url: str) -> None:
         """Give up a member, unless a concurrent request has already done so."""
-        if url == self._url and len(self._servers) > 1:
+        if self._current and (urls := self._current()):
+            self._configured = tuple(urls)
+            self.set_discovered(self._discovered)
+        if url == self._url and self._servers != (url,):
             self._failed = True
 
     async def _member(self) -> str:
@@ -259,13 +269,17 @@ class GatewayClient:
             self._token = response["token"]
 
     async def _round_trip(self, connection: AsyncConnection, path: str, request: Json) -> Json:
-        complete, url = False, self._url
+        complete, route = False, (self._url, self._idle_context)
         try:
             status = (await connection.send(self._encode(path, request))).status
             response = json.loads(await connection.read_body())
             complete = True
         finally:
-            if complete and url == self._url and len(self._idle) < _MAX_IDLE:
+            if (
+                complete
+                and route == (self._url, self._idle_context)
+                and len(self._idle) < _MAX_IDLE
+            ):
                 self._idle.append(connection)
             else:
                 connection.close()
@@ -274,6 +288,9 @@ class GatewayClient:
         return dict(response)
 
     async def _connection(self) -> AsyncConnection:
+        if self._url.startswith("https:") and self._idle_context is not self._tls.context():
+            self._idle_context = self._tls.context()
+            self.close()  # The certificate of the idle connections is about to expire.
         while self._idle:
             connection = self._idle.pop()
             if connection.usable:
@@ -283,21 +300,12 @@ class GatewayClient:
 
     async def _connect(self, server: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         url = urlsplit(server)
-        context = self._context() if url.scheme == "https" else None
+        context = self._tls.context() if url.scheme == "https" else None
         reader, writer = await asyncio.open_connection(
             url.hostname, url.port or _PORT, ssl=context, limit=1 << 20
         )
-        sock = writer.get_extra_info("socket")
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option, value in _KEEPALIVE:
-            sock.setsockopt(socket.IPPROTO_TCP, option, value)
+        keep_alive(writer)
         return reader, writer
-
-    def _context(self) -> ssl.SSLContext:
-        config = self._config
-        return client_context(
-            ca_file=config.cafile, cert_file=config.certfile, key_file=config.keyfile
-        )
 
     def _encode(self, path: str, request: Json) -> bytes:
         body = json.dumps(request, separators=(",", ":")).encode()
@@ -312,6 +320,14 @@ class GatewayClient:
         return encode_request("POST", f"/v3/{path}", headers, body)
 
 
+def keep_alive(writer: asyncio.StreamWriter) -> None:
+    """Make an idle connection fail if its peer has vanished."""
+    sock = writer.get_extra_info("socket")
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for option, value in _KEEPALIVE:
+        sock.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
 def _response_error(status: int, response: Json) -> ResponseError:
     error = response.get("error", response)
     found = error.get("message") if isinstance(error, dict) else response.get("message") or error
@@ -321,7 +337,8 @@ def _response_error(status: int, response: Json) -> ResponseError:
     return ResponseError(status, str(found or "no reason given"))
 
 
-def _reason(error: BaseException) -> str:
+def reason(error: BaseException) -> str:
+    """Word why a request has failed."""
     if isinstance(error, TimeoutError):
         return "request timed out"
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -16,6 +16,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient, Json
+from services.fleet.registry.retry import Retry
 from services.fleet.registry.store import StoreError
 from services.lib import files
 
@@ -67,12 +68,14 @@ class Members:
 
     async def follow(self) -> None:
         """Keep the client's list of members current until cancelled."""
+        retry = Retry(_RETRY_S)
         while self._config.discover_members:
             try:
                 await self.refresh()
-            except StoreError:
-                await asyncio.sleep(_RETRY_S)
+            except StoreError as error:
+                await retry.pause(error)
             else:
+                retry.reset()
                 # A member has no client URLs until it has started for the first time.
                 complete = all(member.get("clientURLs") for member in self._members)
                 await asyncio.sleep(_REFRESH_S if complete else _RETRY_S)

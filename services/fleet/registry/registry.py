@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from services.fleet.engine.events import AssignmentsObserved, MachineSet
@@ -11,6 +12,7 @@ from services.fleet.model import JobState, Machine, Placement, Removal, Unit, Un
 from services.fleet.registry import changes
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (
+    DECODE_ERRORS,
     EventDecoder,
     Feed,
     conflict_events,
@@ -48,7 +50,7 @@ class Registry:
 
     async def _check_version(self) -> None:
         value = str(changes.LAYOUT_VERSION).encode()
-        if await self._commit(Change((Guard("version", exists=False),), (("version", value),))):
+        if await self._commit(changes.initialize()):
             return
         ((item, *_), _) = await self.store.read("version")
         if item.value != value:
@@ -161,9 +163,9 @@ class Registry:
         """Return the IP address of another machine that has the same ID, or an empty string."""
         key = f"machines/{machine.id}"
         for item in (await self.store.read(key))[0]:
-            address = changes.load(item.value or b"{}").get("address") if item.key == key else ""
-            if address and machine.address and address != machine.address:
-                return str(address)
+            address = changes.decode_machine(machine.id, item.value or b"", None).address
+            if item.key == key and address and machine.address not in ("", address):
+                return address
         return ""
 
     async def change_machine(
@@ -197,8 +199,9 @@ class Registry:
             items, _ = await self.store.read("states/")
         found = []
         for item in items:
-            _, machine, name = item.key.split("/", 2)
-            found.append(changes.decode_state(machine, name, item.value or b""))
+            with suppress(*DECODE_ERRORS):  # The engine logs them.
+                _, machine, name = item.key.split("/", 2)
+                found.append(changes.decode_state(machine, name, item.value or b""))
         # Version 1 of fleetd publishes a state before it has read systemd's fields.
         return tuple(state for state in found if state.load)
 

@@ -1,0 +1,53 @@
+"""The sockets on which fleetd serves its API."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+
+from services.fleet.api.server import Listener, ListenError, listen, serve
+from services.fleet.cluster.addresses import API_PORT
+from services.fleet.cluster.identity import Paths
+from services.lib.transport.http import HttpHandler
+from services.lib.transport.tls import TlsConfig, TlsError
+
+log = logging.getLogger("strake.fleet")
+
+_RETRY_DELAY_S = 1.0
+
+
+async def serve_until_cancelled(
+    api: HttpHandler, listeners: list[Listener], tls: TlsConfig | None
+) -> None:
+    """Serve `api`. Raises ListenError or TlsError."""
+    server = await serve(api, listeners, tls)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        await server.stop(1.0)
+
+
+def is_cluster_port(listener: Listener) -> bool:
+    """Return whether a socket from systemd has the port on which a member serves the cluster."""
+    sock = listener.sockets[0]
+    return sock.family != socket.AF_UNIX and sock.getsockname()[1] == API_PORT
+
+
+async def serve_cluster(api: HttpHandler, activated: list[Listener], paths: Paths) -> None:
+    """Serve a member's API with the cluster's TLS, on the sockets from systemd or on its own.
+
+    The handshake admits any client that has no certificate or an expired one, so that machines can
+    join. The handler decides. A failure to listen does not stop fleetd, which the units depend on.
+    """
+    tls = TlsConfig(str(paths.certificate), str(paths.key), str(paths.ca), accept_expired=True)
+    listeners, logged = [Listener(listener.sockets, tls=True) for listener in activated], ""
+    while True:
+        try:
+            listeners = listeners or [listen(f"https://:{API_PORT}")]
+            await serve_until_cancelled(api, listeners, tls)
+        except (ListenError, TlsError) as error:
+            if error.message != logged:
+                log.warning("cannot serve the cluster's API yet: %s", error)
+            logged = error.message
+            await asyncio.sleep(_RETRY_DELAY_S)

@@ -1,0 +1,155 @@
+"""The changes of shared keys that a worker asks a member to make, and the member's rule for them.
+
+etcd's permissions cover key ranges, so they cannot say "delete `holder/web.service` if it names
+you". A worker therefore sends such a transaction to a member. The member rebuilds what an honest
+agent would have sent, and commits only that, with the same guards:
+
+- the release of a unit that the engine has taken away from the machine,
+- the end of a `RunOnce=` unit that is assigned to the machine,
+- the announcement or the withdrawal of a unit that the machine keeps,
+- the response to a request for the machine's journal,
+- the layout version of an empty registry.
+"""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from services.fleet.model import JobState, Unit
+from services.fleet.registry import changes
+from services.fleet.registry.feed import DECODE_ERRORS, decode_unit
+from services.fleet.registry.store import Change, Guard, Item
+from services.fleet.unit import check_name
+from services.lib.errors import StrakeError
+
+Json = dict[str, Any]
+
+PATH = "registry/changes"
+"""The route of the members' API that takes the changes."""
+_SHARED = ("holder/", "placed/", "units/", "kept/", "answered/", "version")
+
+
+class RefusedError(StrakeError):
+    """A change is none of those that a worker may ask for."""
+
+
+def is_shared(change: Change) -> bool:
+    """Return whether a worker needs a member for a change."""
+    keys = (*(key for key, _ in change.puts), *change.deletes)
+    return any(key.startswith(_SHARED) for key in keys)
+
+
+def approve(change: Change, machine: str, stored: Mapping[str, Item]) -> Change | None:
+    """Return the transaction to commit for `machine`, or None if its guards have already failed.
+
+    `stored` has the current values of the guarded keys. The result has no lease, because etcd lets
+    a worker renew its lease only if it may write all keys on it. Raises RefusedError.
+    """
+    key = change.puts[0][0] if change.puts else change.deletes[0] if change.deletes else ""
+    try:
+        match key.split("/"), bool(change.puts):
+            case [["placed", _, name], False]:
+                return _release(change, name, machine, stored)
+            case [["units", name], True]:
+                return _finish(change, name, machine, stored)
+            case [["kept", name, _], True]:
+                return _keep(change, name, machine)
+            case [["kept", name, _], False]:
+                return _require(change, changes.withdraw(name, machine))
+            case [["answered", request], True]:
+                return _require(change, changes.answer(machine, request, change.puts[0][1], 0))
+            case [["version"], True]:
+                return _require(change, changes.initialize())
+    except DECODE_ERRORS as error:
+        raise _refusal(key) from error
+    raise _refusal(key)
+
+
+def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
+    revision = _guarded_revision(change)
+    approved = _require(change, *changes.release(name, machine, revision))
+    item = stored.get(approved.guards[0].key)
+    if item is None or item.revision != revision:
+        return None
+    if changes.decode_assignment(item.value or b"").desired is not JobState.INACTIVE:
+        raise ValueError("the engine has not asked for the release")
+    return approved
+
+
+def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
+    item = stored.get(f"units/{name}")
+    if item is None or item.revision != _guarded_revision(change):
+        return None
+    unit = decode_unit(name, item.value or b"")
+    if not unit.requirements.run_once or unit.desired is not JobState.LAUNCHED:
+        raise ValueError("the unit cannot finish")
+    approved = _require(change, changes.put_unit(replace(unit, finished=True), item.revision))
+    assigned = Guard(f"placed/{machine}/{name}", exists=True)
+    return replace(approved, guards=(*approved.guards, assigned))
+
+
+def _keep(change: Change, name: str, machine: str) -> Change:
+    check_name(name)
+    fields = changes.load(change.puts[0][1])
+    unit = Unit(name, fields["text"] + "", JobState(fields["desired"]))
+    _require(change, changes.keep(unit, machine, 0))
+    return changes.keep(unit, machine, 0, by_worker=True)
+
+
+def _guarded_revision(change: Change) -> int:
+    if not (change.guards and change.guards[0].revision):
+        raise ValueError("the change is unconditional")
+    return change.guards[0].revision
+
+
+def _require(change: Change, *allowed: Change) -> Change:
+    change = replace(change, lease=0)
+    if change not in allowed:
+        raise ValueError("an agent does not make this change")
+    return change
+
+
+def _refusal(key: str) -> RefusedError:
+    return RefusedError(f"a worker may not make this change to {key[:300]!r}")
+
+
+def encode(change: Change) -> Json:
+    """Convert a change, without its lease, to JSON."""
+    return {
+        "guards": [
+            [guard.key, _text(guard.value), guard.revision, guard.exists] for guard in change.guards
+        ],
+        "puts": [[key, _text(value)] for key, value in change.puts],
+        "deletes": list(change.deletes),
+    }
+
+
+def decode(fields: Any) -> Change:
+    """Reverse `encode`. Raises RefusedError."""
+    try:
+        guards = tuple(
+            Guard(
+                _key(key),
+                None if value is None else b64decode(value),
+                None if revision is None else int(revision),
+                None if exists is None else bool(exists),
+            )
+            for key, value, revision, exists in fields["guards"]
+        )
+        puts = tuple((_key(key), b64decode(value)) for key, value in fields["puts"])
+        return Change(guards, puts, tuple(map(_key, fields["deletes"])))
+    except (*DECODE_ERRORS, OverflowError) as error:
+        raise RefusedError("the change is malformed") from error
+
+
+def _text(value: bytes | None) -> str | None:
+    return None if value is None else b64encode(value).decode()
+
+
+def _key(key: object) -> str:
+    if not (isinstance(key, str) and key.isprintable()):
+        raise ValueError("not a key")
+    return key

@@ -1,0 +1,36 @@
+"""The pause between attempts to use the registry."""
+
+from __future__ import annotations
+
+import asyncio
+
+from services.fleet.registry.gateway_client import ResponseError
+
+_FORBIDDEN = 403
+_GROWTH, _MAX_DELAY_S = 1.2, 30.0
+
+
+def is_denial(error: BaseException) -> bool:
+    """Return whether etcd works, but does not admit this machine."""
+    return isinstance(error, ResponseError) and error.status == _FORBIDDEN
+
+
+class Retry:
+    """A constant pause during an outage, and a growing one while etcd denies access.
+
+    A denial is brief while a new cluster creates its users, and lasts if the machine is evicted.
+    """
+
+    def __init__(self, delay: float) -> None:
+        self._usual = self._delay = delay
+
+    def reset(self) -> None:
+        """Note a successful attempt."""
+        self._delay = self._usual
+
+    async def pause(self, error: BaseException) -> None:
+        """Wait before the next attempt."""
+        if not is_denial(error):
+            self.reset()
+        await asyncio.sleep(self._delay)
+        self._delay = min(_GROWTH * self._delay, _MAX_DELAY_S)
