@@ -40,7 +40,7 @@ async def serve_cluster(api: HttpHandler, activated: list[Listener], paths: Path
     The handshake admits any client that has no certificate or an expired one, so that machines can
     join. The handler decides. A failure to listen does not stop fleetd, which the units depend on.
     """
-    tls = TlsConfig(str(paths.certificate), str(paths.key), str(paths.ca), accept_expired=True)
+    tls = TlsConfig(str(paths.certificate), str(paths.key), str(paths.ca))
     listeners, logged = [Listener(listener.sockets, tls=True) for listener in activated], ""
     while True:
         try:

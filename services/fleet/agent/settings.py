@@ -164,7 +164,7 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
 
 
 def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Settings:
-    """Return the settings of a machine in a secure cluster, whose identity says how to reach etcd."""
+    """Return the settings in a secure cluster, where the identity says how to reach etcd."""
     paths, servers = identity.paths, identity.etcd_urls
     if not identity.is_member and servers:  # Spread the workers over the members.
         first = int(machine_id, 16) % len(servers)

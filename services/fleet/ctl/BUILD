@@ -7,6 +7,7 @@ python_sources(
                 "./lifecycle.py",
                 "./containers.py",
                 "./help.py",
+                "./join.py",
                 "./lists.py",
                 "./inspection.py",
                 "./maintenance.py",

@@ -34,6 +34,8 @@ class Command(NamedTuple):
     needs_api: bool = True
     is_group: bool = False
     """Whether `function` names a tuple of further commands, as `config` has `config set`."""
+    exact: bool = False
+    """Whether the name cannot be abbreviated, so that existing abbreviations stay unambiguous."""
 
     def load(self) -> Any:
         """Import and return what `function` names."""
@@ -42,7 +44,7 @@ class Command(NamedTuple):
 
 
 def _group(name: str, description: str, table: str) -> Command:
-    return Command(name, "COMMAND", description, table, is_group=True)
+    return Command(name, "COMMAND", description, table, is_group=True, exact=True)
 
 
 def _fields(default: str) -> Flag:
@@ -250,8 +252,8 @@ COMMANDS = (
 
 
 def command(name: str, table: Sequence[Command] = COMMANDS) -> Command | None:
-    """Look up a command by its name or, unless it is a group, by an unambiguous prefix."""
-    matches = [row for row in table if row.name.startswith(name) and name and not row.is_group]
+    """Look up a command by its name or, unless it is `exact`, by an unambiguous prefix."""
+    matches = [row for row in table if row.name.startswith(name) and name and not row.exact]
     exact = [row for row in table if row.name == name]
     return exact[0] if exact else matches[0] if len(matches) == 1 else None
 
