@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from services.config import spelling
 from services.config.apply import presets, quadlets
 from services.config.apply.units import MISSPELLED
-from services.config.cloudconfig import services
 from services.config.desired import Level
 from services.config.predict import directives, enable
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
@@ -93,8 +92,7 @@ def _missing(setup: ProvisionedMachine, own: list[OwnFile]) -> Iterator[Notice]:
     intent = setup.intent
     configured = [file.unit for file in own if file.is_drop_in]
     for name in dict.fromkeys((*intent.enabled, *intent.started, *configured)):
-        is_reported = name in services.MISSING and not intent.first_boot_only  # by the parser
-        if _is_absent(name, setup) and name not in intent.stopped and not is_reported:
+        if _is_absent(name, setup) and name not in intent.stopped:
             advice = did_you_mean(_suggestion(name, setup.units))
             if alternative := _ALTERNATIVES.get(name.rpartition(".")[0]):
                 advice = f": {alternative}"

@@ -39,6 +39,10 @@ class Settings:
     bcrypt_cost: int = 10
     client_cert_auth: bool = False
     """Whether to use the common name of a verified client certificate as the user name."""
+    strict_cert_auth: bool = False
+    """Whether the rules of `strict_auth` apply."""
+    strict_cert_auth_deferred: bool = False
+    """Whether they apply only once authentication is enabled."""
 
 
 @dataclass(frozen=True, slots=True)

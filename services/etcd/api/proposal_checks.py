@@ -38,14 +38,27 @@ def check_proposal(
     is_txn = field_number == RequestField.TXN
     if not protects_metadata and not is_txn:
         return
-    request = rpc_pb2.RequestOp()
-    getattr(request, _OPERATIONS[field_number]).ParseFromString(payload)
-    operations = list(_flattened(request))
+    operations = _operations(field_number, payload)
     if protects_metadata and any(_changes_metadata(machine, each) for each in operations):
         raise EtcdError(ErrorCode.PERMISSION_DENIED)
     if is_txn:
         for lease in {operation.request_put.lease for operation in operations}:
             machine.check_lease_keys(info, lease)
+
+
+def leases_used(field_number: int, payload: bytes) -> set[int]:
+    """Return the leases that a request revokes or attaches keys to."""
+    if field_number == RequestField.LEASE_REVOKE:
+        return {rpc_pb2.LeaseRevokeRequest.FromString(payload).ID}
+    if field_number not in _OPERATIONS:
+        return set()
+    return {each.request_put.lease for each in _operations(field_number, payload)} - {0}
+
+
+def _operations(field_number: int, payload: bytes) -> list[rpc_pb2.RequestOp]:
+    request = rpc_pb2.RequestOp()
+    getattr(request, _OPERATIONS[field_number]).ParseFromString(payload)
+    return list(_flattened(request))
 
 
 def _flattened(operation: rpc_pb2.RequestOp) -> Iterator[rpc_pb2.RequestOp]:

@@ -10,7 +10,7 @@ the member must not apply further entries.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from itertools import chain
 from typing import Final
 
@@ -102,6 +102,9 @@ class StateMachine:
         self.tokens = tokens or SimpleTokens()
         self.auth = AuthStore()
         self.auth.on_invalidate = self.tokens.invalidate
+        self.auth.on_restricted = self._restricted
+        self.restriction_listeners: list[Callable[[Collection[str] | None], None]] = []
+        """The callbacks for `AuthStore.on_restricted`. They outlast the loading of a snapshot."""
         self.observe: Observer = null_observer
         """The callback that records metrics."""
         self.applied_counts: dict[tuple[int, bool], int] = {}
@@ -347,3 +350,9 @@ class StateMachine:
         """Replace the users and roles with those of a snapshot."""
         self.auth = AuthStore.load(state)
         self.auth.on_invalidate = self.tokens.invalidate
+        self.auth.on_restricted = self._restricted
+        self._restricted(None)
+
+    def _restricted(self, users: Collection[str] | None) -> None:
+        for listener in self.restriction_listeners:
+            listener(users)

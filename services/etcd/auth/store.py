@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from services.etcd.api import rpc_pb2, snapshot_pb2
@@ -34,6 +34,8 @@ class AuthStore:
         self._key_set_cache: dict[tuple[tuple[str, ...], int], KeySet] = {}
         self.on_invalidate: Callable[[str | None], None] = lambda user: None
         """Called with the user whose tokens must be invalidated, or with None for all users."""
+        self.on_restricted: Callable[[Collection[str] | None], None] = lambda users: None
+        """Called with the users who may just have lost rights, or with None for all clients."""
 
     # --- enabling and disabling
 
@@ -51,6 +53,7 @@ class AuthStore:
         if not root.is_root:
             raise EtcdError(ErrorCode.ROOT_ROLE_NOT_EXIST)
         self.enabled, self.v2_guests = True, v2_guests
+        self.on_restricted(None)
 
     def disable(self) -> None:
         """Disable authentication and invalidate all tokens."""
@@ -58,6 +61,7 @@ class AuthStore:
             self.enabled = self.v2_guests = False
             self._changed()
             self.on_invalidate(None)
+            self.on_restricted(None)
 
     # --- users
 
@@ -89,6 +93,7 @@ class AuthStore:
         del self._users[name]
         self._changed()
         self.on_invalidate(name)
+        self.on_restricted((name,))
 
     def change_password(self, request: rpc_pb2.AuthUserChangePasswordRequest) -> None:
         """Change a user's password and invalidate the user's tokens."""
@@ -117,6 +122,7 @@ class AuthStore:
             raise EtcdError(ErrorCode.ROLE_NOT_GRANTED)
         self._users[name] = replace(user, roles=tuple(r for r in user.roles if r != role))
         self._changed()
+        self.on_restricted((name,))
 
     def get_user(self, name: str) -> User:
         """Return the named user, or raise EtcdError with USER_NOT_FOUND."""
@@ -143,7 +149,7 @@ class AuthStore:
         if name in self._roles:
             raise EtcdError(ErrorCode.ROLE_EXISTS)
         self._roles[name] = Role(name)
-        self._changed()
+        self._role_changed(name, ())
 
     def delete_role(self, name: str) -> None:
         """Delete a role and revoke it from all users."""
@@ -151,11 +157,11 @@ class AuthStore:
             raise EtcdError(ErrorCode.INVALID_AUTH_MGMT)
         self.get_role(name)
         del self._roles[name]
-        for user in self._users.values():
-            if name in user.roles:
-                roles = tuple(role for role in user.roles if role != name)
-                self._users[user.name] = replace(user, roles=roles)
-        self._changed()
+        holders = self._holders(name)
+        for user in map(self.get_user, holders):
+            roles = tuple(role for role in user.roles if role != name)
+            self._users[user.name] = replace(user, roles=roles)
+        self._role_changed(name, holders)
 
     def get_role(self, name: str) -> Role:
         """Return the named role, or raise EtcdError with ROLE_NOT_FOUND."""
@@ -173,10 +179,11 @@ class AuthStore:
             raise EtcdError(ErrorCode.INVALID_AUTH_MGMT)
         role = self.get_role(request.name)
         by_range = {(p.key, p.range_end): p for p in role.permissions}
+        replaces = by_range.get((permission.key, permission.range_end), permission) != permission
         by_range[permission.key, permission.range_end] = permission
         permissions = tuple(sorted(by_range.values(), key=lambda p: p.key))
         self._roles[role.name] = replace(role, permissions=permissions)
-        self._changed()
+        self._role_changed(role.name, self._holders(role.name) if replaces else ())
 
     def revoke_permission(self, name: str, key: bytes, range_end: bytes) -> None:
         """Revoke the permission with exactly this key and range end from a role."""
@@ -185,11 +192,19 @@ class AuthStore:
         if len(remaining) == len(role.permissions):
             raise EtcdError(ErrorCode.PERMISSION_NOT_GRANTED)
         self._roles[name] = replace(role, permissions=remaining)
+        self._role_changed(name, self._holders(name))
+
+    def _holders(self, role: str) -> list[str]:
+        return [user.name for user in self._users.values() if role in user.roles]
+
+    def _role_changed(self, role: str, restricted: Collection[str]) -> None:
         self._changed()
+        for cached in [cached for cached in self._key_set_cache if role in cached[0]]:
+            del self._key_set_cache[cached]
+        self.on_restricted(restricted)
 
     def _changed(self) -> None:
         self.revision += 1
-        self._key_set_cache.clear()
 
     # --- permission checks; they raise EtcdError to deny access
 
@@ -244,7 +259,7 @@ class AuthStore:
             raise EtcdError(ErrorCode.PERMISSION_DENIED)
 
     def keys(self, roles: tuple[str, ...], kind: int) -> KeySet:
-        """Return the keys that the roles may read or write, cached until the store changes."""
+        """Return the keys that the roles may read or write, cached until one of them changes."""
         cached = self._key_set_cache.get((roles, kind))
         if cached is None:
             granted = (

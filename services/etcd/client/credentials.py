@@ -63,6 +63,7 @@ def _fetch_server_certificate(endpoint: Endpoint, tls: Tls, timeout: float) -> t
     pem = ssl.DER_cert_to_PEM_cert(der)
     context.load_verify_locations(cadata=pem)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_mode = ssl.CERT_REQUIRED
     return pem.encode(), _handshake(endpoint, tls, timeout, context)[1]
 

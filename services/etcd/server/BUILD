@@ -1,8 +1,8 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py"])
 
 python_test_utils(
     name="kit",
-    sources=["testkit.py"],
+    sources=["testkit*.py"],
 )
 
 files(
@@ -38,6 +38,7 @@ python_tests(
             "dependencies": [":server"],
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
         },
+        "strict_auth_test.py": {"dependencies": [":server"], "timeout": 300},
         "joining_test.py": {"dependencies": [":server"], "timeout": 300},
         "metrics_test.py": {
             "dependencies": [":server"],

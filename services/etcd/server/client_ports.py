@@ -120,8 +120,8 @@ class ClientPorts:
             return await api.handle(request)
 
         rules = http_access.AccessRules(v["cors"], v["host_whitelist"])
-        cert_auth = gateway_enabled and node.settings.client_cert_auth
-        canonical = redirecting(route, gateway_enabled)
+        cert_auth = gateway_enabled and node.settings.client_cert_auth and not services.strict
+        canonical = http_access.for_users_only(services.strict, redirecting(route, gateway_enabled))
         http = http_access.with_access_control(
             rules, lambda: cert_auth and node.machine.auth.enabled, canonical
         )
@@ -130,7 +130,10 @@ class ClientPorts:
             MethodTable(services.methods()), no_http if separate_http else http, limits
         )
         self._http = Server(MethodTable(()), http, limits)
-        metrics = Server(MethodTable(()), metrics_only, limits)
+        secured = http_access.for_users_only(services.strict, metrics_only)
+        metrics = Server(
+            MethodTable(()), lambda r: secured(r) if r.peer.tls else metrics_only(r), limits
+        )
         self._servers += [self._main, self._http, metrics]
         extensive = v["metrics"] == "extensive"
         registry = node_metrics.register(node, self._main, api.counts, extensive)

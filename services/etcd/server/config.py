@@ -78,6 +78,16 @@ class Config:
     """All flag values by field name, for settings that are used in only one place."""
 
     @property
+    def peer_listeners(self) -> dict[str, bool]:
+        """The peer URLs to bind, and for each whether it also serves the same URL without TLS."""
+        urls = self.listen_peer_urls
+        return {
+            url: url.startswith("https:") and url.replace("s:", ":", 1) in urls
+            for url in urls
+            if url.replace("http:", "https:", 1) not in set(urls) - {url}
+        }
+
+    @property
     def uses_discovery(self) -> bool:
         """Whether a discovery service lists the initial members."""
         return bool(self.extra["discovery"] or self.extra["discovery_token"])
@@ -101,6 +111,10 @@ def configure(parsed: ParsedFlags) -> Config:
     if not v["experimental_compact_hash_check_time"]:
         raise OptionError("--experimental-compact-hash-check-time must be >0 (set to 0s)")
     _check_urls(v)
+    if v["strict_cert_auth"] and not v["client_cert_auth"]:
+        raise OptionError("--strict-cert-auth needs --client-cert-auth")
+    if v["strict_cert_auth_deferred"] and not v["strict_cert_auth"]:
+        raise OptionError("--strict-cert-auth-deferred needs --strict-cert-auth")
     name, advertised = v["name"], v["initial_advertise_peer_urls"]
     return Config(
         name=name,

@@ -2,7 +2,7 @@
 
 As in etcd 3.5, `--host-whitelist` prevents DNS rebinding on connections without TLS, and `--cors`
 controls cross-origin requests. With authentication enabled, the JSON gateway rejects requests whose
-client certificate has a common name.
+client certificate has a common name, unless `--strict-cert-auth` makes that name the user.
 """
 
 from __future__ import annotations
@@ -10,7 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from services.etcd.api.rpc.gateway import PREFIXES
+from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.api.rpc.gateway import PREFIXES, error_response
+from services.etcd.api.strict_auth import StrictAuth
 from services.lib.gotext import quote
 from services.lib.transport.http import (
     Headers,
@@ -85,6 +87,20 @@ def with_access_control(
                 return text_response(421, _UNKNOWN_HOST.format(host=quoted))
         request.response_headers = any_origin or rules.headers_for(request.header("origin"))
         return HttpResponse(200) if request.method == "OPTIONS" else handler(request)
+
+    return handle
+
+
+def for_users_only(strict: StrictAuth | None, handler: HttpHandler) -> HttpHandler:
+    """Wrap `handler` so that, with `strict`, other clients get only /health and /version."""
+    if strict is None:
+        return handler
+
+    def handle(request: HttpRequest) -> Reply:
+        check = strict.is_root if request.path == "/debug/vars" else strict.admits
+        if check(request.peer) or request.path in ("/health", "/version"):
+            return handler(request)
+        return error_response(EtcdError(ErrorCode.PERMISSION_DENIED))
 
     return handle
 

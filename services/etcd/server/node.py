@@ -180,8 +180,8 @@ class Node:
         """
         if self._initial_check_enabled:
             await self._run_initial_check()
-        for url in self.config.listen_peer_urls:
-            await self.hub.listen(url, sockets.get(url, ()))
+        for url, also_plain in self.config.peer_listeners.items():
+            await self.hub.listen(url, sockets.get(url, ()), also_plain)
         self._set_members()
         if not self._initial_check_enabled:
             self.replica.start()
@@ -250,6 +250,7 @@ class Node:
         self._periodic_timer = self._loop.call_later(_PERIOD_SECONDS, self._tick)
         self.periodic_tasks.tick()
         self.snapshotter.check()
+        self.hub.reverify()
 
     # --- membership
 

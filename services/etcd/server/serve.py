@@ -20,7 +20,7 @@ from services.etcd.mvcc.store import Store
 from services.etcd.server import bootstrap, certificates, discovery_protocol, force_new_cluster, tls
 from services.etcd.server.client_ports import ClientPorts
 from services.etcd.server.config import Config
-from services.etcd.server.errors import ClusterFullError
+from services.etcd.server.errors import ClusterFullError, OptionError
 from services.etcd.server.listeners import bind_url
 from services.etcd.server.node import Node
 from services.etcd.server.peers.rpc_client import call_url
@@ -66,6 +66,11 @@ async def serve(config: Config) -> int:
         data.remove_unused_member()
     elif data.cluster_file.exists():
         data.remove_unused_member()  # left by a release without proxy mode, after a rollback
+    if config.extra["strict_cert_auth"]:
+        raise OptionError(
+            "--strict-cert-auth cannot be used by a proxy, which does not know the users",
+            "let the clients connect to the members",
+        )
     # Imported lazily, because a member does not need it.
     from services.etcd.proxy.http.serve import Proxy
 
@@ -99,7 +104,7 @@ async def _serve_member(
 ) -> int:
     contexts = tls.peer_contexts(config.peer_tls, config.extra)
     machine = new_state_machine(config)
-    peer_sockets = {url: bind_url(url) for url in config.listen_peer_urls}
+    peer_sockets = {url: bind_url(url) for url in config.peer_listeners}
     discover = discovery_protocol.discover if config.uses_discovery else None
     preparing = bootstrap.prepare(config, data, machine, _member_fetcher(contexts.client), discover)
     try:
@@ -172,6 +177,8 @@ def settings_of(config: Config) -> Settings:
         progress_interval=v["experimental_watch_progress_notify_interval"],
         bcrypt_cost=v["bcrypt_cost"],
         client_cert_auth=config.client_tls.client_auth,
+        strict_cert_auth=v["strict_cert_auth"],
+        strict_cert_auth_deferred=v["strict_cert_auth_deferred"],
     )
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from services.etcd.server.config import TlsFiles
@@ -11,7 +13,7 @@ from services.etcd.server.errors import OptionError
 from services.etcd.server.peers.certificate_names import LoggedHandshake, PeerContext
 from services.etcd.server.peers.hub import TlsContexts
 from services.lib.transport.certificate_names import CertificatePolicy
-from services.lib.transport.tls import TlsConfig, revoked
+from services.lib.transport.tls import TlsConfig, TlsError, file_stamps, revoked, trusts_less
 
 _VERSIONS = {
     "": ssl.TLSVersion.MAXIMUM_SUPPORTED,
@@ -48,6 +50,7 @@ def client_tls_config(files: TlsFiles, extra: Mapping[str, Any]) -> TlsConfig | 
         ciphers=ciphers(extra["cipher_suites"]),
         minimum=_VERSIONS[extra["tls_min_version"]],
         maximum=_VERSIONS[extra["tls_max_version"]],
+        reverify=extra["strict_cert_auth"],
     )
 
 
@@ -65,9 +68,57 @@ def ciphers(suites: str) -> str:
 
 
 def peer_contexts(files: TlsFiles, extra: Mapping[str, Any]) -> TlsContexts:
-    """Create the TLS contexts for peer connections. Raises OptionError."""
+    """Create the TLS contexts for peer connections, which follow their files.
+
+    Raises OptionError.
+    """
     if not files.is_set:
         return TlsContexts()
+    source = _PeerSource(files, extra)
+    server, client = _Following(ssl.PROTOCOL_TLS_SERVER), _Following(ssl.PROTOCOL_TLS_CLIENT)
+    server.current, client.current = partial(source.context, True), partial(source.context, False)
+    return TlsContexts(server, client, source.lost_a_ca if extra["strict_cert_auth"] else None)
+
+
+class _Following(ssl.SSLContext):
+    """A context that leaves each new connection to `current()`. A real one cannot forget a CA."""
+
+    current: Callable[[], ssl.SSLContext]
+
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
+        return self.current().wrap_bio(*args, **kwargs)
+
+    def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:
+        return self.current().wrap_socket(*args, **kwargs)
+
+
+class _PeerSource:
+    """Reloads the peer contexts when a file changes. While a file is invalid, they are kept."""
+
+    def __init__(self, files: TlsFiles, extra: Mapping[str, Any]) -> None:
+        self._load = partial(_load_peer_contexts, files, extra)
+        own = (files.certificate, files.key, files.dial_certificate, files.dial_key)
+        self._paths = (*own, files.trusted_ca, files.crl)
+        self._stamps = file_stamps(self._paths)
+        self._server, self._client = self._load()
+        self._last_compared = self._server
+
+    def lost_a_ca(self) -> bool:
+        self.context(True)
+        before, self._last_compared = self._last_compared, self._server
+        return before is not self._server and trusts_less(self._server, before)
+
+    def context(self, server_side: bool) -> ssl.SSLContext:
+        if (stamps := file_stamps(self._paths)) != self._stamps:
+            with suppress(OptionError, TlsError):
+                self._server, self._client = self._load()
+                self._stamps = stamps
+        return self._server if server_side else self._client
+
+
+def _load_peer_contexts(
+    files: TlsFiles, extra: Mapping[str, Any]
+) -> tuple[PeerContext, PeerContext]:
     server = PeerContext(ssl.PROTOCOL_TLS_SERVER)
     client = PeerContext(ssl.PROTOCOL_TLS_CLIENT)
     server.sslobject_class = LoggedHandshake
@@ -89,9 +140,10 @@ def peer_contexts(files: TlsFiles, extra: Mapping[str, Any]) -> TlsContexts:
     if files.client_auth or files.trusted_ca:
         server.verify_mode = ssl.CERT_REQUIRED
     for context in (server, client):
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = _VERSIONS[extra["tls_min_version"]]
         context.maximum_version = _VERSIONS[extra["tls_max_version"]]
     names, hosts = frozenset(files.allowed_common_names), frozenset(files.allowed_hosts)
     client.admission = CertificatePolicy(names, hosts)
     server.admission = CertificatePolicy(names, hosts, serials)
-    return TlsContexts(server, client)
+    return server, client

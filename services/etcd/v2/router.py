@@ -22,6 +22,8 @@ class V2Api:
         authenticator = Authenticator(node)
         self.keys = KeysApi(node, self.store, authenticator)
         self._admin = AdminApi(node, self.store, authenticator)
+        if node.settings.strict_cert_auth:
+            node.machine.restriction_listeners.append(self.keys.watches.recheck)
 
     def handle(self, request: HttpRequest) -> Reply:
         """Handle a request. Implements `http.HttpHandler`."""

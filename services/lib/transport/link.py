@@ -20,6 +20,8 @@ log = logging.getLogger("strake.etcd.transport")
 _PLAIN_ON_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
 _SMALL_REQUEST: Final = 4096
 """An incomplete request of up to this size costs less than its connection, and is not counted."""
+_REVERIFY_GRACE: Final = 2.0
+"""Seconds that requests get to finish on a connection whose client must connect again."""
 
 
 class LinkOwner(Protocol):
@@ -57,6 +59,7 @@ class Link(asyncio.Protocol):
         self._draining = False
         self._linger_until: float | None = None
         self._incomplete_bytes = 0
+        self._distrusted_since: float | None = None
 
     # --- asyncio.Protocol callbacks
 
@@ -149,6 +152,12 @@ class Link(asyncio.Protocol):
         stalled = self._stalled_since
         if stalled is not None and now - stalled > limits.stall_timeout:
             self.kill()
+        elif self._distrusted_since is not None:
+            if now - self._distrusted_since > _REVERIFY_GRACE:
+                self.kill()
+        elif self._tls is not None and self._tls.needs_reverifying:
+            self._distrusted_since = now
+            self.drain()
         elif self._session is None:
             if now - self._opened > limits.handshake_timeout:
                 self.kill()

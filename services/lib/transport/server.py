@@ -49,6 +49,7 @@ class Server:
         self._links: dict[Link, None] = {}
         self._incomplete = IncompleteRequests[Link](self.dispatcher.limits.http_incomplete_requests)
         self._servers: list[asyncio.Server] = []
+        self._reverifying: list[TlsSource] = []
         self._checker: asyncio.TimerHandle | None = None
         self._empty: asyncio.Future[None] | None = None
         self._stopping = False
@@ -76,6 +77,8 @@ class Server:
             TlsError: the TLS configuration is invalid.
         """
         source = TlsSource(tls) if tls else None
+        if source is not None and source.config.reverify:
+            self._reverifying.append(source)
         protocol_factory = partial(Link, self, self.router, source, plain or tls is None)
         for sock in sockets:
             self._servers.append(await accept(self._loop, protocol_factory, sock, BACKLOG))
@@ -151,6 +154,8 @@ class Server:
     def _check(self) -> None:
         """Check timeouts and keepalive. This runs once a second while connections are open."""
         now = self._loop.time()
+        for source in self._reverifying:
+            source.context()  # notices changed files even if no client connects
         for link in list(self._links):
             link.check_timeouts(now)
         self._checker = None

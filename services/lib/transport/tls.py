@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,8 @@ from services.lib.transport.errors import TransportError
 
 ALPN = ("h2", "http/1.1")
 _READ = 1 << 16
+_NO_CHECK_TIME = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Python has no name."""
 
 
 class TlsError(TransportError):
@@ -44,6 +47,10 @@ class TlsConfig:
     """The OpenSSL cipher list for TLS 1.2. Empty selects OpenSSL's defaults."""
     minimum: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
     maximum: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED
+    reverify: bool = False
+    """Whether clients must connect again after a CA has been removed from `client_ca`."""
+    accept_expired: bool = False
+    """Whether to ignore the dates of client certificates, because the handler checks them."""
 
     def files(self) -> tuple[str, ...]:
         """Return the paths of all configured files."""
@@ -59,6 +66,9 @@ def make_context(config: TlsConfig) -> ssl.SSLContext:
     context.minimum_version = config.minimum
     context.maximum_version = config.maximum
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as in Go, any listed CA is an anchor
+    if config.accept_expired:
+        context.verify_flags |= _NO_CHECK_TIME
     context.set_alpn_protocols(list(ALPN))
     try:
         if config.ciphers:
@@ -128,36 +138,51 @@ class TlsSource:
     def __init__(self, config: TlsConfig) -> None:
         """Raises TlsError: see `make_context`."""
         self.config = config
-        self._stamp = self._read_stamp()
+        self._stamp = file_stamps(self.config.files())
         self._context = make_context(config)
         self.admission = _admission(config)
+        self.generation = 0
+        """How often a reload has removed a CA."""
 
     def context(self) -> ssl.SSLContext:
         """Return the current context. While a file is invalid, the previous context is kept."""
-        stamp = self._read_stamp()
+        stamp = file_stamps(self.config.files())
         if stamp != self._stamp:
             try:
                 context, admission = make_context(self.config), _admission(self.config)
             except TlsError:
                 return self._context
+            self.generation += trusts_less(context, self._context)
             self._context, self.admission, self._stamp = context, admission, stamp
         return self._context
 
-    def _read_stamp(self) -> tuple[tuple[int, int], ...]:
-        stats = [os.stat(f) for f in self.config.files() if os.path.exists(f)]
-        return tuple((s.st_mtime_ns, s.st_ino) for s in stats)
+
+def trusts_less(new: ssl.SSLContext, old: ssl.SSLContext) -> bool:
+    """Return whether `new` lacks one of the CAs of `old`."""
+    return not set(old.get_ca_certs(binary_form=True)) <= set(new.get_ca_certs(binary_form=True))
+
+
+def file_stamps(paths: Iterable[str]) -> list[tuple[int, int]]:
+    """Return a value that changes when one of the files is written, replaced or removed."""
+    stamps = []
+    for path in paths:
+        with suppress(OSError):
+            status = os.stat(path)
+            stamps.append((status.st_mtime_ns, status.st_ino))
+    return stamps
 
 
 class TlsLayer:
     """The TLS record layer of one connection."""
 
-    __slots__ = ("_in", "_object", "_out", "_source", "ended", "established")
+    __slots__ = ("_generation", "_in", "_object", "_out", "_source", "ended", "established")
 
     def __init__(self, source: TlsSource) -> None:
         self._in = ssl.MemoryBIO()
         self._out = ssl.MemoryBIO()
         self._source = source
         self._object = source.context().wrap_bio(self._in, self._out, server_side=True)
+        self._generation = source.generation
         self.established = False
         self.ended = False
         """Whether the peer has sent close_notify."""
@@ -206,6 +231,11 @@ class TlsLayer:
     def certificate(self) -> Mapping[str, Any]:
         """The client's verified certificate, empty without one."""
         return self._object.getpeercert() or {}
+
+    @property
+    def needs_reverifying(self) -> bool:
+        """Whether the CA that vouched for the client may no longer be trusted."""
+        return self._source.config.reverify and self._generation != self._source.generation
 
     def _read(self) -> bytes:
         chunks: list[bytes] = []

@@ -6,6 +6,7 @@
 - `service_base`: authentication, admission checks, proposals and response headers.
 - `calls`, `require_leader`: the interface of streaming calls, and their `hasleader` option.
 - `method_table`: the table of all methods and their HTTP routes.
+- `strict_methods`: who may call which of them under `--strict-cert-auth`.
 - `gateway`, `gateway_websocket`: the JSON gateway. `json_syntax` and `json_values` produce
   upstream's error messages for invalid JSON.
 

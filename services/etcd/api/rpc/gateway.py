@@ -80,21 +80,21 @@ class Gateway:
         """Translate an HTTP request into a call of the matching gRPC method."""
         rpc = self._routes.get(request.path.replace("/v3beta/", "/v3/", 1))
         if rpc is None:
-            return _error_response(GrpcError(Status.NOT_FOUND, "Not Found"))
+            return error_response(GrpcError(Status.NOT_FOUND, "Not Found"))
         if request.method != "POST":
-            return _error_response(GrpcError(Status.UNIMPLEMENTED, "Method Not Allowed"))
+            return error_response(GrpcError(Status.UNIMPLEMENTED, "Method Not Allowed"))
         messages = _MessageReader(rpc, request.body)
         try:
             timeout = _timeout(request.headers)
             first = await messages.next() or rpc.request()
         except ValueError as error:
-            return _error_response(GrpcError(Status.INVALID_ARGUMENT, str(error)))
+            return error_response(GrpcError(Status.INVALID_ARGUMENT, str(error)))
         except RecursionError:
-            return _error_response(
+            return error_response(
                 GrpcError(Status.INVALID_ARGUMENT, "exceeded max recursion depth")
             )
         if first.ByteSize() > self._max_size:
-            return _error_response(message_too_large(first.ByteSize(), self._max_size))
+            return error_response(message_too_large(first.ByteSize(), self._max_size))
         call = GatewayCall(rpc, first, messages, _metadata(request.headers), request.peer)
         if rpc.kind in (Kind.BATCH, Kind.UNARY):
             return await _unary(rpc, call, timeout)
@@ -110,9 +110,9 @@ async def _unary(rpc: Rpc, call: GatewayCall, timeout: float | None) -> HttpResp
             else:
                 response = await rpc.handler(call.request, call)
     except TimeoutError:
-        return _error_response(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE_MESSAGE))
+        return error_response(GrpcError(Status.DEADLINE_EXCEEDED, DEADLINE_MESSAGE))
     except GrpcError as error:
-        return _error_response(error)
+        return error_response(error)
     return HttpResponse(200, _RESPONSE_HEADERS, _dump(_as_dict(rpc, response)))
 
 
@@ -315,7 +315,8 @@ def _dump(value: dict[str, Any]) -> bytes:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
 
 
-def _error_response(error: GrpcError) -> HttpResponse:
+def error_response(error: GrpcError) -> HttpResponse:
+    """Return the gateway's response for a failed call."""
     body = {"error": error.message, "code": int(error.status), "message": error.message}
     return HttpResponse(_HTTP_STATUS.get(error.status, 500), _JSON, _dump(body))
 

@@ -6,7 +6,7 @@ The request type, response type and streaming mode of each method come from the 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from google.protobuf.descriptor_pool import Default
@@ -27,6 +27,7 @@ from services.etcd.api.rpc.maintenance import MaintenanceService
 from services.etcd.api.rpc.recipes import Recipes
 from services.etcd.api.rpc.reflection import ReflectionService
 from services.etcd.api.rpc.service_base import ServiceBase
+from services.etcd.api.rpc.strict_methods import restricted
 from services.etcd.api.rpc.watch import WatchService
 from services.etcd.api.wire import read_put, read_range
 from services.lib.transport.methods import Kind, Method
@@ -74,6 +75,12 @@ class Services:
             *_health(HealthService(base)),
             _rpc("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", reflection.info),
         )
+        self.strict = strict = base.strict
+        if strict is not None:
+            self.rpcs = tuple(
+                replace(rpc, handler=restricted(strict, rpc.path, rpc.kind, rpc.handler))
+                for rpc in self.rpcs
+            )
 
     def methods(self) -> Iterator[Method]:
         """Yield the entries for the gRPC server's method table."""

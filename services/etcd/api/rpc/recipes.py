@@ -90,8 +90,7 @@ class Recipes:
         """Return `lease`, or grant a new lease if it is 0."""
         if lease:
             return lease
-        request = rpc_pb2.LeaseGrantRequest(TTL=LEASE_TTL)
-        request.ID = self.base.backend.next_id() & (1 << 63) - 1
+        request = rpc_pb2.LeaseGrantRequest(TTL=LEASE_TTL, ID=self.base.new_lease_id(call))
         with _as_client():
             await self.base.propose_and_wait(
                 call, RequestField.LEASE_GRANT, request.SerializeToString()
@@ -181,7 +180,7 @@ class Recipes:
         with _as_client():
             info = await self.base.identify(call)
             self.base.machine.auth.check_read(info, key, range_end)
-        queue: asyncio.Queue[Batch] = asyncio.Queue()
+        queue: asyncio.Queue[Batch | None] = asyncio.Queue()
 
         def sink(watcher: Watcher, batch: Batch) -> bool:
             if queue.qsize() >= _QUEUE:
@@ -189,18 +188,23 @@ class Recipes:
             queue.put_nowait(batch)
             return True
 
+        def recheck() -> None:
+            if not self.base.may_read(call, key, range_end):
+                queue.put_nowait(None)
+
         hub = self.base.machine.hub
         watcher = hub.watch(key, sink, range_end, start_revision=revision)
         self._watches.pump()
         try:
-            while True:
-                batch = await queue.get()
-                if batch.compacted:
-                    raise GrpcError(Status.UNKNOWN, ErrorCode.COMPACTED.text)
-                for event in batch.events:
-                    yield event
-                if queue.empty():
-                    hub.resume(watcher)
-                    self._watches.pump()
+            with self.base.rechecking(call, recheck):
+                while (batch := await queue.get()) is not None:
+                    if batch.compacted:
+                        raise GrpcError(Status.UNKNOWN, ErrorCode.COMPACTED.text)
+                    for event in batch.events:
+                        yield event
+                    if queue.empty():
+                        hub.resume(watcher)
+                        self._watches.pump()
+            raise GrpcError(Status.UNKNOWN, ErrorCode.PERMISSION_DENIED.text)
         finally:
             hub.cancel(watcher)

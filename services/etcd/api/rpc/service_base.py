@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Final, Protocol
 
@@ -14,6 +15,7 @@ from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.api.proposal_checks import check_proposal
 from services.etcd.api.results import Result, ResultCallback, wait_for_callback
 from services.etcd.api.state_machine import RequestField, StateMachine
+from services.etcd.api.strict_auth import StrictAuth, require
 from services.etcd.api.wire import Headers, entry
 from services.etcd.auth.model import ANONYMOUS, AuthInfo
 from services.lib.transport.grpc import Metadata
@@ -25,6 +27,8 @@ MAX_LAG: Final = 5000
 KV_OVERHEAD: Final = 256
 LEASE_OVERHEAD: Final = 64
 """The estimated storage overhead of a key or a lease in bytes, for quota checks."""
+
+_POSITIVE: Final = (1 << 63) - 1
 
 
 class Caller(Protocol):
@@ -59,6 +63,10 @@ class ServiceBase:
         self._member_id = backend.member_id
         self._settings = backend.settings
         self._headers = Headers(backend.cluster_id, backend.member_id)
+        self.strict: StrictAuth | None = None
+        """The rules of `--strict-cert-auth`, if that flag is set."""
+        if backend.settings.strict_cert_auth:
+            self.strict = StrictAuth(backend.machine, backend.settings.strict_cert_auth_deferred)
 
     # --- headers
 
@@ -78,7 +86,12 @@ class ServiceBase:
         return self._member_id in self.machine.cluster.learners
 
     def admit(self, caller: Caller, allow_learner: bool = False) -> None:
-        """Raise EtcdError if this node is a learner, or has no leader and the call needs one."""
+        """Raise EtcdError if this node is a learner, or has no leader and the call needs one.
+
+        With `strict`, it also rejects a certificate that names no user.
+        """
+        if self.strict is not None:
+            require(self.strict.admits(caller.peer))
         if not allow_learner and self.is_learner:
             raise EtcdError(ErrorCode.NOT_SUPPORTED_FOR_LEARNER)
         if caller.metadata and not self.consensus.leader and needs_leader(caller):
@@ -96,6 +109,10 @@ class ServiceBase:
             TokenNotApplied: the entry that issued the token is not applied yet.
         """
         auth = self.machine.auth
+        if self.strict is not None:
+            if auth.enabled and _token(caller.metadata) is not None:
+                raise EtcdError(ErrorCode.INVALID_AUTH_TOKEN)
+            return self.strict.identify(caller.peer)
         if not auth.enabled:
             return ANONYMOUS
         token = _token(caller.metadata)
@@ -131,6 +148,28 @@ class ServiceBase:
         info = await self.identify(caller)
         self.machine.auth.check_admin(info)
 
+    def rechecking(
+        self, caller: Caller, recheck: Callable[[], None]
+    ) -> AbstractContextManager[None]:
+        """Return `StrictAuth.rechecking`. Without `strict`, an open call is not checked again."""
+        if self.strict is None:
+            return nullcontext()
+        return self.strict.rechecking(caller.peer, recheck)
+
+    def may_read(self, caller: Caller, key: bytes, range_end: bytes) -> bool:
+        """Return whether a caller that has been identified before may read a key or range now."""
+        try:
+            self.machine.auth.check_read(self.identify_nowait(caller), key, range_end)
+        except EtcdError:
+            return False
+        return True
+
+    def new_lease_id(self, caller: Caller) -> int:
+        """Return an ID for a lease that the caller grants."""
+        if self.strict is not None:
+            return self.strict.new_lease_id(caller.peer)
+        return self.backend.next_id() & _POSITIVE or self.new_lease_id(caller)
+
     # --- consensus
 
     async def barrier(self) -> None:
@@ -149,6 +188,8 @@ class ServiceBase:
             raise EtcdError(ErrorCode.TOO_MANY_REQUESTS)
         if info.username:
             check_proposal(self.machine, info, field_number, payload)
+            if self.strict is not None:
+                self.strict.check_proposal(info, field_number, payload)
         request_id = self.backend.next_id()
         data = entry(request_id, info, field_number, payload)
         if len(data) > self._settings.max_request_bytes:

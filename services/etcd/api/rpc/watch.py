@@ -54,7 +54,7 @@ class WatchService:
         stream = WatchStream(self, self._base, call)
         hub = self._base.machine.hub
         hub.streams += 1
-        with fail_on_leader_loss(self._base, call):
+        with fail_on_leader_loss(self._base, call), self._base.rechecking(call, stream.recheck):
             try:
                 await stream.serve()
             finally:
@@ -76,13 +76,16 @@ class WatchService:
 class _Watch:
     """One watcher of a stream."""
 
-    __slots__ = ("fragment", "idle", "progress", "watch_id", "watcher")
+    __slots__ = ("fragment", "idle", "keys", "progress", "watch_id", "watcher")
 
-    def __init__(self, watch_id: int, watcher: Watcher, progress: bool, fragment: bool) -> None:
+    def __init__(
+        self, watch_id: int, watcher: Watcher, key: bytes, request: rpc_pb2.WatchCreateRequest
+    ) -> None:
         self.watch_id = watch_id
         self.watcher = watcher
-        self.progress = progress
-        self.fragment = fragment
+        self.keys = key, request.range_end
+        self.progress = request.progress_notify
+        self.fragment = request.fragment
         self.idle = True
         """Whether no event has been sent since the last progress interval."""
 
@@ -126,6 +129,13 @@ class WatchStream:
         for task in self._tasks:
             task.cancel()
 
+    def recheck(self) -> None:
+        """Cancel the watchers of keys that the client may no longer read."""
+        reason = delimited(6, ErrorCode.PERMISSION_DENIED.go_error_string.encode())
+        for watch in list(self._watches.values()):
+            if not self._base.may_read(self._call, *watch.keys):
+                self._cancel(watch.watch_id, reason)
+
     async def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
         key = request.key or b"\0"
         try:
@@ -154,7 +164,7 @@ class WatchStream:
             no_put=rpc_pb2.WatchCreateRequest.NOPUT in request.filters,
             no_delete=rpc_pb2.WatchCreateRequest.NODELETE in request.filters,
         )
-        watch = _Watch(watch_id, watcher, request.progress_notify, request.fragment)
+        watch = _Watch(watch_id, watcher, key, request)
         self._watches[watch_id] = self._by_watcher[watcher] = watch
         if request.start_revision:
             self._service.pump()
@@ -173,12 +183,12 @@ class WatchStream:
         prefix = self._base.header_now() + varint_field(2, _NO_ID)
         self._write(b"".join((prefix, _CREATED, _CANCELED, delimited(6, reason.encode()))))
 
-    def _cancel(self, watch_id: int) -> None:
+    def _cancel(self, watch_id: int, reason: bytes = b"") -> None:
         watch = self._watches.pop(watch_id, None)
         if watch is not None:
             self._by_watcher.pop(watch.watcher, None)
             self._hub.cancel(watch.watcher)
-            self._write(self._base.header_now() + varint_field(2, watch_id) + _CANCELED)
+            self._write(self._base.header_now() + varint_field(2, watch_id) + _CANCELED + reason)
 
     # --- events
 

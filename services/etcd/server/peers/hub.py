@@ -15,6 +15,7 @@ from services.etcd.raft.model import Message, MessageType
 from services.etcd.server.append_stats import AppendStats
 from services.etcd.server.errors import PeerError, RemovedError, ServerError
 from services.etcd.server.listeners import bind_url
+from services.etcd.server.peers.mixed_listener import accept_mixed
 from services.etcd.server.peers.receiver import IncomingFile, Receiver
 from services.etcd.server.peers.sender import PeerStats, Sender
 from services.etcd.server.peers.stream import Stream
@@ -40,6 +41,8 @@ class TlsContexts:
 
     server: ssl.SSLContext | None = None
     client: ssl.SSLContext | None = None
+    lost_a_ca: Callable[[], bool] | None = None
+    """Returns whether a CA was removed since the last call, so that peers must connect again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,10 +199,11 @@ class Hub:
 
     # --- incoming
 
-    async def listen(self, url: str, sockets: Sockets = ()) -> str:
+    async def listen(self, url: str, sockets: Sockets = (), also_plain: bool = False) -> str:
         """Accept peer connections on `sockets`, or bind `url` if no sockets are given.
 
-        Return the URL with the port that was actually bound.
+        With `also_plain`, an https URL accepts connections without TLS too. Return the URL with the
+        port that was actually bound.
 
         Raises ServerError, TransportError.
         """
@@ -213,7 +217,10 @@ class Hub:
         loop = asyncio.get_running_loop()
         sockets = sockets or bind_url(url)
         for sock in sockets:
-            self._servers.append(await accept(loop, self._accept, sock, _BACKLOG, tls))
+            if also_plain and tls is not None:
+                self._spawn(accept_mixed(sock, _BACKLOG, self._accept, tls))
+            else:
+                self._servers.append(await accept(loop, self._accept, sock, _BACKLOG, tls))
         if address.path:
             return url
         host, port = sockets[0].getsockname()[:2]
@@ -223,6 +230,12 @@ class Hub:
         receiver = Receiver(self)
         self._receivers.add(receiver)
         return receiver
+
+    def reverify(self) -> None:
+        """Close the incoming connections if the CA that vouched for them may be gone."""
+        if self._contexts.lost_a_ca is not None and self._contexts.lost_a_ca():
+            for receiver in list(self._receivers):
+                receiver.close()
 
     def connection_closed(self, receiver: Receiver) -> None:
         """Forget a receiver whose connection was closed."""

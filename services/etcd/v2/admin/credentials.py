@@ -42,7 +42,8 @@ class Authenticator:
     def __init__(self, backend: Backend) -> None:
         self._machine = backend.machine
         self._certificates = backend.settings.client_cert_auth
-        self.guest = Caller(self._machine, None, guest=True)
+        self._strict = backend.settings.strict_cert_auth
+        self.guest = Caller(self._machine, None, guest=not self._strict)
         """The caller of a request without credentials."""
         self._rejected = Caller(self._machine, None)
         self._secret = secrets.token_bytes(32)
@@ -59,7 +60,7 @@ class Authenticator:
         if not header:
             return self._by_certificate(request)
         user, password = self._claim(header)
-        if user is None:
+        if user is None or self._strict:
             return self._rejected
         known = self._attempt(user, password) in self._matched
         return Caller(self._machine, user) if known else None

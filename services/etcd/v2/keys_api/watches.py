@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import weakref
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from functools import lru_cache
 
 from services.etcd.v2.admin.access import Caller
@@ -49,6 +49,11 @@ class Watches:
         for watch in list(self._open):
             watch.interrupt()
 
+    def recheck(self, users: Collection[str] | None) -> None:
+        """End the watches of these users, or of anybody, if they are no longer permitted."""
+        for watch in list(self._open):
+            watch.recheck(users)
+
     async def _body(self, watch: _Watch) -> AsyncIterator[bytes]:
         try:
             while documents := await watch.next_documents():
@@ -84,6 +89,12 @@ class _Watch:
     def interrupt(self) -> None:
         self._interrupted = True
         self._changed.set()
+
+    def recheck(self, users: Collection[str] | None) -> None:
+        caller = self._caller
+        affected = users is None or caller.name in users
+        if affected and not caller.may_get(self._written, self._path, self._recursive):
+            self._end()
 
     async def next_documents(self) -> list[bytes]:
         """Wait for events. An empty list ends the response, and CallEnded breaks it off."""
