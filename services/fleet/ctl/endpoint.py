@@ -37,7 +37,7 @@ def connect(flags: Namespace) -> Iterator[Client]:
     driver = flags.driver.lower()
     if driver == "memory":
         with _memory_server() as server_url:
-            yield Client(_dial(flags, urlsplit(server_url), ExitStack()), debug=flags.debug)
+            yield Client(dial(flags, urlsplit(server_url), ExitStack()), debug=flags.debug)
         return
     if driver != "api":
         message = f'unrecognized driver "{flags.driver}"'
@@ -50,10 +50,10 @@ def connect(flags: Namespace) -> Iterator[Client]:
     if not flags.tunnel and urls[0].path in _LOCAL_SOCKETS:
         _check_joined()
     with ExitStack() as cleanup:
-        dial = _failing_over([_dial(flags, url, cleanup) for url in urls])
+        dial_any = _failing_over([dial(flags, url, cleanup) for url in urls])
         host = urls[0].netloc or "domain-sock"
         max_connections = 1 if flags.tunnel else _MAX_CONNECTIONS
-        client = Client(dial, host, _token(flags), flags.debug, max_connections)
+        client = Client(dial_any, host, _token(flags), flags.debug, max_connections)
         try:
             yield client
         finally:
@@ -70,7 +70,7 @@ def _failing_over(dials: Sequence[Dial]) -> Dial:
     """Return a function that connects to the first server that accepts, and then prefers it."""
     order = list(dials)
 
-    def dial() -> socket.socket:
+    def open_socket() -> socket.socket:
         errors = []
         for _ in dials:
             try:
@@ -80,7 +80,7 @@ def _failing_over(dials: Sequence[Dial]) -> Dial:
                 order.append(order.pop(0))
         raise ApiError("; ".join(error.message for error in errors), hint=errors[0].hint)
 
-    return dial
+    return open_socket
 
 
 def _url(text: str) -> SplitResult:
@@ -118,10 +118,10 @@ def _token(flags: Namespace) -> str:
     return token
 
 
-def _dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
+def dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
     """Return a function that opens a socket to the API. `cleanup` reaps its tunnel processes."""
 
-    def dial() -> socket.socket:
+    def open_socket() -> socket.socket:
         try:
             sock = _tunnel(flags, url, cleanup) if flags.tunnel else _direct(flags, url)
             # ssh does not signal when the tunnel is up, so include its connect timeout.
@@ -141,7 +141,7 @@ def _dial(flags: Namespace, url: SplitResult, cleanup: ExitStack) -> Dial:
                 hint = ROTATION_HINT if flags.ca_file and flags.cert_file else hint
             raise ApiError(f"cannot connect to {where}: {reason}", hint=hint) from error
 
-    return dial
+    return open_socket
 
 
 def _direct(flags: Namespace, url: SplitResult) -> socket.socket:

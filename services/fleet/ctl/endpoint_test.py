@@ -112,3 +112,16 @@ def test_addresses(text, host, port):
 def test_empty_port_is_rejected():
     with pytest.raises(CommandError, match="has an invalid port"):
         ssh.address("host:")
+
+
+def test_fails_over_to_the_first_endpoint_that_accepts(capsys):
+    with (
+        socket.socket() as closed,
+        serving(Api(MemoryCluster(MACHINES)), "http://127.0.0.1:0") as url,
+    ):
+        closed.bind(("127.0.0.1", 0))
+        down = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        assert main([f"--endpoint={down},{url}", "list-machines"]) == 0
+        assert capsys.readouterr() == (LISTING, "")
+        assert main([f"--endpoint={down},{down}", "list-machines"]) == 1
+        assert capsys.readouterr().err.count("cannot connect to") == 2

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import pytest
 
+from services.fleet.cluster import etcd_settings
+from services.fleet.cluster.identity import Identity, Paths
 from services.lib.transport.testkit_certs import write_pem
 from services.update.locksmith import discovery, host, units
 from services.update.locksmith.connection import Connection
@@ -18,6 +20,7 @@ SERVERS = "Environment=FLEET_ETCD_SERVERS=https://a:2379,https://b:2379 FLEET_ET
 @pytest.fixture(autouse=True)
 def _own_files(tmp_path, monkeypatch):
     monkeypatch.setattr(discovery, "FLEET_CONF", tmp_path / "fleet.conf")
+    monkeypatch.setattr(discovery, "CLUSTER_STATE", tmp_path / "cluster")
 
 
 def found(etcd=IDLE, fleet=IDLE, **values):
@@ -148,3 +151,17 @@ def test_only_blocking_shutdown_inhibitors_are_named():
         '["shutdown","kubelet","pods","delay",0,7],["idle","player","film","block",500,8]]]}'
     )
     assert host.parse_inhibitors(reply) == ["backup (PID 42, UID 0): copying files"]
+
+
+@pytest.mark.parametrize(("role", "address"), [("worker", ""), ("member", "192.0.2.1")])
+def test_secure_cluster_uses_the_certificate_of_the_machine(tmp_path, role, address):
+    paths = Paths(tmp_path / "cluster")
+    paths.directory.mkdir()
+    own = Identity("prod", role, ("192.0.2.1", "192.0.2.2"), address, paths=paths)
+    own.save()
+    variables = " ".join(map("=".join, etcd_settings.environment(own).items()))
+    etcd = found(f"{ACTIVE}Environment={variables}\n" if address else IDLE, ACTIVE + SERVERS)
+    lock = etcd.cluster
+    assert set(lock.endpoints) >= set(own.etcd_urls) and bool(etcd.member) == own.is_member
+    files = tuple(map(str, (paths.ca, paths.certificate, paths.key)))
+    assert (lock.ca_file, lock.cert_file, lock.key_file) == files
