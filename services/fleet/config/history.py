@@ -6,7 +6,8 @@ pending. The newest one that was applied is the *good* one, which machines get o
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 
@@ -53,8 +54,8 @@ class History:
 
     group: str
     revisions: tuple[Revision, ...] = ()
-    lost: Layer | None = None
-    """A layer from before a loss of the registry that a rollout has replaced on a machine."""
+    lost: Mapping[str, Layer] = field(default_factory=dict)
+    """What machines go back to if the first rollout after a loss of the registry fails."""
 
     @cached_property
     def good(self) -> Revision | None:
@@ -141,7 +142,7 @@ class History:
 
 def encode(history: History) -> bytes:
     """Encode a history without its group's name."""
-    lost = [asdict(history.lost)] if history.lost else []
+    lost = {machine: asdict(layer) for machine, layer in history.lost.items()}
     return dump({"revisions": list(map(asdict, history.revisions)), "lost": lost})
 
 
@@ -163,4 +164,5 @@ def decode(group: str, value: bytes) -> History:
     )
     if not revisions:
         raise ValueError("no revisions")
-    return History(group, revisions, next(iter(keys.decode_layers(fields["lost"])), None))
+    lost = zip(fields["lost"], keys.decode_layers(fields["lost"].values()), strict=True)
+    return History(group, revisions, dict(lost))

@@ -114,7 +114,7 @@ def _describe(
         if own and stored.has_lost(own):
             return "kept", "the registry has lost this revision"
         return "reverted" if blame else "current", blame
-    if node.stuck and node.target and node.target.layers == snapshot.wanted(node):
+    if snapshot.has_given_up(node) and not awaits(node, stored):
         return "failed", status.detail
     if node.unresponsive:
         return "postponed", "it did not respond"

@@ -66,9 +66,9 @@ class Rollout:
         ready.sort(key=self._position)
         prompt = {}
         for node in ready:
-            wanted = snapshot.wanted(node)
-            if node.stuck and node.target and node.target.layers == wanted:
+            if snapshot.has_given_up(node):
                 continue
+            wanted = snapshot.wanted(node)
             if self._needs_no_turn(node, wanted):
                 prompt[node.id] = wanted
             elif wanted != node.status.layers:
@@ -89,10 +89,11 @@ class Rollout:
         if not (node.postponed or node.unresponsive):
             self._retries.pop(node.id, None)
             return True
+        target, live = (self._snapshot.revision(p + node.id) for p in (keys.TARGETS, keys.LIVE))
         delay = min(RETRY_S * 2 ** min(self._retried(node), 10), MAX_RETRY_S)
-        return self.timers.expired(
-            delay, "resting", self._snapshot.unchanged(keys.TARGETS + node.id)
-        )
+        if node.unresponsive and live < target:
+            delay = MAX_RETRY_S  # The same fleetd would hold up the others again.
+        return self.timers.expired(delay, "resting", node.id, target)
 
     def _is_expected(self, node: Node) -> bool:
         """Return whether a rollout should wait for a machine instead of ending without it."""
@@ -149,7 +150,8 @@ class Rollout:
             record = Turn(node.id, serial, trial.group, trial.pending.number)
             read.append(keys.GROUPS + trial.group)
             if (own := node.layer(trial.group)) and trial.has_lost(own):
-                puts.append((keys.GROUPS + trial.group, history.encode(replace(trial, lost=own))))
+                noted = replace(trial, lost={**trial.lost, node.id: own})
+                puts.append((keys.GROUPS + trial.group, history.encode(noted)))
         if turn:
             read.append(keys.TURN)
             puts.append((keys.TURN, keys.encode_turn(record)))
@@ -226,7 +228,7 @@ class Rollout:
             proven = layer is None or any(layer in node.status.layers for node in nodes)
             waiting = {node.id for node in expected if awaits(node, stored)}
             if proven and not waiting:
-                done = stored.update(replace(revision, outcome=Outcome.APPLIED))
+                done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
                 key = keys.GROUPS + stored.group
                 yield Change(self._snapshot.unchanged(key, keys.TURN), ((key, history.encode(done)),))
                 return

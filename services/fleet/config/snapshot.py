@@ -58,7 +58,8 @@ class Node:
         """Whether it has answered its last target without trying it."""
         if self.target is None or self.busy or self.target.serial != self.status.serial:
             return False
-        return self.status.state is not State.FAILED and self.status.layers != self.target.layers
+        declined = self.status.state not in (State.IDLE, State.FAILED)
+        return declined and self.status.layers != self.target.layers
 
     @property
     def stuck(self) -> bool:
@@ -157,20 +158,22 @@ class Snapshot:
 
     def wanted(self, node: Node) -> tuple[Layer, ...]:
         """Return the layers that a machine should have, unless it is its turn in a rollout."""
-        own = {layer.group: layer for layer in node.status.layers}
-        return in_order(
-            _wanted(self.history(group), own.get(group), groups.selects(group, node.metadata))
-            for group in self.histories.keys() | own.keys()
-        )
+        names = self.histories.keys() | {layer.group for layer in node.status.layers}
+        return in_order(_wanted(node, self.history(group)) for group in names)
+
+    def has_given_up(self, node: Node) -> bool:
+        """Return whether a machine has already failed with the layers that it should have."""
+        return node.stuck and node.target is not None and node.target.layers == self.wanted(node)
 
 
-def _wanted(stored: History, own: Layer | None, selected: bool) -> Layer | None:
+def _wanted(node: Node, stored: History) -> Layer | None:
+    own = node.layer(stored.group)
     if own and stored.has_lost(own):
         return own
     failed = stored.outcomes.get(own) is Outcome.FAILED
-    if failed and stored.lost and stored.has_lost(stored.lost):
-        return stored.lost
-    if not selected:
+    if failed and node.id in stored.lost:
+        return stored.lost[node.id]
+    if not groups.selects(stored.group, node.metadata):
         return None
     if stored.pending and not failed and (own or not stored.pending.digest):
         return own  # The rollout has changed this machine, or is going to.
