@@ -34,8 +34,8 @@ class MemberFeature:
         self._host, self._renewal = host, renewal
         directory = Directory(host.registry.store, host.users.changed)
         prefix = host.settings().etcd_key_prefix
-        self._member = Member(host.machine_id, identity, host.etcd, prefix, signer, directory)
-        self.routes = routes.create(self._member)
+        self.member = Member(host.machine_id, identity, host.etcd, prefix, signer, directory)
+        self.routes = routes.create(self.member)
         host.users.role_of = directory.role_of
 
     async def run(self) -> None:
@@ -46,7 +46,7 @@ class MemberFeature:
         )
 
     async def _serve(self) -> None:
-        member = self._member
+        member = self.member
         await supervise("the member's registration", _Task(self._bootstrap))
         await until_first_error(
             supervise("the list of the cluster's users", _Task(member.directory.follow)),
@@ -56,12 +56,12 @@ class MemberFeature:
 
     async def _bootstrap(self) -> None:
         """Bootstrap through this machine's own etcd, which an evicted member no longer has."""
-        config, root = self._host.settings().etcd, self._member.identity.paths.root_certificate
+        config, root = self._host.settings().etcd, self.member.identity.paths.root_certificate
         etcd = GatewayClient(replace(config, servers=config.servers[:1], certfile=str(root)))
         try:
-            await bootstrap.run(replace(self._member, etcd=etcd))
+            await bootstrap.run(replace(self.member, etcd=etcd))
         finally:
             etcd.close()
 
     async def _lead(self, leader: Guard) -> None:
-        await Duties(self._member, partial(release_subnet, self._host), leader).run()
+        await Duties(self.member, partial(release_subnet, self._host), leader).run()

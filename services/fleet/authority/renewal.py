@@ -32,6 +32,7 @@ log = logging.getLogger("strake.fleet.authority")
 
 EXPIRY = "fleet_certificate_expiry_timestamp_seconds"
 FAILURES = "fleet_certificate_renewal_failures_total"
+_EVICTED = b"This machine has been evicted from its cluster\n"
 _MIN_RETRY_S, _MAX_RETRY_S = 1.0, 60.0
 _MAX_SLEEP_S = 60.0
 """Timers do not notice that the clock was set or that the machine was suspended."""
@@ -122,7 +123,8 @@ class Renewal:
             try:
                 trust = (await self._call(own, issue=False)).trust
             except JoinError as error:
-                if error.permanent:
+                # A member that is refused otherwise has only not registered yet.
+                if error.status == REVOKED or (error.permanent and not own.is_member):
                     self._ask = True
                     raise
             trust = self._trust or trust  # Not to reach a member is no failure of a renewal.
@@ -173,10 +175,11 @@ class Renewal:
             if error.status == REVOKED and not self._retired:
                 await self._retire()
                 self._retired = True
-                files.write(self._paths.problem, b"it has been evicted\n", mode=0o644)
+                files.write(self._paths.problem, _EVICTED, mode=0o644)
             raise
         self._skew, self._retired = admission.skew, False
-        self._paths.problem.unlink(missing_ok=True)
+        if self._paths.problem.exists() and self._paths.problem.read_bytes() == _EVICTED:
+            self._paths.problem.unlink()
         if admission.certificate:
             self._write_bundle(admission.bundle)
             files.write(self._paths.certificate, admission.certificate.encode(), mode=0o644)

@@ -139,7 +139,7 @@ async def progress(member: Member, _request: Request) -> HttpResponse:
         {
             "phase": phase,
             "issuer": state.trust.issuer,
-            "bundle": state.trust.bundle,
+            "cluster": member.identity.name,
             "laggingMembers": lagging_members(state, etcd),
             "laggingWorkers": lagging_workers(state, live),
         }

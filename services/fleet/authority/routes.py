@@ -100,6 +100,7 @@ async def _member_seed(member: Member, request: Request) -> HttpResponse:
         state.trust.bundle,
         identity.certificate_lifetime,
         identity.extra_names,
+        running=True,
     )
     return reply({"seed": seed.encode(), "network": await admission.has_network(member)})
 

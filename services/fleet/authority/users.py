@@ -47,8 +47,8 @@ async def add(member: Member, request: Request) -> HttpResponse:
             break
     await member.update_etcd_user(common_name)
     credentials = {"certificate": issued, "ca": state.trust.bundle, "members": state.trust.members}
-    replaced = {"earlierCertificateValid": bool(still_valid)}
-    return reply(_describe(name, new, state.trust, now) | credentials | replaced, 201)
+    notes = {"cluster": member.identity.name, "earlierCertificateValid": bool(still_valid)}
+    return reply(_describe(name, new, state.trust, now) | credentials | notes, 201)
 
 
 async def list_all(member: Member, _request: Request) -> HttpResponse:

@@ -74,6 +74,17 @@ COMMANDS = (
         ),
     ),
     Command(
+        "evict",
+        "MACHINE",
+        "Remove a machine from a secure cluster, and keep it out",
+        "eviction:evict",
+        (
+            Flag("keep-token", False, "Do not revoke the token with which the machine joined"),
+            ATTEMPTS,
+            NO_BLOCK,
+        ),
+    ),
+    Command(
         "explain",
         "UNIT...",
         "Explain why a unit was placed on its machine, or why it is not running",
@@ -110,6 +121,13 @@ COMMANDS = (
             Flag("sudo", False, "Run journalctl with sudo"),
             SSH_PORT,
         ),
+    ),
+    Command(
+        "list-certificates",
+        "",
+        "List the machines of a secure cluster, with their roles and certificates",
+        "eviction:list_certificates",
+        (FULL, NO_LEGEND, JSON),
     ),
     Command(
         "list-machines",
@@ -168,6 +186,20 @@ COMMANDS = (
         "Restart units one at a time; NAME@ selects all instances of a template",
         "maintenance:rolling_restart",
         (ATTEMPTS,),
+    ),
+    Command(
+        "rotate-ca",
+        "",
+        "Replace a secure cluster's CA and all certificates, without downtime",
+        "rotation:rotate",
+        (
+            Flag("ca-cert", "", "Certificate of your own CA, which signs the new one"),
+            Flag("ca-key", "", "Key of your own CA; it is not sent to the cluster"),
+            Flag("ca-dedicated", False, "Send that key to the members, and sign with it"),
+            Flag("self-signed", False, "Stop using your own CA"),
+            ATTEMPTS,
+            NO_BLOCK,
+        ),
     ),
     Command(
         "run",
@@ -238,6 +270,10 @@ COMMANDS = (
         "inspection:top",
         (Flag("once", False, "Print the table once instead of refreshing it"),),
     ),
+    _group("token", "Manage the join tokens of a secure cluster", "tokens:COMMANDS"),
+    _group("user", "Manage the people who may use a secure cluster", "users:COMMANDS"),
+    _group("grant", "Manage the etcd keys that workers may use", "grants:COMMANDS"),
+    _group("member", "Add members to a secure cluster", "tokens:MEMBER_COMMANDS"),
     Command("uncordon", "MACHINE...", "Mark machines schedulable again", "maintenance:uncordon"),
     Command(
         "unload",

@@ -1,0 +1,81 @@
+"""Arguments and output that the commands of a secure cluster share."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import sys
+from argparse import Namespace
+from collections.abc import Sequence
+from pathlib import Path
+
+from services.fleet.cluster import lifetimes
+from services.fleet.ctl.client import Client, Json
+from services.fleet.ctl.columns import aligned
+from services.fleet.ctl.errors import ApiError, CommandError, UsageError
+from services.fleet.ctl.flags import Flag
+from services.lib import textfile
+from services.lib.errors import StrakeError
+
+CONFIG_FLAGS = (
+    Flag("butane", False, "Print a Butane file instead of a cloud-config"),
+    Flag("ssh-key", (), "Authorize the public keys in this file for the user core (repeatable)"),
+)
+_WAIT_S = 60.0
+"""A member may have to start a process for signing, or to wait for an election."""
+
+
+def call(client: Client, method: str, path: str, body: Json | None = None) -> Json:
+    """Call a route below `cluster/`. Raises ApiError."""
+    try:
+        return client.call(method, f"cluster/{path}", body, wait=_WAIT_S)
+    except ApiError as error:
+        if error.code == 404 and not error.hint:
+            hint = "this command is for clusters that were made with `cluster init`"
+            raise ApiError("This is not a secure cluster", error.code, hint) from error
+        raise
+
+
+def expect(flags: Namespace, what: str = "") -> str:
+    """Return the one argument `what`, or check that there is none. Raises UsageError."""
+    if len(flags.args) != bool(what) or "" in flags.args:
+        raise UsageError(f"expected one {what}" if what else "this command takes no arguments")
+    return str(flags.args[0]) if what else ""
+
+
+def seconds(text: str, flag: str) -> int:
+    """Parse a duration such as `30m`, `1h30m` or `7d`. Raises UsageError."""
+    try:
+        return math.ceil(lifetimes.parse(text))
+    except StrakeError as error:
+        raise UsageError(f"{flag}: {error.message}") from None
+
+
+def read_file(name: str) -> str:
+    """Raises CommandError."""
+    return textfile.read(Path(name).expanduser(), CommandError)
+
+
+def ssh_keys(flags: Namespace) -> list[str]:
+    """Return the keys of `--ssh-key`. Raises CommandError."""
+    keys = []
+    for name in flags.ssh_key:
+        lines = [line.strip() for line in read_file(name).splitlines()]
+        found = [line for line in lines if line and not line.startswith("#")]
+        if not found or not all(re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in found):
+            raise CommandError(f"{name} is not a file of public SSH keys")
+        keys += found
+    return keys
+
+
+def print_list(
+    flags: Namespace, objects: Sequence[Json], legend: str, rows: Sequence[Sequence[object]]
+) -> int:
+    """Print `objects` with `--json`, and otherwise `rows` as a table."""
+    if flags.json:
+        print(json.dumps(objects, indent=2))
+    else:
+        cells = [["-" if cell in (None, "") else str(cell) for cell in row] for row in rows]
+        sys.stdout.write(aligned(cells if flags.no_legend else [legend.split(), *cells]))
+    return 0

@@ -1,0 +1,87 @@
+"""Renewing the certificate and the CA file with which fleetctl connects to a secure cluster."""
+
+from __future__ import annotations
+
+import socket
+from argparse import Namespace
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from services.fleet.authority import certificate, joining, records, signing
+from services.fleet.authority.joining import Admission
+from services.fleet.authority.records import Trust
+from services.fleet.cluster import token
+from services.fleet.ctl import arguments, endpoint
+from services.fleet.ctl.errors import ApiError, CommandError
+from services.lib import files
+
+
+def user_name(flags: Namespace) -> str:
+    """Return the common name of the person whose certificate the flags select, or ""."""
+    if not (flags.endpoint.startswith("https:") and flags.cert_file and flags.ca_file):
+        return ""
+    try:
+        name = certificate.read(arguments.read_file(flags.cert_file)).common_name
+    except ValueError as error:
+        raise CommandError(f"{flags.cert_file}: {error}") from error
+    return name if records.enrollment_key(name).startswith(records.USERS) else ""
+
+
+def check(flags: Namespace) -> None:
+    """Raises CommandError unless `renew` would succeed."""
+    _ask(flags, issue=False)
+
+
+def renew(flags: Namespace) -> float:
+    """Replace the certificate, update the CA file, and return the expiry. Raises CommandError."""
+    admission = _ask(flags, issue=True)
+    old = arguments.read_file(flags.ca_file)
+    try:
+        if (new := updated_cas(old, admission.trust)) != old:
+            _replace(flags.ca_file, new)
+        _replace(flags.cert_file, admission.certificate)
+    except OSError as error:
+        raise CommandError(f"Cannot write {error.filename}: {error.strerror}") from error
+    return certificate.read(admission.certificate).expires
+
+
+def updated_cas(text: str, trust: Trust) -> str:
+    """Return a CA file with the cluster's current CAs in place of its earlier ones.
+
+    Other CAs stay, and a file with only the owner's CA is not the cluster's to change.
+    """
+    present = token.fingerprints(text)
+    if present.keys().isdisjoint((*trust.cas, *trust.retired)):
+        return text
+    kept = {key: pem for key, pem in present.items() if key not in trust.retired}
+    new = kept | token.fingerprints(trust.bundle)
+    return text if new == present else "".join(new.values())
+
+
+def _ask(flags: Namespace, issue: bool) -> Admission:
+    if not flags.key_file:
+        raise CommandError("The key must be in a file of its own", "pass it with --key-file")
+    urls = {url.hostname or "": url for url in map(urlsplit, flags.endpoint.split(","))}
+    name, key = user_name(flags), arguments.read_file(flags.key_file).encode()
+    cas = arguments.read_file(flags.ca_file)
+    with ExitStack() as cleanup:
+
+        def dial(host: str) -> socket.socket:
+            url = urls[host]
+            plain = url._replace(scheme="http", netloc=url.netloc + ("" if url.port else ":443"))
+            try:
+                return endpoint.dial(flags, plain, cleanup)()
+            except ApiError as error:
+                raise OSError(error.message.rpartition(": ")[2]) from error
+
+        try:
+            return joining.renew(list(urls), name, key, cas, signing.successor, issue=issue, dial=dial)
+        except joining.JoinError as error:
+            message = f"Cannot renew the certificate of {name}: {error.message}"
+            raise CommandError(message, error.hint) from error
+
+
+def _replace(name: str, text: str) -> None:
+    path = Path(name).expanduser().resolve()
+    files.write(path, text.encode(), mode=path.stat().st_mode & 0o777)

@@ -1,0 +1,93 @@
+"""`fleetctl list-certificates` and `fleetctl evict`: the machines that a secure cluster knows."""
+
+from __future__ import annotations
+
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Sequence
+
+from services.fleet.cluster import addresses
+from services.fleet.ctl import arguments
+from services.fleet.ctl.client import Client, Json
+from services.fleet.ctl.columns import machine_label
+from services.fleet.ctl.endpoint import connect
+from services.fleet.ctl.errors import CommandError
+
+_GONE = ("evicted", "evicting")
+
+
+def list_certificates(client: Client, flags: Namespace) -> int:
+    arguments.expect(flags)
+    machines = arguments.call(client, "GET", "machines")["machines"]
+    columns = ("address", "hostname", "role", "state", "expires", "problem")
+    rows = [
+        [machine_label(each["id"], full=flags.full), *(each[column] for column in columns)]
+        for each in machines
+    ]
+    return arguments.print_list(flags, machines, "MACHINE IP HOSTNAME ROLE STATE EXPIRES PROBLEM", rows)
+
+
+def find(machines: Sequence[Json], text: str) -> Json:
+    """Look up a machine by ID prefix, address, host name or label. Raises CommandError."""
+    prefix = text.partition("/")[0].removesuffix("...").lower()
+    found = [
+        each
+        for each in machines
+        if (prefix and each["id"].startswith(prefix))
+        or text.lower() in (each["address"], each["hostname"].lower())
+    ]
+    found = [each for each in found if each["state"] not in _GONE] or found
+    if not found:
+        raise CommandError(f"No machine matches {text}", command="fleetctl list-certificates")
+    if len(found) > 1:
+        names = ", ".join(f"{each['id']} ({each['state']})" for each in found)
+        raise CommandError(f"Several machines match {text}: {names}", "give the machine's ID")
+    return found[0]
+
+
+def evict(client: Client, flags: Namespace) -> int:
+    """Evict a machine. A member cannot evict itself, so another one is asked."""
+    text = arguments.expect(flags, "machine")
+    listing = arguments.call(client, "GET", "machines")
+    machine = find(listing["machines"], text)
+    others = [host for host in listing["members"] if host != machine["address"]]
+    if machine["role"] == "member" and others and flags.endpoint.startswith("https:"):
+        if machine["id"] == listing["servedBy"] or machine["address"] in flags.endpoint:
+            flags.endpoint = ",".join(addresses.url(host, addresses.API_PORT) for host in others)
+            with connect(flags) as other:
+                return _evict(other, flags, machine)
+    return _evict(client, flags, machine)
+
+
+def _evict(client: Client, flags: Namespace, machine: Json) -> int:
+    from services.fleet.ctl import rotation
+
+    label, is_member = machine_label(machine["id"], machine["address"]), machine["role"] == "member"
+    request = {"keepToken": flags.keep_token}
+    result = arguments.call(client, "POST", f"machines/{machine['id']}/evict", request)
+    print(f"Machine {label} evicted", flush=True)
+    if is_member:
+        print("It knows the CA's key, so the CA is rotated", flush=True)
+        rotation.print_revoked(result["revokedTokens"])
+    elif result["revokedTokens"]:
+        print(f"Revoked the token {machine['token']}, because the machine's config contains it")
+        print("New machines need another: `fleetctl token create --config`", flush=True)
+    elif flags.keep_token:
+        warning = f"under a new machine ID, it can join again while its token {machine['token']} is valid"
+        print(f"WARNING: {warning}", file=sys.stderr)
+    if result["losesOwnCA"]:
+        hint = "run `fleetctl rotate-ca --ca-cert FILE --ca-key FILE` next"
+        print(f"WARNING: your own CA has not signed the new one: {hint}", file=sys.stderr)
+    if flags.no_block:
+        return 0
+    started, explained = time.monotonic(), False
+    for listing in rotation.poll(client, flags, "machines"):
+        if find(listing["machines"], machine["id"])["state"] != "evicting":
+            break
+        if not explained and time.monotonic() > started + rotation.EXPLAIN_AFTER_S:
+            explained = True
+            print("Waiting for its lease to expire before its units move", file=sys.stderr)
+    if is_member:
+        rotation.await_rotation(client, flags)
+    return 0

@@ -1,0 +1,126 @@
+"""`fleetctl rotate-ca`, and waiting for a rotation while the caller's credentials follow it."""
+
+from __future__ import annotations
+
+import getpass
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
+
+from services.fleet.cluster import own_ca
+from services.fleet.ctl import arguments, credentials
+from services.fleet.ctl.client import Client, Json
+from services.fleet.ctl.errors import ApiError, CommandError, UsageError
+from services.lib.errors import StrakeError
+
+POLL_S, EXPLAIN_AFTER_S = 0.5, 10.0
+_MAX_OUTAGE_S = 60.0
+_LAST_WORKERS_S = 5.0
+"""How long to wait for workers to drop the old CA, once the members have."""
+_PHASES = {
+    "distributing": "Distributing the new CA",
+    "reissuing": "Reissuing the machines' certificates",
+}
+
+
+def rotate(client: Client, flags: Namespace) -> int:
+    """Start a rotation, unless one is running, and wait for it."""
+    arguments.expect(flags)
+    if bool(flags.ca_cert) != bool(flags.ca_key) or (flags.ca_dedicated and not flags.ca_cert):
+        raise UsageError("your own CA needs both --ca-cert and --ca-key")
+    if flags.ca_cert and flags.self_signed:
+        raise UsageError("--self-signed cannot be used with --ca-cert")
+    current = arguments.call(client, "GET", "ca")
+    if current["phase"] == "idle" or flags.ca_cert:
+        if credentials.user_name(flags):
+            credentials.check(flags)
+        authority = _own_authority(flags, current["cluster"]) if flags.ca_cert else ""
+        request = {"authority": authority, "selfSigned": flags.self_signed}
+        print_revoked(arguments.call(client, "POST", "ca/rotate", request)["revokedTokens"])
+    else:
+        print("A rotation is in progress")
+    if flags.no_block:
+        print("Triggered the rotation of the CA; when it is done, run `fleetctl user renew`")
+    else:
+        await_rotation(client, flags)
+    return 0
+
+
+def print_revoked(tokens: Sequence[str]) -> None:
+    if tokens:
+        print(f"Revoked the join tokens of the old CA: {', '.join(tokens)}", flush=True)
+
+
+def _own_authority(flags: Namespace, cluster: str) -> str:
+    certificates, key = arguments.read_file(flags.ca_cert), arguments.read_file(flags.ca_key)
+    password = None
+    if own_ca.is_encrypted(key):
+        prompt = f"Passphrase of {flags.ca_key}: "
+        typed = getpass.getpass(prompt) if sys.stdin.isatty() else sys.stdin.readline()
+        password = typed.rstrip("\r\n").encode()
+    try:
+        now, dedicated = time.time(), flags.ca_dedicated
+        return own_ca.adopt(cluster, certificates, key, now, password, dedicated=dedicated).encode()
+    except StrakeError as error:
+        raise CommandError(f"Cannot use {flags.ca_cert}: {error.message}", error.hint) from error
+
+
+def poll(client: Client, flags: Namespace, path: str) -> Iterator[Json]:
+    """Yield a route's response again and again. Raises CommandError.
+
+    An election is waited out, and so is a rotation that has left the caller's credentials behind.
+    """
+    started = answered = time.monotonic()
+    while True:
+        try:
+            response = arguments.call(client, "GET", path)
+        except ApiError as error:
+            if error.code not in (0, 401, 503) or time.monotonic() > answered + _MAX_OUTAGE_S:
+                raise
+            if not error.code:
+                _renew(client, flags)
+        else:
+            answered = time.monotonic()
+            yield response
+        if 0 < 2 * flags.block_attempts < time.monotonic() - started:
+            hint = "the cluster goes on with it: see `fleetctl list-certificates`"
+            raise CommandError("Timed out", hint)
+        time.sleep(POLL_S)
+
+
+def await_rotation(client: Client, flags: Namespace) -> None:
+    """Wait until the members have dropped the old CA. Raises CommandError."""
+    phase, since, explained = "", 0.0, False
+    for progress in poll(client, flags, "ca"):
+        members, workers = progress["laggingMembers"], progress["laggingWorkers"]
+        if progress["phase"] != phase:
+            phase, since, explained = progress["phase"], time.monotonic(), False
+            if phase in _PHASES:
+                print(_PHASES[phase], flush=True)
+                _renew(client, flags)
+        waited = time.monotonic() - since
+        if phase == "idle" and not members and (not workers or waited > _LAST_WORKERS_S):
+            break
+        if waited > EXPLAIN_AFTER_S and (members or workers) and not explained:
+            explained = True
+            who = f"the members {', '.join(members)}" if members else f"{len(workers)} workers"
+            print(f"Waiting for {who}; see `fleetctl list-certificates`", file=sys.stderr)
+    print(f"The cluster has a new CA, with the fingerprint {progress['issuer']}")
+    if workers:
+        print(f"WARNING: these workers have not caught up: {', '.join(workers)}", file=sys.stderr)
+    if credentials.user_name(flags):
+        credentials.renew(flags)
+        print(f"Updated {flags.cert_file} and {flags.ca_file}")
+    print("Everybody else who has credentials must run `fleetctl user renew`")
+    print("New machines need `fleetctl token create --config` or `fleetctl member config`")
+
+
+def _renew(client: Client, flags: Namespace) -> None:
+    """Try to bring the caller's credentials up to date. The last attempt reports its error."""
+    try:
+        if credentials.user_name(flags):
+            credentials.renew(flags)
+    except CommandError:
+        return
+    client.close()

@@ -1,0 +1,113 @@
+"""`fleetctl token` and `fleetctl member`: what further machines need to join a secure cluster."""
+
+from __future__ import annotations
+
+import json
+import sys
+from argparse import Namespace
+from urllib.parse import quote
+
+from services.fleet.cluster import configs
+from services.fleet.cluster.seed import MemberSeed
+from services.fleet.ctl import arguments
+from services.fleet.ctl.client import Client
+from services.fleet.ctl.command_table import JSON, NO_LEGEND, Command
+from services.fleet.ctl.errors import UsageError
+from services.fleet.ctl.flags import Flag
+
+COMMANDS = (
+    Command(
+        "create",
+        "",
+        "Create a token with which machines join as workers, and print it",
+        "tokens:create",
+        (
+            Flag("ttl", "24h", "Time until the token expires, such as 30m or 7d; 0 means never"),
+            Flag("metadata", (), "Give its machines this metadata, as KEY=VALUE (repeatable)"),
+            Flag("uses", 0, "Number of machines that may join with it; 0 means any number"),
+            Flag("config", False, "Print a worker's config that contains the token"),
+            *arguments.CONFIG_FLAGS,
+            Flag("json", False, "Print the token and its properties as JSON"),
+        ),
+    ),
+    Command("list", "", "List the tokens, without their secrets", "tokens:show", (NO_LEGEND, JSON)),
+    Command("revoke", "ID", "Revoke a token; machines that have joined stay", "tokens:revoke"),
+)
+MEMBER_COMMANDS = (
+    Command(
+        "config",
+        "",
+        "Print the config for a further member, with the current CA and its key",
+        "tokens:member_config",
+        arguments.CONFIG_FLAGS,
+    ),
+)
+
+
+def create(client: Client, flags: Namespace) -> int:
+    """Create a token. Only the token, or the config, goes to stdout."""
+    arguments.expect(flags)
+    as_config = flags.config or flags.butane
+    if flags.json and as_config:
+        raise UsageError("--json cannot be used with --config or --butane")
+    if flags.ssh_key and not as_config:
+        raise UsageError("--ssh-key needs --config")
+    keys, ttl = arguments.ssh_keys(flags), arguments.seconds(flags.ttl, "--ttl")
+    request = {"ttl": ttl, "uses": flags.uses, "metadata": _metadata(flags)}
+    new = arguments.call(client, "POST", "tokens", request)
+    if flags.json:
+        print(json.dumps(new, indent=2))
+        return 0
+    if as_config:
+        text = configs.worker_config(new["token"], keys, new["network"], butane=flags.butane)
+        sys.stdout.write(text)
+    else:
+        print(new["token"])
+    end = f"expires at {new['expires']}" if new["expires"] else "never expires"
+    print(f"Token {new['id']} {end}, and cannot be shown again", file=sys.stderr)
+    return 0
+
+
+def _metadata(flags: Namespace) -> dict[str, str]:
+    metadata: dict[str, str] = {}
+    for pair in (pair for text in flags.metadata for pair in text.split(",")):
+        key, _, value = (part.strip() for part in pair.partition("="))
+        if not (key and value):
+            raise UsageError(f"--metadata={pair} is not KEY=VALUE")
+        if metadata.setdefault(key, value) != value:
+            raise UsageError(f"--metadata gives {key} two values")
+    return metadata
+
+
+def show(client: Client, flags: Namespace) -> int:
+    arguments.expect(flags)
+    tokens = arguments.call(client, "GET", "tokens")["tokens"]
+    rows = [
+        [
+            each["id"],
+            each["state"],
+            each["expires"] or "never",
+            f"{each['used']}/{each['uses']}" if each["uses"] else each["used"],
+            ",".join(f"{key}={value}" for key, value in sorted(each["metadata"].items())),
+        ]
+        for each in tokens
+    ]
+    return arguments.print_list(flags, tokens, "ID STATE EXPIRES USED METADATA", rows)
+
+
+def revoke(client: Client, flags: Namespace) -> int:
+    """Revoke a token. Of a whole token, only the ID is sent or printed."""
+    given = arguments.expect(flags, "token ID").strip()
+    token_id = given.removeprefix("fleet1.").partition(".")[0]
+    arguments.call(client, "DELETE", f"tokens/{quote(token_id or '-', safe='')}")
+    print(f"Token {token_id} revoked")
+    return 0
+
+
+def member_config(client: Client, flags: Namespace) -> int:
+    arguments.expect(flags)
+    keys = arguments.ssh_keys(flags)
+    found = arguments.call(client, "POST", "member-seed", {})
+    seed = MemberSeed.decode(found["seed"])
+    sys.stdout.write(configs.member_config(seed, keys, found["network"], butane=flags.butane))
+    return 0

@@ -1,0 +1,114 @@
+"""`fleetctl user`: the certificates with which people use a secure cluster."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import time
+from argparse import Namespace
+from pathlib import Path
+from urllib.parse import quote
+
+from services.fleet.ctl import arguments
+from services.fleet.ctl.client import Client
+from services.fleet.ctl.command_table import JSON, NO_LEGEND, Command
+from services.fleet.ctl.errors import CommandError, UsageError
+from services.fleet.ctl.flags import Flag
+from services.lib import files
+from services.lib.errors import StrakeError
+
+COMMANDS = (
+    Command(
+        "add",
+        "NAME",
+        "Create a key and a certificate for a person, in a new directory",
+        "users:add",
+        (
+            Flag("role", "", "viewer, operator or admin"),
+            Flag("ttl", "0", "Time until the access ends, such as 8h or 30d; 0 means never"),
+            Flag("output", "", "Directory to create; defaults to NAME"),
+        ),
+    ),
+    Command("list", "", "List the people and their roles", "users:show", (NO_LEGEND, JSON)),
+    Command(
+        "renew",
+        "",
+        "Renew your own certificate and update your CA file",
+        "users:renew",
+        needs_api=False,
+    ),
+    Command("revoke", "NAME", "End a person's access", "users:revoke"),
+)
+
+
+def add(client: Client, flags: Namespace) -> int:
+    """Create credentials. The key is made here, and is stored before the name is taken."""
+    from services.fleet.authority import proof
+    from services.fleet.cluster import creation, env_file, pki
+
+    name = arguments.expect(flags, "name")
+    role = flags.role or ("admin" if name == "root" else "")
+    if not role:
+        raise UsageError("--role is required: viewer, operator or admin")
+    directory, stem = Path(flags.output or name).expanduser(), "admin" if name == "root" else "user"
+    if directory.exists():
+        raise CommandError(f"{directory} already exists", "name another directory with --output")
+    key, ttl = pki.new_key(), arguments.seconds(flags.ttl, "--ttl")
+    digest = proof.digest(key.encode())
+    request = {"role": role, "ttl": ttl, "publicKey": pki.public_key(key), "proofDigest": digest}
+    try:
+        creation.write(directory, {f"{stem}.key": key, ".gitignore": "*\n"})
+    except StrakeError as error:
+        raise CommandError(error.message, error.hint) from error
+    try:
+        new = arguments.call(client, "PUT", f"users/{quote(name, safe='')}", request)
+        # The file finds itself by this marker, which must differ between people.
+        env = env_file.render(new["cluster"], directory, digest, new["members"], person=stem)
+        contents = {
+            f"{stem}.crt": new["certificate"],
+            env_file.CA_FILE: new["ca"],
+            env_file.ENV_FILE: env,
+        }
+        for file, text in contents.items():
+            files.write(directory / file, text.encode(errors="surrogateescape"), mode=0o600)
+    except OSError as error:
+        shutil.rmtree(directory)
+        hint = f"run `fleetctl user revoke {name}`, and choose another name"
+        raise CommandError(f"Cannot write to {directory}: {error.strerror}", hint) from error
+    except BaseException:
+        shutil.rmtree(directory)
+        raise
+    print(f"User {name} has the role {role}, with a certificate until {new['expires']}")
+    print(f"To use it, run: . {directory.absolute() / env_file.ENV_FILE}")
+    if new["earlierCertificateValid"]:
+        note = f"The earlier certificate of {name} works until it expires or the CA is rotated"
+        print(note, file=sys.stderr)
+    return 0
+
+
+def show(client: Client, flags: Namespace) -> int:
+    arguments.expect(flags)
+    users = arguments.call(client, "GET", "users")["users"]
+    rows = [[each["name"], each["role"], each["state"], each["expires"]] for each in users]
+    return arguments.print_list(flags, users, "NAME ROLE STATE EXPIRES", rows)
+
+
+def renew(flags: Namespace) -> int:
+    from services.fleet.ctl import credentials
+
+    arguments.expect(flags)
+    if not (name := credentials.user_name(flags)):
+        raise CommandError(
+            "fleetctl is not using a person's certificate",
+            "source the file `env` of your credentials; machines renew theirs by themselves",
+        )
+    until = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(credentials.renew(flags)))
+    print(f"The certificate of {name} in {flags.cert_file} is valid until {until}")
+    return 0
+
+
+def revoke(client: Client, flags: Namespace) -> int:
+    name = arguments.expect(flags, "name")
+    arguments.call(client, "DELETE", f"users/{quote(name, safe='')}")
+    print(f"User {name} revoked")
+    return 0
