@@ -159,7 +159,9 @@ def check_join(
     if not state.trust.bundle:
         raise RequestError(503, "the cluster is starting")
     if found is None or state.rotation:
-        raise RequestError(NOT_ENROLLED, "the join token is unknown or has been revoked", _NEW_TOKEN)
+        raise RequestError(
+            NOT_ENROLLED, "the join token is unknown or has been revoked", _NEW_TOKEN
+        )
     if problem := found.problem(now):
         verb = "has" if problem == "expired" else "is"
         raise RequestError(NOT_ENROLLED, f"the join token {verb} {problem}", _NEW_TOKEN)
@@ -210,7 +212,7 @@ def _holder(state: State, name: str, proof: str) -> Enrollment | None:
 
 
 def _overrides(stored: bytes | None, old: Mapping[str, str], new: Mapping[str, str]) -> bytes:
-    """Replace an earlier token's metadata in a machine's overrides, which it cannot write itself."""
+    """Replace an earlier token's metadata in a machine's overrides, which it cannot write."""
     fields = changes.load(stored) if stored else {}
     kept = {key: value for key, value in fields.get("metadata", {}).items() if key not in old}
     return changes.dump(fields | {"metadata": {**kept, **new}})

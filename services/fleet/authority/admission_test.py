@@ -43,7 +43,9 @@ def test_a_worker_gets_its_own_keys_and_the_tokens_metadata(cluster):
 def test_revoked_expired_and_wrong_tokens_are_refused_and_not_logged(cluster, caplog):
     caplog.set_level(logging.DEBUG)
     revoked, expired, valid = cluster.token(), cluster.token(), cluster.token()
-    assert cluster.fleetctl("token", "revoke", revoked) == f"Token {token.parse(revoked).id} revoked\n"
+    assert (
+        cluster.fleetctl("token", "revoke", revoked) == f"Token {token.parse(revoked).id} revoked\n"
+    )
     name = token.parse(expired).id
     cluster.edit(records.TOKENS + name, cluster.state().tokens[name], expires=time.time() - 1)
     wrong = replace(token.parse(valid), secret="0" * 32).encode()
@@ -82,7 +84,9 @@ def test_machines_that_join_at_once_do_not_exceed_the_limit(cluster):
     text = cluster.token("--uses=3")
     with ThreadPoolExecutor(6) as pool:
         attempts = [pool.submit(cluster.join, text) for _ in range(6)]
-    assert sorted(getattr(each.exception(), "status", 0) for each in attempts) == [0] * 3 + [403] * 3
+    assert (
+        sorted(getattr(each.exception(), "status", 0) for each in attempts) == [0] * 3 + [403] * 3
+    )
 
 
 def test_a_token_takes_over_only_the_id_of_a_worker_that_is_down(cluster):
@@ -95,8 +99,8 @@ def test_a_token_takes_over_only_the_id_of_a_worker_that_is_down(cluster):
     cluster.join(text, old.id)
     (overrides,) = cluster.run(cluster.store.get([f"changed/{old.id}"])).values()
     assert json.loads(overrides.value) == {"metadata": {}}
+    arguments = f"machine:{old.id}", old.paths.key.read_bytes(), old.paths.ca.read_text()
     with pytest.raises(JoinError, match="does not know this key"):
-        arguments = f"machine:{old.id}", old.paths.key.read_bytes(), old.paths.ca.read_text()
         joining.renew(["127.0.0.1"], *arguments, max, dial=cluster.dial)
 
 

@@ -38,7 +38,9 @@ def test_a_later_release_adds_permissions_and_takes_none_away(cluster, monkeypat
     worker = cluster.join(cluster.token())
     store = GatewayStore(worker.etcd, "")
     cluster.run(cluster.member.auth.grant_key(worker.id, "/subnet"))
-    monkeypatch.setattr(permissions, "own", lambda _, name: [permissions.under("READ", f"/{name}/")])
+    monkeypatch.setattr(
+        permissions, "own", lambda _, name: [permissions.under("READ", f"/{name}/")]
+    )
     assert not cluster.can(store.read(f"/{worker.id}/"))
     cluster.run(bootstrap.update_workers(cluster.member))
     assert cluster.can(store.read(f"/{worker.id}/")) and cluster.can(store.get(["/subnet"]))

@@ -56,7 +56,9 @@ class EtcdAuth:
         for permission in permissions:
             kind = kinds.get((permission.key, permission.range_end))
             if kind not in (permission.kind, "READWRITE"):
-                await self.grant(name, permission._replace(kind="READWRITE") if kind else permission)
+                await self.grant(
+                    name, permission._replace(kind="READWRITE") if kind else permission
+                )
 
     async def permissions(self, role: str) -> list[Permission] | None:
         """Return a role's permissions, or None if it does not exist."""

@@ -74,7 +74,9 @@ async def _remove_from_etcd(member: Member, machine_id: str, etcd_id: str) -> No
     except StoreError as error:
         if any(text in error.message for text in _QUORUM_ERRORS):
             hint = "first start or evict the members that are down"
-            raise RequestError(409, "etcd would lose its quorum without this member", hint) from error
+            raise RequestError(
+                409, "etcd would lose its quorum without this member", hint
+            ) from error
         failure = error
     for _ in range(_ELECTION_ATTEMPTS):  # The removed member may have been etcd's leader.
         with suppress(StoreError):

@@ -26,7 +26,9 @@ def test_an_evicted_machine_is_out_and_stays_out(cluster):
     cluster.run(raw.commit([Change(puts=tuple(lock))]))
     with cluster.running(worker):
         eventually(lambda: worker.id in cluster.state().statuses)
-        assert f"Revoked the token {token.parse(text).id}" in cluster.fleetctl("evict", worker.id[:8])
+        assert f"Revoked the token {token.parse(text).id}" in cluster.fleetctl(
+            "evict", worker.id[:8]
+        )
         assert not cluster.can(GatewayStore(worker.etcd).read("units/"))
         assert "evicted" in cluster.attempt("list-units", credentials=worker.paths.directory)[2]
         gone = [*own, f"changed/{worker.id}", records.STATUS + worker.id]

@@ -40,7 +40,9 @@ async def listed(auth: EtcdAuth) -> dict[str, bool]:
 
 async def revoke(auth: EtcdAuth, prefix: str) -> None:
     """Raises GrantError or StoreError."""
-    found = [p for p in await auth.permissions(ROLE) or () if p.key.decode(errors="replace") == prefix]
+    found = [
+        p for p in await auth.permissions(ROLE) or () if p.key.decode(errors="replace") == prefix
+    ]
     if not found:
         raise GrantError(f"{prefix} is not granted", command="fleetctl grant list")
     for permission in found:

@@ -101,7 +101,7 @@ class Rotation(Record):
 
     ca: str = ""
     sealed: str = field(default="", repr=False)
-    """Its certificate and key. The key is encrypted with the old CA's, to keep it out of backups."""
+    """Its certificate and key. The old CA's key encrypts the key, to keep it out of backups."""
 
 
 @dataclass(frozen=True, slots=True)

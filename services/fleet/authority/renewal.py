@@ -39,7 +39,7 @@ _MAX_SLEEP_S = 60.0
 
 
 def renewal_time(current: Certificate, lifetime: float, now: float, jitter: float) -> float:
-    """Return when to renew: after half to two thirds of the lifetime, as `jitter` goes from 0 to 1."""
+    """Return when to renew: after half to two thirds of the lifetime, for `jitter` from 0 to 1."""
     if now < current.starts or current.expires - now > 2 * lifetime:
         return now  # The clock has been set back, or the lifetime has been shortened.
     return current.expires - lifetime * (1 / 2 - jitter / 6)
@@ -245,7 +245,7 @@ class Renewal:
 
 
 def _identity(paths: Paths) -> Identity:
-    """Read the identity again, because `fleetctl join` may have changed it. Raises IdentityError."""
+    """Read the identity again, because `fleetctl join` may change it. Raises IdentityError."""
     if own := identity.load(paths):
         return own
     raise identity.IdentityError(f"{paths.settings} is gone")

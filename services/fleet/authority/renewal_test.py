@@ -25,7 +25,9 @@ def row(cluster, machine_id):
 
 def test_the_time_of_renewal():
     current = Certificate(b"", b"", starts=-3600, expires=120)
-    assert [renewal.renewal_time(current, 120, 0, jitter) for jitter in (0, 1)] == pytest.approx([60, 80])
+    assert [renewal.renewal_time(current, 120, 0, jitter) for jitter in (0, 1)] == pytest.approx(
+        [60, 80]
+    )
     assert renewal.renewal_time(current, 120, -4000, 0) == -4000
     assert renewal.renewal_time(current, 30, 0, 0) == 0
 
@@ -50,7 +52,9 @@ def test_a_worker_renews_and_keeps_its_key(cluster, age):
     worker.seed.unlink()
     cluster.age(worker, age) if age else worker.paths.certificate.write_text("")
     with cluster.running(worker):
-        eventually(lambda: worker.id in cluster.state().statuses and not row(cluster, worker.id)["problem"])
+        eventually(
+            lambda: worker.id in cluster.state().statuses and not row(cluster, worker.id)["problem"]
+        )
         eventually(lambda: 89 < days_left(worker.paths.certificate) < 91)
         assert cluster.can(GatewayStore(worker.etcd).read(records.TRUST))
     assert worker.paths.key.read_text() == key

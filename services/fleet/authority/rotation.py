@@ -40,7 +40,9 @@ def require_none(state: State) -> None:
 
 def is_due(state: State) -> bool:
     """Return whether an evicted member knows the key of the CA that signs."""
-    known = (each.issuer for each in state.machines.values() if each.revoked and each.role == MEMBER)
+    known = (
+        each.issuer for each in state.machines.values() if each.revoked and each.role == MEMBER
+    )
     return state.rotation is None and state.trust.issuer in known
 
 
@@ -58,7 +60,9 @@ def lagging_members(state: State, etcd: Mapping[str, str]) -> list[str]:
 
 def lagging_workers(state: State, live: Iterable[str]) -> list[str]:
     """Return the IDs of the live workers that do not follow yet."""
-    workers = {key for key, each in state.machines.items() if each.role == WORKER and not each.revoked}
+    workers = {
+        key for key, each in state.machines.items() if each.role == WORKER and not each.revoked
+    }
     return [key for key in live if key in workers and not follows(state, key)]
 
 

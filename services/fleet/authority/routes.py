@@ -7,8 +7,17 @@ from functools import partial
 
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Json, Request, Route, no_content, reply
-from services.fleet.authority import admission, etcd_members, eviction, grants, records
-from services.fleet.authority import rotation, tokens, users, wire
+from services.fleet.authority import (
+    admission,
+    etcd_members,
+    eviction,
+    grants,
+    records,
+    rotation,
+    tokens,
+    users,
+    wire,
+)
 from services.fleet.authority.member import Member
 from services.fleet.authority.records import MEMBER, State, Status
 from services.fleet.cluster.seed import MemberSeed

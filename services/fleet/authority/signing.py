@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 
@@ -50,7 +51,9 @@ def prepare_rotation(directory: str, cluster: str, given: str) -> dict[str, str]
     """Create the next CA, unless it is `given`. Return it in the forms that etcd stores."""
     old, now = _authority(directory), time.time()
     new = pki.Authority.decode(given) if given else pki.new_authority(cluster, now)
-    (old_certificate,), (certificate,) = map(pki.load_certificates, (old.certificate, new.certificate))
+    (old_certificate,), (certificate,) = map(
+        pki.load_certificates, (old.certificate, new.certificate)
+    )
     if certificate.subject == old_certificate.subject or new.key == old.key:
         raise pki.PkiError("the new CA must have another name and another key than the old one")
     new.issue_worker(pki.public_key(pki.new_key()), "test", now, 1)
@@ -75,7 +78,7 @@ def adopt(directory: str, sealed: str) -> None:
 
 def successor(bundle: str, succession: str) -> str:
     """Return the CAs in `succession` to which a chain of signatures leads from one in `bundle`."""
-    found = []
+    found: list[x509.Certificate] = []
     with suppress(pki.PkiError):
         trusted = pki.load_certificates(bundle)
         for candidate in pki.load_certificates(succession):

@@ -160,8 +160,8 @@ class Cluster:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _config(self, paths: Paths, certificate: Path | None = None) -> EtcdConfig:
-        files = map(str, (paths.ca, certificate or paths.certificate, paths.key))
-        return EtcdConfig((self._etcd_url,), 30.0, *files)
+        own = str(certificate or paths.certificate)
+        return EtcdConfig((self._etcd_url,), 30.0, str(paths.ca), own, str(paths.key))
 
     def client(self, paths: Paths, certificate: Path | None = None) -> GatewayClient:
         client = GatewayClient(self._config(paths, certificate))
@@ -248,7 +248,9 @@ class Cluster:
         """Give a worker a certificate of which `part` of the lifetime has passed."""
         authority, lifetime = self.authority(), identity.DEFAULT_LIFETIME_S
         key, issued = pki.public_key(worker.paths.key.read_text()), time.time() - part * lifetime
-        worker.paths.certificate.write_text(authority.issue_worker(key, worker.id, issued, lifetime))
+        worker.paths.certificate.write_text(
+            authority.issue_worker(key, worker.id, issued, lifetime)
+        )
 
     def authority(self) -> pki.Authority:
         return pki.Authority.decode(self.paths.authority.read_text())

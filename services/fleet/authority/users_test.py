@@ -18,7 +18,11 @@ def add(cluster, directory, name, *flags):
 def etcd_of(cluster, person):
     (person / "etcd").mkdir()
     paths = Paths(person / "etcd")
-    for link, target in (paths.ca, "ca.crt"), (paths.key, "user.key"), (paths.certificate, "user.crt"):
+    for link, target in (
+        (paths.ca, "ca.crt"),
+        (paths.key, "user.key"),
+        (paths.certificate, "user.crt"),
+    ):
         link.symlink_to(person / target)
     return GatewayStore(cluster.client(paths))
 
@@ -35,7 +39,9 @@ def test_a_person_has_a_role_until_it_is_revoked(cluster, tmp_path, role):
     assert not cluster.can(store.read("units/"))
     for command in ["list-units"], ["user", "renew"]:
         assert "revoked" in cluster.attempt(*command, credentials=person)[2]
-    status, _, error = cluster.attempt("user", "add", role, "--role=admin", f"--output={tmp_path}/2")
+    status, _, error = cluster.attempt(
+        "user", "add", role, "--role=admin", f"--output={tmp_path}/2"
+    )
     assert status == 1 and "another name" in error and not (tmp_path / "2").exists()
 
 
@@ -63,7 +69,10 @@ def test_bad_users_leave_nothing_behind(cluster, tmp_path, arguments):
 
 
 def test_grants_apply_to_workers_at_once(cluster):
-    store, write = GatewayStore(cluster.join(cluster.token()).etcd, "/app ü/"), Change(puts=(("a", b""),))
+    store, write = (
+        GatewayStore(cluster.join(cluster.token()).etcd, "/app ü/"),
+        Change(puts=(("a", b""),)),
+    )
 
     def access():
         return cluster.can(store.read("a")), cluster.can(store.commit([write]))
@@ -81,7 +90,8 @@ def test_grants_apply_to_workers_at_once(cluster):
 
 
 @pytest.mark.parametrize(
-    "prefix", ["", "\0", "/", "/st", "/strake/fleet/1/units/", "/coreos.com/", "/_coreos.com/fleet/x"]
+    "prefix",
+    ["", "\0", "/", "/st", "/strake/fleet/1/units/", "/coreos.com/", "/_coreos.com/fleet/x"],
 )
 def test_the_clusters_own_keys_cannot_be_granted(cluster, prefix):
     before = cluster.fleetctl("grant", "list")

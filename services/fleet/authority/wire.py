@@ -12,7 +12,7 @@ _MAX_COUNT = 100 * 366 * 86400
 def count(fields: Json, name: str, default: int) -> int:
     """Return a field that is a number of things or of seconds. Raises RequestError."""
     value = fields.get(name, default)
-    if type(value) is not int or not 0 <= value <= _MAX_COUNT:
+    if not isinstance(value, int) or not 0 <= value <= _MAX_COUNT:
         raise RequestError(400, f"{name} must be a whole number from 0 to {_MAX_COUNT}")
     return value
 

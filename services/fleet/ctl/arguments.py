@@ -63,7 +63,9 @@ def ssh_keys(flags: Namespace) -> list[str]:
     for name in flags.ssh_key:
         lines = [line.strip() for line in read_file(name).splitlines()]
         found = [line for line in lines if line and not line.startswith("#")]
-        if not found or not all(re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in found):
+        if not found or not all(
+            re.search(r"(^| )(ssh|ecdsa|sk)-\S+ +AAAA", line) for line in found
+        ):
             raise CommandError(f"{name} is not a file of public SSH keys")
         keys += found
     return keys

@@ -83,6 +83,7 @@ COMMANDS = (
             ATTEMPTS,
             NO_BLOCK,
         ),
+        exact=True,
     ),
     Command(
         "explain",
@@ -200,6 +201,7 @@ COMMANDS = (
             ATTEMPTS,
             NO_BLOCK,
         ),
+        exact=True,
     ),
     Command(
         "run",

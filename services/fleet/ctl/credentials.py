@@ -76,7 +76,9 @@ def _ask(flags: Namespace, issue: bool) -> Admission:
                 raise OSError(error.message.rpartition(": ")[2]) from error
 
         try:
-            return joining.renew(list(urls), name, key, cas, signing.successor, issue=issue, dial=dial)
+            return joining.renew(
+                list(urls), name, key, cas, signing.successor, issue=issue, dial=dial
+            )
         except joining.JoinError as error:
             message = f"Cannot renew the certificate of {name}: {error.message}"
             raise CommandError(message, error.hint) from error

@@ -6,6 +6,7 @@ import sys
 import time
 from argparse import Namespace
 from collections.abc import Sequence
+from urllib.parse import urlsplit
 
 from services.fleet.cluster import addresses
 from services.fleet.ctl import arguments
@@ -25,7 +26,9 @@ def list_certificates(client: Client, flags: Namespace) -> int:
         [machine_label(each["id"], full=flags.full), *(each[column] for column in columns)]
         for each in machines
     ]
-    return arguments.print_list(flags, machines, "MACHINE IP HOSTNAME ROLE STATE EXPIRES PROBLEM", rows)
+    return arguments.print_list(
+        flags, machines, "MACHINE IP HOSTNAME ROLE STATE EXPIRES PROBLEM", rows
+    )
 
 
 def find(machines: Sequence[Json], text: str) -> Json:
@@ -53,10 +56,13 @@ def evict(client: Client, flags: Namespace) -> int:
     machine = find(listing["machines"], text)
     others = [host for host in listing["members"] if host != machine["address"]]
     if machine["role"] == "member" and others and flags.endpoint.startswith("https:"):
-        if machine["id"] == listing["servedBy"] or machine["address"] in flags.endpoint:
-            flags.endpoint = ",".join(addresses.url(host, addresses.API_PORT) for host in others)
-            with connect(flags) as other:
-                return _evict(other, flags, machine)
+        given = [url for url in flags.endpoint.split(",") if url.strip()]
+        urls = [url for url in given if urlsplit(url).hostname != machine["address"]]
+        if not urls or (urls == given and machine["id"] == listing["servedBy"]):
+            urls = [addresses.url(host, addresses.API_PORT) for host in others]
+        flags.endpoint = ",".join(urls)
+        with connect(flags) as other:
+            return _evict(other, flags, machine)
     return _evict(client, flags, machine)
 
 
@@ -74,7 +80,9 @@ def _evict(client: Client, flags: Namespace, machine: Json) -> int:
         print(f"Revoked the token {machine['token']}, because the machine's config contains it")
         print("New machines need another: `fleetctl token create --config`", flush=True)
     elif flags.keep_token:
-        warning = f"under a new machine ID, it can join again while its token {machine['token']} is valid"
+        warning = (
+            f"under a new machine ID, it can join again while its token {machine['token']} is valid"
+        )
         print(f"WARNING: {warning}", file=sys.stderr)
     if result["losesOwnCA"]:
         hint = "run `fleetctl rotate-ca --ca-cert FILE --ca-key FILE` next"
@@ -90,4 +98,5 @@ def _evict(client: Client, flags: Namespace, machine: Json) -> int:
             print("Waiting for its lease to expire before its units move", file=sys.stderr)
     if is_member:
         rotation.await_rotation(client, flags)
+        print(f"Remove {machine['address']} from the members in your `env` file, if it is there")
     return 0
