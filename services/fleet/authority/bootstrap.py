@@ -68,7 +68,7 @@ async def _store_trust(member: Member) -> None:
 
 async def _store_seed(member: Member, seed: Bootstrap) -> None:
     """Store the seed's settings once in the cluster's life, so that what is revoked stays so."""
-    state = await records.read(member.store, records.BOOTSTRAPPED, records.TRUST)
+    state = await records.read(member.store)
     if state.has(records.BOOTSTRAPPED) or seed == Bootstrap():
         return
     if seed.network is not None:
