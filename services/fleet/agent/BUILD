@@ -1,3 +1,15 @@
-python_sources()
+python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py"],
+    # Features are imported by name at run time, so Pants cannot infer them.
+    overrides={
+        "features.py": {
+            "dependencies": [
+                "services/fleet/flannel/feature.py",
+            ],
+        },
+    },
+)
+
+python_test_utils(name="kit", sources=["testkit.py"])
 
 python_tests(name="tests")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 import pytest
 
@@ -12,64 +12,18 @@ from services.fleet import unit as units
 from services.fleet.agent import agent as module
 from services.fleet.agent import continuity
 from services.fleet.agent.agent import Agent
-from services.fleet.agent.reconcile import LocalUnit
+from services.fleet.agent.testkit import ME, LeaseRecord, LocalUnits
 from services.fleet.agent.unit_files import now
 from services.fleet.api.registry_cluster import RegistryCluster
-from services.fleet.model import Assignment, JobState, Machine, Placement, UnitState
+from services.fleet.model import Assignment, JobState, Placement
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 
-ME = Machine("a" * 32, "10.0.0.1")
 TTL_S = 1.0
 
 
 def unit(cut_off="keep", name="web.service"):
     text = f"[Service]\nExecStart=/bin/web\n[X-Fleet]\nCutOff={cut_off}\n"
     return units.unit(name, text, JobState.LAUNCHED)
-
-
-@dataclass
-class LeaseRecord:
-    lease: float = 0.0
-    registry: dict = field(default_factory=dict)
-
-
-class LocalUnits:
-    """Fake units that change state immediately and record each action in `done`."""
-
-    def __init__(self):
-        self.local, self.done = {}, []
-        self.changed = lambda: None
-        self._wakeup = asyncio.Event()
-
-    def _set(self, name, what, **fields):
-        if fields:
-            before = self.local[name]
-            self.local[name] = replace(before, state=replace(before.state, **fields))
-        self.done.append(what)
-        self._wakeup.set()
-        self.changed()
-
-    async def wait_for(self, *done):
-        while self.done != list(done):
-            self._wakeup.clear()
-            await self._wakeup.wait()
-
-    async def load(self, unit, stop_request=0.0):
-        state = UnitState(unit.name, ME.id, unit.hash, "loaded", "inactive", "dead")
-        self.local[unit.name] = LocalUnit(
-            state, unit.requirements.cut_off, stop_request, unit.contents
-        )
-        self._set(unit.name, "load")
-
-    async def start(self, name, not_before=0.0, *, finished=False):
-        self._set(name, "start", active="active", sub="running", since=max(1.0, not_before))
-
-    async def stop(self, name, deadline=None):
-        self._set(name, "stop", active="inactive", sub="dead")
-
-    async def unload(self, name):
-        del self.local[name]
-        self._set(name, "unload")
 
 
 class Store(MemoryStore):
@@ -176,6 +130,29 @@ def test_duplicate_machine_id_blocks_joining():
         await store.revoke(lease)
         await local_units.wait_for("load", "start")
         assert agent.join_error == ""
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+    run(test)
+
+
+def test_units_wait_for_the_barrier_and_end_with_the_eviction():
+    async def test(store, local_units):
+        await assign(store, unit())
+        agent, passed = (
+            Agent(Registry(store), lambda: ME, local_units, LeaseRecord()),
+            asyncio.Event(),
+        )
+        agent.start_barrier.append(passed.wait)
+        running = asyncio.create_task(agent.run())
+        await agent.join_attempted.wait()
+        await asyncio.sleep(0.05)
+        assert agent.leases.current == 1 and local_units.done == []
+        passed.set()
+        await local_units.wait_for("load", "start")
+        await agent.retire()
+        await asyncio.sleep(0.05)
+        assert local_units.done == ["load", "start", "stop", "unload"]
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

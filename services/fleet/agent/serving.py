@@ -15,6 +15,8 @@ from services.lib.transport.tls import TlsConfig, TlsError
 log = logging.getLogger("strake.fleet")
 
 _RETRY_DELAY_S = 1.0
+_GRACE_S = 1.0
+"""The time that requests get to finish when fleetd stops."""
 
 
 async def serve_until_cancelled(
@@ -25,7 +27,7 @@ async def serve_until_cancelled(
     try:
         await asyncio.Event().wait()
     finally:
-        await server.stop(1.0)
+        await server.stop(_GRACE_S)
 
 
 def is_cluster_port(listener: Listener) -> bool:
@@ -40,7 +42,9 @@ async def serve_cluster(api: HttpHandler, activated: list[Listener], paths: Path
     The handshake admits any client that has no certificate or an expired one, so that machines can
     join. The handler decides. A failure to listen does not stop fleetd, which the units depend on.
     """
-    tls = TlsConfig(str(paths.certificate), str(paths.key), str(paths.ca))
+    tls = TlsConfig(
+        str(paths.certificate), str(paths.key), str(paths.ca), accept_expired=True, reverify=True
+    )
     listeners, logged = [Listener(listener.sockets, tls=True) for listener in activated], ""
     while True:
         try:

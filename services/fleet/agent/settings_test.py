@@ -6,6 +6,7 @@ import pytest
 
 from services.fleet.agent import settings
 from services.fleet.agent.settings import Settings, SettingsError, load, read
+from services.fleet.cluster.identity import Identity
 from services.fleet.registry.gateway_client import EtcdConfig
 
 CASES = {
@@ -77,3 +78,21 @@ def test_settings_without_effect_are_named():
     assert unknown.startswith("line 2: agent_tll is not a setting")
     changed = settings.read("agent_ttl=9s\netcd_discover_members=false\nmetadata=x=y", {})
     assert settings.needing_restart(found, changed) == ["etcd_discover_members", "agent_ttl"]
+
+
+def test_identity_decides_how_to_reach_etcd():
+    text = "etcd_servers=http://old:2379\netcd_password=s3cret\nmetadata=role=db\n"
+    worker = Identity("prod", "worker", ("10.0.0.1", "10.0.0.2"), metadata={"role": "a", "b": "c"})
+    found = settings.in_cluster(settings.read(text, {}), worker, "0" * 31 + "1")
+    assert found.etcd.servers == ("https://10.0.0.2:2379", "https://10.0.0.1:2379")
+    assert (found.etcd.certfile, found.etcd.password) == (str(worker.paths.certificate), "")
+    assert found.metadata == {"role": "db", "b": "c"}
+    assert [warning.split()[0] for warning in found.warnings] == ["etcd_servers", "etcd_password"]
+    assert "s3cret" not in str(found.warnings)
+
+
+@pytest.mark.parametrize(("address", "published"), [("10.0.0.1", "10.0.0.1"), ("one.example", "")])
+def test_member_publishes_its_address_if_that_is_an_ip_address(address, published):
+    member = Identity("prod", "member", (address,), address)
+    found = settings.in_cluster(settings.read("", {}), member, "0" * 32)
+    assert (found.public_ip, found.warnings) == (published, ())

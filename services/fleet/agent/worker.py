@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import closing, suppress
 
 from services.fleet.agent.member_client import MemberClient
@@ -33,15 +33,24 @@ class WorkerStore(GatewayStore):
         self._members = members
 
     async def commit(self, changes: Sequence[Change]) -> Sequence[bool]:
-        applied: list[bool] = []
-        for is_shared, run in itertools.groupby(changes, delegation.is_shared):
-            if not is_shared:
-                applied += await super().commit(list(run))
-                continue
-            for group in batches.groups(list(run)):
-                request = {"changes": list(map(delegation.encode, group))}
-                applied += (await self._members.call("POST", delegation.PATH, request))["applied"]
-        return applied
+        return await commit_as_worker(changes, super().commit, self._members)
+
+
+async def commit_as_worker(
+    changes: Sequence[Change],
+    commit: Callable[[Sequence[Change]], Awaitable[Sequence[bool]]],
+    members: MemberClient,
+) -> Sequence[bool]:
+    """Apply changes in order: those of shared keys through a member, the others with `commit`."""
+    applied: list[bool] = []
+    for is_shared, run in itertools.groupby(changes, delegation.is_shared):
+        if not is_shared:
+            applied += await commit(list(run))
+            continue
+        for group in batches.groups(list(run)):
+            request = {"changes": list(map(delegation.encode, group))}
+            applied += (await members.call("POST", delegation.PATH, request))["applied"]
+    return applied
 
 
 class WorkerApi(Router):

@@ -80,8 +80,8 @@ def _release(change: Change, name: str, machine: str, stored: Mapping[str, Item]
 
 
 def _finish(change: Change, name: str, machine: str, stored: Mapping[str, Item]) -> Change | None:
-    item = stored.get(f"units/{name}")
-    if item is None or item.revision != _guarded_revision(change):
+    item, revision = stored.get(f"units/{name}"), _guarded_revision(change)
+    if item is None or item.revision != revision:
         return None
     unit = decode_unit(name, item.value or b"")
     if not unit.requirements.run_once or unit.desired is not JobState.LAUNCHED:
