@@ -57,6 +57,15 @@ class Outcome(StrEnum):
     """systemd keeps restarting the unit."""
 
 
+class Health(StrEnum):
+    """Why a running unit cannot serve clients. Such a unit has no DNS records."""
+
+    OK = ""
+    STARTING = "starting"
+    """Its container is not running yet, or its health check has not passed yet."""
+    UNHEALTHY = "unhealthy"
+
+
 NEVER_RAN = (Outcome.REFUSED, Outcome.NOT_STARTED)
 """The outcomes about which systemd's status and the unit's journal say nothing."""
 
@@ -193,6 +202,11 @@ class UnitState:
     """Why the unit is not running normally. Every interface shows this same text."""
     restarts: int = 0
     """The number of recent automatic restarts by systemd."""
+    health: Health = Health.OK
+    address: str = ""
+    """The IP address at which the unit serves clients. If it is empty, that is the machine's."""
+    ports: tuple[str, ...] = ()
+    """The ports at that address, such as `http:80/tcp` and `7000/udp`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -96,8 +96,8 @@ class Containers:
                 if engine.program == "docker" and labeled:
                     # Docker Engine would otherwise start a stopped container again at boot.
                     update = "update", "--restart=no", *labeled
-                    await self._call(engine, _LIST_TIMEOUT_S, *update, check=False)
-                await self._call(engine, _STOP_TIMEOUT_S, "stop", *flags, *ids)
+                    await self.call(engine, _LIST_TIMEOUT_S, *update, check=False)
+                await self.call(engine, _STOP_TIMEOUT_S, "stop", *flags, *ids)
             except ContainerError as error:  # A container may have ended in the meantime.
                 failure = f": {error.message}"
         if found and (left := await self.of(unit)):
@@ -138,17 +138,17 @@ class Containers:
     async def _list_engine(self, engine: Engine) -> list[Container]:
         try:
             if engine.program == "podman":
-                rows = await self._call(engine, _LIST_TIMEOUT_S, "ps", "--all", "--format=json")
+                rows = await self.call(engine, _LIST_TIMEOUT_S, "ps", "--all", "--format=json")
                 return [
                     Container(engine, row["Id"], row["Names"][0], _label(row), row["Pid"])
                     for row in json.loads(rows)
                     if row["State"] in _PODMAN_ALIVE
                 ]
-            ids = (await self._call(engine, _LIST_TIMEOUT_S, "ps", "--quiet")).split()
+            ids = (await self.call(engine, _LIST_TIMEOUT_S, "ps", "--quiet")).split()
             if not ids:
                 return []
             # `inspect` fails if one container has gone, but it still prints the others.
-            rows = await self._call(engine, _LIST_TIMEOUT_S, "inspect", *ids, check=False)
+            rows = await self.call(engine, _LIST_TIMEOUT_S, "inspect", *ids, check=False)
             return [
                 Container(engine, r["Id"], r["Name"][1:], _label(r["Config"]), r["State"]["Pid"])
                 for r in json.loads(rows)
@@ -157,7 +157,8 @@ class Containers:
         except (ValueError, LookupError, TypeError) as error:
             raise ContainerError(f"cannot read the output of {engine.program}: {error}") from error
 
-    async def _call(self, engine: Engine, timeout: float, *args: str, check: bool = True) -> str:
+    async def call(self, engine: Engine, timeout: float, *args: str, check: bool = True) -> str:
+        """Run a command of a container engine, and return its output."""
         argv, variables = [engine.program, *args], {"PATH": self._path}
         if engine.uid:
             user = pwd.getpwuid(engine.uid)

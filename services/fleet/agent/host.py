@@ -14,7 +14,8 @@ from services.lib.errors import StrakeError
 
 MACHINE_ID = Path("/etc/machine-id")
 _ROUTES = Path("/proc/net/route")
-_LOOPBACK = "lo"
+_LOCAL = ("lo", "fleet-dns")
+"""The interfaces that other machines cannot reach."""
 _DISK_STEPS = 32
 _FULL_BYTES, _FULL_FRACTION, _FULL_INODES = 256 << 20, 0.02, 100
 """A disk is full if it has less free space than both of the first two, or fewer free inodes."""
@@ -57,7 +58,7 @@ def is_full(disk: os.statvfs_result) -> bool:
 
 def primary_ip() -> str:
     """Return the IPv4 address of the default route's interface, or else of any non-loopback one."""
-    interfaces = [name for _, name in socket.if_nameindex() if name != _LOOPBACK]
+    interfaces = [name for _, name in socket.if_nameindex() if name not in _LOCAL]
     routes = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     default = [route[0] for route in routes if route[1] == "00000000"]
     return next(filter(None, map(_interface_ip, (*default, *interfaces))), "")

@@ -65,6 +65,11 @@ class UnitManager:
         """Call `observer` with a unit's name whenever its entry in `local` has changed or gone."""
         self._observers.append(observer)
 
+    def amend(self, function: Callable[[Unit, UnitState], UnitState]) -> None:
+        """Pass all current and future states through `function`, which must not raise."""
+        self._states.amend = function
+        self._states.amend_again()
+
     async def open(self) -> None:
         """Adopt the units that a previous agent installed, and resume its interrupted stops."""
         for name, text in self._files.units():

@@ -63,6 +63,8 @@ class UnitStates:
         """The complete states. A new unit is absent until its status has been read."""
         self.changed: Callable[[Entry, UnitState | None], None] = lambda entry, before: None
         """A callback for each changed state, which also receives the previous state."""
+        self.amend: Callable[[Unit, UnitState], UnitState] = lambda unit, state: state
+        """A function that adds the health, the address and the ports to a state."""
         self.subscribed = asyncio.Event()
         self._machine_id, self._files = machine_id, files
         self._systemd, self._ownership = systemd, ownership
@@ -101,6 +103,13 @@ class UnitStates:
         self._dirty.update(names)
         if self._dirty:
             self._wakeup.set()
+
+    def amend_again(self) -> None:
+        """Update the states, because the results of `amend` may have changed."""
+        for name, local in list(self.local.items()):
+            if (state := self.amend(self.entries[name].unit, local.state)) != local.state:
+                self.local[name] = replace(local, state=state)
+                self.changed(self.entries[name], local.state)
 
     async def refresh(self, names: Iterable[str]) -> None:
         """Read the status of some units from systemd, and update their states."""
@@ -165,7 +174,9 @@ class UnitStates:
             restarts=run.restarts,
         )
         request = -1.0 if entry.stopping else entry.stop_request
-        local = LocalUnit(state, unit.requirements.cut_off, request, unit.contents)
+        local = LocalUnit(
+            self.amend(unit, state), unit.requirements.cut_off, request, unit.contents
+        )
         self._save(entry)
         if local != known:
             self.local[unit.name] = local

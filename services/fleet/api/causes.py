@@ -9,7 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from services.fleet.engine.cluster import SHORT_ID_LENGTH
-from services.fleet.model import Machine, UnitState
+from services.fleet.model import Health, Machine, UnitState
+
+_HEALTH = {
+    Health.STARTING: "it is waiting for its container to run, or for its health check to pass",
+    Health.UNHEALTHY: "its health check fails",
+}
 
 
 def cause(state: UnitState) -> str:
@@ -18,7 +23,7 @@ def cause(state: UnitState) -> str:
         return state.cause
     if "auto-restart" in state.sub:
         return "its program ended, and systemd will restart it"
-    return "it failed" if state.active == "failed" else ""
+    return "it failed" if state.active == "failed" else _HEALTH.get(state.health, "")
 
 
 def reasons(name: str, states: Iterable[UnitState], machines: Iterable[Machine]) -> Iterator[str]:

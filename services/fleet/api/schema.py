@@ -86,6 +86,7 @@ def state_json(state: UnitState) -> Json:
         outcome=state.outcome,
         cause=causes.cause(state),
         restarts=state.restarts,
+        health=state.health,
     )
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from services.lib.errors import StrakeError
+from services.lib.systemd import passed_sockets
 from services.lib.transport.errors import TransportError
 from services.lib.transport.http import HttpHandler
 from services.lib.transport.methods import MethodTable
@@ -15,7 +16,6 @@ from services.lib.transport.server import Server
 from services.lib.transport.sockets import Sockets, bind, bind_unix
 from services.lib.transport.tls import TlsConfig
 
-_LISTEN_FDS_START = 3
 _MODE = 0o660
 
 
@@ -57,10 +57,7 @@ def listen(url: str) -> Listener:
 
 def activated(tls: bool) -> list[Listener]:
     """Return the sockets passed by systemd; see sd_listen_fds(3). `tls` applies to TCP only."""
-    count = os.environ.pop("LISTEN_FDS", "0")
-    if os.environ.pop("LISTEN_PID", "") != str(os.getpid()):
-        return []
-    sockets = [socket.socket(fileno=_LISTEN_FDS_START + n) for n in range(int(count))]
+    sockets = passed_sockets.take(lambda name: not name.startswith(passed_sockets.STORED))
     return [Listener((sock,), tls and sock.family != socket.AF_UNIX) for sock in sockets]
 
 

@@ -17,7 +17,7 @@ _SHARED_READS = (
     "changed/",
     "holder/",
     "kept/",
-    "endpoints/",
+    "services",
     "cluster/trust",
 )
 _OWN_READS = (
@@ -35,7 +35,6 @@ _OWN_WRITES = (
     "machines/{}",
     "states/{}/",
     "seen/{}",
-    "endpoints/{}/",
     "cluster/status/{}",
     "config/status/{}",
     "config/live/{}",

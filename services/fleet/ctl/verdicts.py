@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from services.fleet.ctl.client import Json
-from services.fleet.model import Outcome
+from services.fleet.model import Health, Outcome
 
 RUNNING = ("active", "activating", "reloading", "refreshing", "deactivating")
 _UP = ("active", "reloading", "refreshing")
@@ -31,6 +31,7 @@ class Verdict(Enum):
     NOT_LOADED = "cannot be loaded"
     LOOPING = "is in a restart loop"
     ENDED = "did not stay up"
+    UNHEALTHY = "is unhealthy"
 
     @property
     def is_failure(self) -> bool:
@@ -79,8 +80,10 @@ def judge(state: Json, goal: ExpectedState, waited_s: float) -> Verdict:
         return Verdict.LOOPING
     if restarting and waited_s > _RESTART_GRACE_S:
         return Verdict.LOOPING
+    if state.get("health") == Health.UNHEALTHY:
+        return Verdict.UNHEALTHY
     if active in _UP:
-        return Verdict.UP
+        return Verdict.PENDING if state.get("health") == Health.STARTING else Verdict.UP
     if active != "inactive" or (since is None and waited_s <= _SETTLE_S):
         return Verdict.PENDING
     if outcome == Outcome.SKIPPED:

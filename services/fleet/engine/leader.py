@@ -11,14 +11,14 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Sequence, Set
-from contextlib import suppress
 
 from services.fleet.engine.cluster import Cluster
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.engine.scheduler import Decision, step
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
-from services.fleet.registry import Change, Guard, Registry, StoreError
+from services.fleet.registry import Guard, Registry, StoreError
+from services.fleet.registry.election import campaign
 from services.fleet.registry.retry import Retry, is_denial
 from services.fleet.terms import Terms
 
@@ -57,7 +57,8 @@ class Engine:
         retry, logged = Retry(RETRY_DELAY_S), ""
         while True:
             try:
-                await self._campaign()
+                store = self._registry.store
+                await campaign(store, "engine", self._machine_id, self._ttl, self._run_term)
             except StoreError as error:
                 if not (is_denial(error) and error.message == logged):
                     log.warning("engine paused by a registry error: %s", error)
@@ -65,50 +66,14 @@ class Engine:
                 self._metrics.add("fleet_engine_reconcile_failure_count_total", type="run")
                 await retry.pause(error)
 
-    async def _campaign(self) -> None:
-        """Wait until there is no leader, then try to take over and lead for one term."""
-        store = self._registry.store
-        items, revision = await store.read("engine")
-        for item in items:
-            machine_id, _, old_lease = (item.value or b"").decode().partition(" ")
-            if machine_id == self._machine_id and old_lease.isdecimal():
-                # An earlier process on this machine was killed as leader. Revoke its lease.
-                await store.revoke(int(old_lease))
-                continue
-            async for _ in store.watch("engine", revision + 1, only_deletes=True):
-                break
-        lease = await store.grant(self._ttl)
-        leader_guard = Guard("engine", f"{self._machine_id} {lease}".encode())
-        acquire = Change(
-            (Guard("engine", exists=False),), (("engine", leader_guard.value or b""),), (), lease
-        )
-        try:
-            if (await store.commit([acquire]))[0]:
-                await self._run_term(lease, leader_guard)
-        finally:
-            with suppress(StoreError):  # An error here must not swallow a cancellation.
-                await store.revoke(lease)
-
-    async def _run_term(self, lease: int, leader_guard: Guard) -> None:
-        """Lead until the lease is lost. Raises StoreError."""
-        keep_alive = asyncio.create_task(self._keep_alive(lease))
-        leading = asyncio.create_task(self._lead(leader_guard))
+    async def _run_term(self, leader_guard: Guard) -> None:
         self._leadership.begin(leader_guard)
         try:
-            await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)
+            await self._lead(leader_guard)
         finally:
             self.cluster = None
             self._leadership.end()
             self._metrics.clear("fleet_engine_leader_start_time")
-            for task in (leading, keep_alive):
-                task.cancel()
-            await asyncio.gather(leading, keep_alive, return_exceptions=True)
-        if not leading.cancelled():
-            leading.result()
-
-    async def _keep_alive(self, lease: int) -> None:
-        while await self._registry.store.renew(lease):
-            await asyncio.sleep(self._ttl / 3)
 
     async def _lead(self, leader_guard: Guard) -> None:
         cluster = self.cluster = Cluster()

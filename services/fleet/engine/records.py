@@ -196,6 +196,8 @@ class Job:
         if not self.is_converged(machine_id):
             return False
         outcome = self.states[machine_id].outcome
+        if self.states[machine_id].health:
+            return False
         if outcome is Outcome.SKIPPED:
             return self.unit.requirements.is_global
         return outcome not in (Outcome.EXITED, Outcome.STOPPED)

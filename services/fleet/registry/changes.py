@@ -12,6 +12,7 @@
     kept/NAME/MACHINE     {text, desired, discard}: a unit that the machine keeps although such a
                           registry disagrees; on the machine's lease. See `kept` for a worker's
     engine                the leader's machine ID and lease ID, attached to that lease
+    services, publisher   service discovery; see `services.fleet.dns.records`
     taken                 a marker that the units of fleet 1.0 have been migrated
     asked/MACHINE/ID      {unit, lines, ...}: a request for a unit's journal or status
     answered/ID           the response to that request
@@ -43,6 +44,7 @@ from typing import Any
 
 from services.fleet.model import (
     Assignment,
+    Health,
     JobState,
     Machine,
     Outcome,
@@ -62,6 +64,7 @@ _MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
 _ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
 """`fleetctl` passes a machine's address to ssh."""
 _UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_HEALTHS = {health.value: health for health in Health}
 
 
 def dump(value: Any) -> bytes:
@@ -178,7 +181,9 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     if state.since:
         fields["since"] = state.since
     used = encode_resources(state.used)
-    if details := _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts):
+    details = _present(outcome=state.outcome, cause=state.cause, restarts=state.restarts)
+    details |= _present(health=state.health, address=state.address, ports=state.ports)
+    if details:
         used["details"] = details
     if used:
         fields["used"] = used
@@ -318,6 +323,9 @@ def decode_state(machine: str, name: str, value: bytes) -> UnitState:
         outcome=_OUTCOMES.get(details.get("outcome"), Outcome.NONE),
         cause=_text(details["cause"]) if "cause" in details else "",
         restarts=restarts,
+        health=_HEALTHS.get(details.get("health"), Health.OK),
+        address=_text(details.get("address", "")),
+        ports=tuple(map(_text, details.get("ports", ()))),
     )
 
 

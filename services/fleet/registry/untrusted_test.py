@@ -27,13 +27,14 @@ MACHINE = {
     "disk_full": False,
     "kept": ["web.service"],
 }
+SERVICE = {"health": "starting", "address": "10.1.0.2", "ports": ["80/tcp"]}
 STATE = {
     "hash": WEB.hash,
     "load": "loaded",
     "active": "active",
     "sub": "running",
     "since": 1.0,
-    "used": AMOUNTS | {"details": {"outcome": "exited", "cause": "why", "restarts": 1}},
+    "used": AMOUNTS | {"details": {"outcome": "exited", "cause": "why", "restarts": 1} | SERVICE},
 }
 ODD = (
     *(None, True, -1, 1e-320, 1e308, 10**400, float("nan"), float("inf")),
