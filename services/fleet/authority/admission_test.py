@@ -11,7 +11,7 @@ from services.fleet.api.routes import RequestError
 from services.fleet.authority import admission, directory, joining, proof, records
 from services.fleet.authority.joining import JoinError
 from services.fleet.authority.testkit import MEMBER_ID
-from services.fleet.cluster import pki, token
+from services.fleet.cluster import certificates, pki, token
 from services.fleet.registry import Change, Registry
 from services.fleet.registry.gateway import GatewayStore
 
@@ -135,6 +135,18 @@ def test_the_next_member_is_tried(cluster):
 
     answer = joining.join(parsed, secrets.token_hex(16), key.encode(), pki.public_key(key), dial)
     assert answer.settings["network"] and abs(answer.skew) < 30
+
+
+def test_a_clock_that_is_off_is_named(cluster, monkeypatch):
+    text = cluster.token()
+    certificates.issue_own(cluster.identity, MEMBER_ID, time.time() + 7200)
+    monkeypatch.setattr(joining, "_skew", lambda _: 7200.0)
+    try:
+        error = refusal(cluster, text)
+    finally:
+        certificates.issue_own(cluster.identity, MEMBER_ID, time.time())
+    assert "not yet valid" in error.message and "7200 s behind" in error.hint
+    assert not error.permanent
 
 
 def test_only_machines_renew_after_expiry():

@@ -15,10 +15,12 @@ class GrantError(StrakeError):
     """A prefix cannot be granted or revoked."""
 
 
-def check(prefix: str, registry: str) -> None:
+def check(prefix: str, registry: str, read_only: bool = False) -> None:
     """Refuse a prefix that overlaps the cluster's own keys. Raises GrantError."""
     if not (0 < len(prefix) <= _MAX_PREFIX and prefix.isprintable()):
         raise GrantError(f"a prefix must have 1 to {_MAX_PREFIX} printable characters")
+    if read_only and prefix.startswith(f"{registry}services/"):
+        return  # Service discovery publishes these keys for applications to watch.
     for own in (registry, OLD_REGISTRY, "/coreos.com/network/", "/coreos.com/updateengine/"):
         if own.startswith(prefix) or prefix.startswith(own):
             raise GrantError(

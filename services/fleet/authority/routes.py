@@ -120,8 +120,9 @@ async def _list_grants(member: Member, _request: Request) -> HttpResponse:
 
 
 async def _add_grant(member: Member, request: Request) -> HttpResponse:
-    grants.check(request.name, member.prefix)
-    await grants.add(member.auth, request.name, request.json().get("readOnly") is True)
+    read_only = request.json().get("readOnly") is True
+    grants.check(request.name, member.prefix, read_only)
+    await grants.add(member.auth, request.name, read_only)
     return no_content()
 
 

@@ -99,6 +99,11 @@ def test_the_clusters_own_keys_cannot_be_granted(cluster, prefix):
     assert cluster.fleetctl("grant", "list") == before
 
 
+def test_the_keys_of_service_discovery_can_be_granted_for_reading(cluster):
+    assert cluster.attempt("grant", "add", "/strake/fleet/1/services/web/")[0] == 1
+    cluster.fleetctl("grant", "add", "--read-only", "/strake/fleet/1/services/web/")
+
+
 @pytest.mark.parametrize(
     "value", [b"", b"[]", b"[" * 10**5, b'{"expires":1e999}', b'{"trusts":[1]}', b'{"error":{}}']
 )

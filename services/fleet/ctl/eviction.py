@@ -14,6 +14,8 @@ from services.fleet.ctl.client import Client, Json
 from services.fleet.ctl.columns import machine_label
 from services.fleet.ctl.endpoint import connect
 from services.fleet.ctl.errors import CommandError
+from services.fleet.ctl.units import requirements_of
+from services.fleet.model import CutOff
 
 _GONE = ("evicted", "evicting")
 
@@ -96,7 +98,19 @@ def _evict(client: Client, flags: Namespace, machine: Json) -> int:
         if not explained and time.monotonic() > started + rotation.EXPLAIN_AFTER_S:
             explained = True
             print("Waiting for its lease to expire before its units move", file=sys.stderr)
+    _name_units_that_stay(client, machine["id"])
     if is_member:
         rotation.await_rotation(client, flags)
         print(f"Remove {machine['address']} from the members in your `env` file, if it is there")
     return 0
+
+
+def _name_units_that_stay(client: Client, machine_id: str) -> None:
+    for unit in client.units():
+        if unit.get("machineID") == machine_id and requirements_of(unit).cut_off is CutOff.STAY:
+            name = unit["name"]
+            hint = (
+                f"to start it elsewhere without the data, run `fleetctl unload {name}` and start it"
+            )
+            print(f"Unit {name} does not move, because its data stays behind", file=sys.stderr)
+            print(f"hint: {hint}", file=sys.stderr)
