@@ -31,7 +31,7 @@ async def registry():
     await put(memory, "engine", b"1")
     await put(memory, keys.STATUSES + "a", keys.encode_status(Status(1, State.APPLIED)))
     await put(memory, keys.LIVE + "a", b"")
-    await store.set_configs(memory, {"all": b"one"}, "root")
+    await store.set_configs(memory, {"all": b"one"}, "root", 1.0)
     return memory
 
 

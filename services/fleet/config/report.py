@@ -38,7 +38,7 @@ def revision_json(revision: Revision) -> Json:
 def status_json(
     snapshot: Snapshot, registered: Iterable[Machine], only: Collection[str] = ()
 ) -> list[Json]:
-    """Describe the groups in `only`, or all that have a config, in the order of their layers."""
+    """Describe the groups in `only`, or else all, in the order of their layers."""
     nodes = snapshot.nodes()
     wanted = {node.id: snapshot.wanted(node) for node in nodes.values()}
     # A released fleetd registers its machine, but has no `live` key.
@@ -47,8 +47,6 @@ def status_json(
     found = []
     for group in sorted(only or snapshot.histories.keys() | held, key=groups.precedence):
         stored = snapshot.history(group)
-        if not only and group not in held and stored.current and not stored.current.digest:
-            continue
         machines = [
             _node_json(snapshot, stored, node, wanted[node.id])
             for node in nodes.values()
@@ -74,6 +72,8 @@ def _group_json(stored: History, machines: list[Json]) -> Json:
         state = "rolling out" if busy or started else "waiting"
     elif stored.revisions[-1].outcome is Outcome.FAILED:
         state = "reverting" if busy else "failed"
+    elif not stored.revisions[-1].digest and not any(each["revision"] for each in machines):
+        state = "removed"
     else:
         state = "catching up" if busy else "applied"
     return {

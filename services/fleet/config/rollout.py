@@ -90,9 +90,9 @@ class Rollout:
             self._retries.pop(node.id, None)
             return True
         target, live = (self._snapshot.revision(p + node.id) for p in (keys.TARGETS, keys.LIVE))
-        delay = min(RETRY_S * 2 ** min(self._retried(node), 10), MAX_RETRY_S)
-        if node.unresponsive and live < target:
-            delay = MAX_RETRY_S  # The same fleetd would hold up the others again.
+        # A fleetd that has ignored one target would probably hold up the others again.
+        first = 2 * ANSWER_S if node.unresponsive and live < target else RETRY_S
+        delay = min(first * 2 ** min(self._retried(node), 10), MAX_RETRY_S)
         return self.timers.expired(delay, "resting", node.id, target)
 
     def _is_expected(self, node: Node) -> bool:

@@ -158,10 +158,7 @@ def test_a_machine_that_cannot_take_the_revision_is_passed_over(world, trouble):
     world.run_until(lambda: world.outcomes(WEB) == ["applied", "applied"])
     assert world.now < 100
     assert world.states(WEB) == {"a": "postponed", "b": "current", "c": "current"}
-    world.run(400)
-    writes = len(world.store.keys.history)
-    world.run(300)
-    assert len(world.store.keys.history) - writes <= 5
+    assert any(world.is_quiet(100) for _ in range(4)), "the retries do not slow down"
     world.stop("a")
     setattr(world.machines["a"], trouble, False)
     world.start("a")
@@ -281,18 +278,18 @@ def test_a_fix_reaches_a_group_whose_only_machine_has_failed():
 
 
 def test_a_removal_is_rolled_out_and_can_be_rolled_back(world):
-    world.call(store.remove(world.store, WEB, "root"))
+    world.call(store.remove(world.store, WEB, "root", world.now))
     for _ in range(15):
         world.tick()
         assert len(applying(world)) <= 1
     assert list(everywhere(world).values()) == [[]] * 3
-    world.call(store.roll_back(world.store, WEB, None, "root"))
+    world.call(store.roll_back(world.store, WEB, None, "root", world.now))
     world.run(15)
     assert list(everywhere(world).values()) == [["one"]] * 3
 
 
 def test_a_failed_removal_is_undone_one_machine_at_a_time(world):
-    world.call(store.remove(world.store, WEB, "root"))
+    world.call(store.remove(world.store, WEB, "root", world.now))
     world.run_until(lambda: applying(world) == ["c"])
     world.stop("c")
     world.start("c")
@@ -352,7 +349,7 @@ def test_an_empty_registry_takes_nothing_away(world):
 def test_a_config_that_the_registry_has_lost_can_be_removed(world):
     world.replace_registry({})
     world.run(3)
-    world.call(store.remove(world.store, WEB, "root"))
+    world.call(store.remove(world.store, WEB, "root", world.now))
     world.run(20)
     assert list(everywhere(world).values()) == [[]] * 3
 

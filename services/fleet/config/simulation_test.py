@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.config import groups, keys, store
+from services.fleet.config import groups, keys, rollout, store
 from services.fleet.config.history import Outcome
 from services.fleet.config.model import State
 from services.fleet.config.snapshot import Snapshot, in_order
@@ -47,10 +47,10 @@ def disturb(world, rng, serial):
             world.set(group, f"{kind} {serial}")
         case 3:
             with suppress(groups.GroupError):
-                world.call(store.roll_back(world.store, group, None, "root"))
+                world.call(store.roll_back(world.store, group, None, "root", world.now))
         case 4:
             with suppress(groups.GroupError):
-                world.call(store.remove(world.store, group, "root"))
+                world.call(store.remove(world.store, group, "root", world.now))
         case 5:
             world.stop(name)
         case 6 | 7:
@@ -78,7 +78,9 @@ def test_invariants_hold_and_the_cluster_converges(seed):
         world.start(name)
         machine.postpones = machine.hangs = False
     world.elect()
-    assert any(world.is_quiet(50) for _ in range(10))
+    world.tick()
+    world.now += rollout.MAX_RETRY_S
+    assert any(world.is_quiet(65) for _ in range(10))
     assert world.snapshot.turn is None
     for node in world.snapshot.nodes().values():
         histories = [h for h in world.snapshot.histories.values() if groups.selects(h.group, node.metadata)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -67,30 +66,30 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     )
 
 
-async def set_configs(store: Store, configs: Mapping[str, bytes], author: str) -> list[Edit]:
+async def set_configs(store: Store, configs: Mapping[str, bytes], author: str, now: float) -> list[Edit]:
     """Store a config for each of some groups, all or none."""
     digests = {group: digest_of(data) for group, data in configs.items()}
 
     def edit(snapshot: Snapshot) -> list[History]:
-        now = time.time()  # Rollouts run in the order of these times.
+        # Rollouts run in the order of their times.
         ordered = enumerate(sorted(configs, key=groups.precedence))
         return [snapshot.history(g).add(digests[g], author, now + i / 1000) for i, g in ordered]
 
     return await _commit(store, edit, {digests[group]: configs[group] for group in configs})
 
 
-async def remove(store: Store, group: str, author: str) -> Edit:
+async def remove(store: Store, group: str, author: str, now: float) -> Edit:
     """Add a revision that removes a group's config. Raises GroupError."""
 
     def edit(snapshot: Snapshot) -> list[History]:
         is_kept = any(node.layer(group) for node in snapshot.nodes().values())
         stored = snapshot.history(group) if is_kept else _require(snapshot, group)
-        return [stored.add("", author, time.time())]
+        return [stored.add("", author, now)]
 
     return (await _commit(store, edit, {}))[0]
 
 
-async def roll_back(store: Store, group: str, number: int | None, author: str) -> Edit:
+async def roll_back(store: Store, group: str, number: int | None, author: str, now: float) -> Edit:
     """Add a revision that repeats an earlier one, by default the last good. Raises GroupError."""
 
     def edit(snapshot: Snapshot) -> list[History]:
@@ -99,7 +98,7 @@ async def roll_back(store: Store, group: str, number: int | None, author: str) -
             return [stored]  # The leader has rolled it back.
         source = stored.previous() if number is None else stored.find(number)
         digest, restores = (source.digest, source.number) if source else ("", 0)
-        return [stored.add(digest, author, time.time(), restores)]
+        return [stored.add(digest, author, now, restores)]
 
     return (await _commit(store, edit, {}))[0]
 

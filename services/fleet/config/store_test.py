@@ -37,7 +37,7 @@ def test_malformed_groups_are_refused(text):
 
 def test_concurrent_sets_all_get_their_own_revision_and_text():
     async def scenario():
-        requests = [store.set_configs(memory, {"all": b"%d" % n}, "root") for n in range(30)]
+        requests = [store.set_configs(memory, {"all": b"%d" % n}, "root", 1.0) for n in range(30)]
         return await asyncio.gather(*requests)
 
     memory = SlowStore()

@@ -103,7 +103,7 @@ class World:
         return asyncio.run(request)
 
     def set(self, group: str, text: str) -> store.Edit:
-        return self.call(store.set_configs(self.store, {group: text.encode()}, "root"))[0]
+        return self.call(store.set_configs(self.store, {group: text.encode()}, "root", self.now))[0]
 
     def run(self, ticks: int) -> None:
         for _ in range(ticks):
@@ -122,8 +122,8 @@ class World:
         for _ in range(3):
             if not lagging:
                 self._catch_up()
-            for change in self.rollout.step(self.now):
-                self.store.keys.apply(change)
+            if not [self.store.keys.apply(change) for change in self.rollout.step(self.now)]:
+                break
         for machine in self.machines.values():
             if machine.up:
                 self._act(machine)
