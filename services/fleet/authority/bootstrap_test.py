@@ -6,6 +6,8 @@ from dataclasses import replace
 import pytest
 
 from services.fleet.authority import bootstrap, grants, records
+from services.fleet.authority.etcd_auth import EtcdAuth
+from services.fleet.authority.testkit import MEMBER_ID, eventually
 from services.fleet.cluster import permissions, pki
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
@@ -61,6 +63,11 @@ def test_the_id_of_an_evicted_machine_does_not_become_a_members(cluster):
     cluster.edit(records.MACHINES + machine_id, evicted, expires=time.time() + 100)
     with pytest.raises(bootstrap.BootstrapError, match="evicted"):
         cluster.run(boot(cluster, machine_id=machine_id))
+
+
+def test_a_member_registers_again_if_etcd_has_lost_it(cluster):
+    cluster.run(EtcdAuth(cluster.root).remove(f"machine:{MEMBER_ID}"))
+    eventually(lambda: cluster.can(cluster.store.read("version")))
 
 
 def test_members_keep_their_ca_when_etcd_is_restored_from_before_a_rotation(cluster):
