@@ -30,6 +30,7 @@ STANDALONE_COMMANDS = (
     "ssh",
     "try",
     "config",
+    "cluster",
     "new",
     "verify",
     "doctor",
