@@ -1,6 +1,9 @@
 """`fleetd` and its agent, which runs the units assigned to this machine through systemd.
 
-- `__main__` starts the agent, the engine and the API in one process.
+- `__main__` is the command line, and `daemon` assembles the process. `control_plane` runs the API
+  and the engine, or else `worker` leaves them to the members, which it calls with `member_client`.
+  `serving` has the API's sockets.
+- `features` runs the other parts that fleetd hosts, and `hosting` defines what they may use.
 - `reconcile` is a pure function from assignments, unit states and the lease to actions.
 - `agent` renews the lease, follows `assignments`, runs those actions and reports unit states.
 - `continuity` keeps units running if the registry is new or was restored from a backup.

@@ -30,8 +30,10 @@ from services.fleet.cluster.identity import Identity, Paths
 from services.fleet.metrics import Metrics
 from services.fleet.model import Assignment, JobState, Machine, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
+from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient
 from services.lib import files
 from services.lib.http_client import AsyncConnection, encode_request
+from services.lib.transport.tls import TlsConfig
 
 OTHER = Machine("b" * 32, "10.0.0.2")
 WORKER = f"machine:{ME.id}"
@@ -145,6 +147,28 @@ def test_expired_certificate_is_a_stranger_until_it_is_renewed(run):
         assert (await client.call("POST", "who/x"))["name"] == ""
         lab.paths("root")
         assert (await client.call("POST", "who/x"))["name"] == "root"
+
+    run(test)
+
+
+def test_etcd_client_leaves_its_connections_when_the_certificate_is_renewed(run):
+    async def test(lab):
+        async def etcd(request):
+            return reply({"serial": request.peer.certificate["serialNumber"]})
+
+        member, paths = lab.paths("member"), lab.paths(WORKER)
+        listener = listen("https://127.0.0.1:0")
+        tls = TlsConfig(str(member.certificate), str(member.key), str(member.ca))
+        server = await serve(etcd, [listener], tls)
+        url = f"https://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        config = EtcdConfig((url,), 30, str(paths.ca), str(paths.certificate), str(paths.key))
+        with closing(GatewayClient(config)) as client:
+            first = await client.call("any", {})
+            paths.certificate.write_text("half of a file")
+            assert await client.call("any", {}) == first
+            lab.paths(WORKER)
+            assert await client.call("any", {}) != first
+        await server.stop(0)
 
     run(test)
 

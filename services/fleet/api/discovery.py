@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
+
+from services.fleet.api.routes import Route
 
 Json = dict[str, Any]
 
@@ -35,8 +38,11 @@ _PAGES = {"Machine": "machines", "Unit": "units", "UnitState": "states"}
 """Maps each listable schema to the field of its page object that contains the items."""
 
 
-def document() -> Json:
-    """Return the discovery document. Clients replace `$ENDPOINT` with their endpoint URL."""
+def document(routes: Iterable[Route]) -> Json:
+    """Return the discovery document. Clients replace `$ENDPOINT` with their endpoint URL.
+
+    `resources` describes the API of fleet 1.0, and `routes` lists all that this server has.
+    """
     return {
         "kind": "discovery#restDescription",
         "discoveryVersion": "v1",
@@ -69,6 +75,12 @@ def document() -> Json:
                 _item("UnitState", "Get", "GET", "state", response={"$ref": "UnitState"}),
             ),
         },
+        "routes": [
+            {"httpMethod": route.method, "path": route.path, "role": route.role.name.lower()}
+            | ({"machines": True} if route.machines else {})
+            for route in routes
+            if not route.path.startswith("/")
+        ],
     }
 
 

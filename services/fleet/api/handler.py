@@ -33,12 +33,8 @@ class Api(Router):
         gate: Gate | None = None,
     ) -> None:
         metrics = metrics or Metrics()
-        routes = (
-            *UnitRoutes(cluster).routes,
-            *MachineRoutes(cluster).routes,
-            *MonitoringRoutes(cluster, metrics).routes,
-            *more_routes,
-        )
+        routes = (*UnitRoutes(cluster).routes, *MachineRoutes(cluster).routes, *more_routes)
+        routes += MonitoringRoutes(cluster, metrics, routes).routes
         # With an access file, the page itself is public, because it asks for a token.
         self._page_role = Role.VIEWER if gate else Role.NONE
         super().__init__(routes, gate or OpenGate(access), self._dashboard, metrics, join_error)

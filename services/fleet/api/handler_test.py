@@ -380,6 +380,8 @@ def test_discovery_matches_the_routes(api):
             status, _ = api(method["httpMethod"], path, {} if "request" in method else None)
             assert status in (200, 404, 409)
     assert found["resources"]["Units"]["methods"]["Set"]["request"] == {"$ref": "Unit"}
+    drain = {"httpMethod": "POST", "path": "machines/*/drain", "role": "admin", "machines": True}
+    assert drain in found["routes"]
 
 
 class UnavailableCluster(MemoryCluster):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
 from services.fleet.api import schema
 from services.fleet.api.access import Role
@@ -24,9 +24,9 @@ _KEEPALIVE_S = 15.0
 class MonitoringRoutes:
     """The handlers of `discovery`, `metrics` and `events`."""
 
-    def __init__(self, cluster: Cluster, metrics: Metrics) -> None:
+    def __init__(self, cluster: Cluster, metrics: Metrics, others: Sequence[Route]) -> None:
         self._cluster = cluster
-        self._metrics = metrics
+        self._metrics, self._others = metrics, others
         self.routes = (
             Route("GET", "discovery", Role.VIEWER, self._discovery),
             Route("GET", "/metrics", Role.VIEWER, self._show_metrics),
@@ -35,7 +35,7 @@ class MonitoringRoutes:
         )
 
     async def _discovery(self, request: Request) -> HttpResponse:
-        return reply(document())
+        return reply(document((*self.routes, *self._others)))
 
     async def _show_metrics(self, request: Request) -> HttpResponse:
         metrics = self._metrics

@@ -4,14 +4,19 @@ python_sources(
     overrides={
         "__main__.py": {
             "dependencies": [
-                "./lifecycle.py",
                 "./containers.py",
+                "./eviction.py",
+                "./grants.py",
                 "./help.py",
-                "./join.py",
-                "./lists.py",
                 "./inspection.py",
+                "./join.py",
+                "./lifecycle.py",
+                "./lists.py",
                 "./maintenance.py",
                 "./remote.py",
+                "./rotation.py",
+                "./tokens.py",
+                "./users.py",
             ],
         },
     },

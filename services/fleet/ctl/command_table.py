@@ -108,6 +108,7 @@ COMMANDS = (
         "Make this machine a worker of a secure cluster",
         "join:join",
         needs_api=False,
+        exact=True,
     ),
     Command(
         "journal",

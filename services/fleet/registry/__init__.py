@@ -5,6 +5,9 @@
 - `store` defines the key-value interface. `fleetd` uses the `gateway` implementation, which talks
   to etcd's JSON gateway through `gateway_client`, and `members` discovers the servers to fail over
   to. `etcd` (gRPC) and `memory` serve tests and the simulator.
+- `client_tls` reloads certificates, and `retry` paces the attempts to reconnect.
+- `delegation` is the rule by which a member changes shared keys for a worker, and `kept` reads the
+  announcements of kept units. `election` elects one machine for a task.
 - `batches` and `coalescer` combine many operations into few etcd requests.
 - `migration` imports the units of a fleet 1.0 cluster.
 """

@@ -8,6 +8,7 @@ import pytest
 
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient
+from services.fleet.registry.store import Change, StoreError
 from services.fleet.registry.testkit import Server, node, upstream_node
 from tools.testing import ports
 
@@ -37,5 +38,21 @@ def test_concurrent_failures_fail_over_only_once(tmp_path: Path) -> None:
             with closing(GatewayClient(EtcdConfig((dead, url), 60))) as client:
                 store = GatewayStore(client)
                 assert await asyncio.gather(store.get(["a"]), store.get(["b"])) == [{}, {}]
+
+    asyncio.run(body())
+
+
+def test_follows_servers_that_change_while_it_runs(tmp_path: Path) -> None:
+    async def body() -> None:
+        async with node(tmp_path) as url:
+            current = [f"http://127.0.0.1:{ports.reserve_one()}"]
+            with closing(GatewayClient(EtcdConfig(tuple(current), 60), lambda: current)) as client:
+                current[:] = [url]
+                with pytest.raises(StoreError):
+                    await GatewayStore(client).get(["a"])
+                store = GatewayStore(client, "")
+                await store.commit([Change(puts=(("any\udcff", b"1"),))])
+                assert [item.key for item in (await store.read(""))[0]] == ["any\udcff"]
+                assert client.servers == (url,)
 
     asyncio.run(body())

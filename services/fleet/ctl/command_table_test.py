@@ -1,0 +1,39 @@
+"""Tests for the table of commands, with its groups."""
+
+import pytest
+
+from services.fleet.ctl.__main__ import main, parse_command_line
+from services.fleet.ctl.command_table import COMMANDS, command
+
+
+def leaves(table=COMMANDS, words=()):
+    for row in table:
+        if row.is_group:
+            yield from leaves(row.load(), (*words, row.name))
+        else:
+            yield (*words, row.name), row
+
+
+def test_every_command_has_a_function_and_help(capsys):
+    for words, row in leaves():
+        assert callable(row.load())
+        selected, flags = parse_command_line(["--debug", *words, "--endpoint", "x", "a"])
+        assert (selected, flags.args, flags.endpoint) == (row, ["a"], "x")
+        for argv in (["help", *words], [*words, "--help"]):
+            assert main(argv) == 0
+            assert f"USAGE: fleetctl {' '.join(words)} " in capsys.readouterr().out
+
+
+def test_group_lists_its_commands_and_rejects_others(capsys):
+    assert main(["token"]) == 0
+    assert "\n  create " in capsys.readouterr().out
+    assert main(["token", "craete"]) == 2
+    assert 'unknown command "craete" for "fleetctl token"' in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("prefix", "name"),
+    [("co", "cordon"), ("e", "explain"), ("j", "journal"), ("ro", "rolling-restart"), ("t", "top")],
+)
+def test_released_abbreviations_still_work(prefix, name):
+    assert command(prefix).name == name
