@@ -30,9 +30,6 @@ export ETCDCTL_ENDPOINTS="$(cluster_urls {client_port})"
 export ETCDCTL_CACERT="$FLEETCTL_CA_FILE"
 export ETCDCTL_CERT="$FLEETCTL_CERT_FILE"
 export ETCDCTL_KEY="$FLEETCTL_KEY_FILE"
-# With ETCDCTL_API=2, etcdctl reads these instead.
-export ETCDCTL_CA_FILE="$ETCDCTL_CACERT" ETCDCTL_CERT_FILE="$ETCDCTL_CERT"
-export ETCDCTL_KEY_FILE="$ETCDCTL_KEY"
 unset -f cluster_urls
 unset cluster_dir cluster_members
 """
