@@ -14,7 +14,7 @@ def service(tmp_path_factory):
     with Processes(tmp_path_factory.mktemp("discovery")) as processes:
         node = processes.service("service", f"--data-dir={processes.directory / 'tokens'}")
         node.wait_ready()
-        yield f"http://{node.endpoint.removeprefix('http://')}"
+        yield node.client_url
 
 
 def test_members_are_listed_in_the_order_of_registration(service):

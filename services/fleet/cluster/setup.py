@@ -95,7 +95,7 @@ class Setup:
         if directory := system.etcd_data():
             raise SeedError(
                 f"{directory} holds the data of an earlier etcd member",
-                "close an open cluster with `cluster secure`, or delete that data and reboot",
+                "close an open cluster with `fleetctl secure`, or delete that data and reboot",
             )
         return member.join(
             found, system.machine_id(), time.time(), system.configure_etcd, self.paths

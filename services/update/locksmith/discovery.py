@@ -55,6 +55,8 @@ def from_units(values: Mapping[str, str], etcd: Unit, fleetd: Unit, socket: Unit
     given = _connection(values, "LOCKSMITHD_", "ENDPOINT")
     secure = _secure_cluster()
     fleet = secure or _fleet(fleetd, socket)
+    if secure and _is_from_open_cluster(given, secure):
+        given = Connection(())
     options = _etcd_options(etcd)
     has_data = etcd.customized and _has_data(_data_directory(options))
     member = None
@@ -135,6 +137,15 @@ def _secure_cluster() -> Connection | None:
         return None
     ca, cert, key = (str(CLUSTER_STATE / name) for name in ("ca.crt", "machine.crt", "machine.key"))
     return Connection(endpoints, ca, cert, key)
+
+
+def _is_from_open_cluster(given: Connection, secure: Connection) -> bool:
+    """Return whether settings still name the cluster as it was before it was closed."""
+    hosts = {host[0] for url in secure.endpoints if (host := _HOST.search(url))}
+    return any(
+        url.startswith("http://") and (_LOOPBACK.search(url) or hosts & {*_HOST.findall(url)})
+        for url in given.endpoints
+    )
 
 
 def _fleet(fleetd: Unit, socket: Unit) -> Connection | None:

@@ -165,3 +165,12 @@ def test_secure_cluster_uses_the_certificate_of_the_machine(tmp_path, role, addr
     assert set(lock.endpoints) >= set(own.etcd_urls) and bool(etcd.member) == own.is_member
     files = tuple(map(str, (paths.ca, paths.certificate, paths.key)))
     assert (lock.ca_file, lock.cert_file, lock.key_file) == files
+
+
+def test_endpoint_from_before_the_cluster_was_closed_is_replaced(tmp_path):
+    paths = Paths(tmp_path / "cluster")
+    paths.directory.mkdir()
+    Identity("prod", "worker", ("192.0.2.1",), paths=paths).save()
+    closed, other = "https://192.0.2.1:2379", "http://192.0.2.9:2379"
+    for given, used in {"http://192.0.2.1:4001": closed, LOCAL[0]: closed, other: other}.items():
+        assert found(LOCKSMITHD_ENDPOINT=given).cluster.endpoints == (used,)
