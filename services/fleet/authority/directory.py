@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from services.fleet.api.access import Role
 from services.fleet.api.routes import RequestError
@@ -22,6 +23,7 @@ _ROLES = {
     "admin": Role.ADMIN,
 }
 _LOOKUPS_PER_S, _LOOKUP_BURST = 20.0, 40
+_CATCH_UP_S = 5.0
 
 
 class RateLimit:
@@ -65,6 +67,13 @@ class Directory:
         event.set()
         if access:
             self._on_access_change()
+
+    async def await_revocation(self, name: str) -> None:
+        """Wait briefly until the watch has brought a revocation, so that it is in effect here."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CATCH_UP_S):
+                while (found := self.state.enrollment(name)) and not found.revoked:
+                    await self.next_change.wait()
 
     def limit_lookups(self) -> None:
         """Count a read from etcd for a caller whom `state` does not know. Raises RequestError.

@@ -55,6 +55,7 @@ async def evict(member: Member, request: Request) -> HttpResponse:
         if await records.commit(member.store, state.change({key: holder, **values}, records.TRUST)):
             break
     await member.update_etcd_user(MACHINE_PREFIX + machine_id)
+    await member.directory.await_revocation(MACHINE_PREFIX + machine_id)
     log.info("%s has evicted the machine %s", request.caller.name or "a local user", machine_id)
     own_ca = holder.role == MEMBER and rotation.has_own_ca(member)
     return reply({"revokedTokens": revoked, "losesOwnCA": own_ca})

@@ -17,7 +17,7 @@ from services.update.locksmith import semaphore
 def test_an_evicted_machine_is_out_and_stays_out(cluster):
     text, older = cluster.token("--metadata=a=b"), cluster.token()
     worker, raw = cluster.join(text), GatewayStore(cluster.etcd, "")
-    own = [f"endpoints/{worker.id}/web", f"states/{worker.id}/web", f"machines/{worker.id}"]
+    own = [f"seen/{worker.id}", f"states/{worker.id}/web", f"machines/{worker.id}"]
     cluster.run(cluster.store.commit([Change(puts=tuple((key, b"{}") for key in own[:2]))]))
     cluster.register(worker.id)
     held = semaphore.Semaphore(0, 2, tuple(sorted((worker.id, "other")))).encode()

@@ -69,6 +69,7 @@ async def revoke(member: Member, request: Request) -> HttpResponse:
         if await records.commit(member.store, state.change({key: revoked})):
             break
     await member.update_etcd_user(records.user_common_name(name))
+    await member.directory.await_revocation(records.user_common_name(name))
     return no_content()
 
 
