@@ -14,6 +14,7 @@ log = logging.getLogger("strake.fleet")
 # fmt: off
 PACKAGES: tuple[str, ...] = (
     "authority",
+    "dns",
     "flannel",
 )
 # fmt: on

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from services.fleet.cluster.addresses import is_ip
 from services.fleet.cluster.identity import Identity
+from services.fleet.dns.names import parse_domain
 from services.fleet.registry.gateway_client import EtcdConfig
 from services.fleet.registry.store import PREFIX
 from services.lib import textfile
@@ -45,6 +46,8 @@ class Settings:
     agent_ttl: float = 30.0
     """The seconds without a heartbeat after which a machine is considered down."""
     disable_engine: bool = False
+    dns_domain: str = "cluster.internal"
+    disable_dns: bool = False
     verbosity: int = 0
     access_file: str = ""
     """The file that grants roles to TCP clients; see `services.fleet.api.access`."""
@@ -115,6 +118,8 @@ _PARSERS: Mapping[str, Callable[[str], object]] = {
     "metadata": _pairs,
     "agent_ttl": _ttl,
     "disable_engine": parse_bool,
+    "dns_domain": parse_domain,
+    "disable_dns": parse_bool,
     "etcd_discover_members": parse_bool,
     "verbosity": int,
 }
@@ -200,7 +205,14 @@ def needing_restart(old: Settings, new: Settings) -> list[str]:
         for name in EtcdConfig.__dataclass_fields__
         if getattr(old.etcd, name) != getattr(new.etcd, name)
     ]
-    others = ("etcd_key_prefix", "take_over_from", "agent_ttl", "disable_engine")
+    others = (
+        "dns_domain",
+        "disable_dns",
+        "etcd_key_prefix",
+        "take_over_from",
+        "agent_ttl",
+        "disable_engine",
+    )
     return [*etcd, *(name for name in others if getattr(old, name) != getattr(new, name))]
 
 

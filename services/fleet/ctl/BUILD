@@ -7,6 +7,7 @@ python_sources(
                 "./containers.py",
                 "./eviction.py",
                 "./grants.py",
+                "./discovery.py",
                 "./help.py",
                 "./inspection.py",
                 "./join.py",

@@ -132,6 +132,13 @@ COMMANDS = (
         (FULL, NO_LEGEND, JSON),
     ),
     Command(
+        "list-endpoints",
+        "[UNIT...]",
+        "List the DNS names, addresses and ports of the healthy units",
+        "discovery:list_endpoints",
+        (FULL, NO_LEGEND, JSON, _fields("name,address,ports,unit,machine")),
+    ),
+    Command(
         "list-machines",
         "",
         "List the machines in the cluster",
@@ -218,6 +225,9 @@ COMMANDS = (
             Flag("memory", "", "Memory limit, such as 512M; also used for placement"),
             Flag("cpu", "", "CPU limit, such as 0.5; also used for placement"),
             Flag("metadata", (), "Require machine metadata, as KEY=VALUE (repeatable)"),
+            Flag("port-name", (), "Name a port for SRV records, as NAME:PORT (repeatable)"),
+            Flag("health-cmd", "", "Command in the container that succeeds while it is healthy"),
+            Flag("health-interval", "", "Time between two health checks; defaults to 5s"),
             Flag("global", False, "Run the container on every eligible machine"),
             Flag("dry-run", False, "Print the generated unit file without submitting it"),
             ATTEMPTS,

@@ -8,11 +8,12 @@ from argparse import Namespace
 from collections.abc import Iterator
 
 from services.fleet.ctl.client import Client
+from services.fleet.ctl.discovery import print_name
 from services.fleet.ctl.errors import CommandError
 from services.fleet.ctl.lifecycle import await_started
 from services.fleet.ctl.units import options_json
 from services.fleet.model import Option
-from services.fleet.unit import UnitError, dump, from_argument, parse, unit
+from services.fleet.unit import UnitError, discovery, dump, from_argument, parse, unit
 
 _PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
 _IMAGE = re.compile(r"[\w.:/@+-]+", re.ASCII)
@@ -40,6 +41,7 @@ def run(client: Client, flags: Namespace) -> int:
         print(f"Triggered unit {name} start")
     else:
         await_started(client, flags, name, getattr(flags, "global"))
+        print_name(client, name)
     return 0
 
 
@@ -75,14 +77,18 @@ def _options(flags: Namespace) -> Iterator[Option]:
     # Keep the container in the unit's cgroup, so that it can be measured and killed.
     yield Option("Service", "Delegate", "yes")
     yield Option("Service", "KillMode", "mixed")
+    # This replaces podman's equal limit, which fails where the pids controller is missing.
+    yield Option("Service", "TasksMax", "2048")
     yield Option("Service", "Restart", "always")
     yield Option("Service", "TimeoutStartSec", "15min")
-    argv = ["--rm", "--replace", "--sdnotify=conmon", "--cgroups=split", "--detach"]
+    argv = ["--rm", "--replace", "--sdnotify=conmon", "--cgroups=split", "--pids-limit=0"]
+    argv += ["--detach"]
     argv += [f"--publish={port}" for port in flags.publish]
     argv += [f"--env={pair}" for pair in flags.env]
     argv += [f"--volume={volume}" for volume in flags.volume]
     argv += [f"--memory={flags.memory}"] if flags.memory else []
     argv += [f"--cpus={flags.cpu}"] if flags.cpu else []
+    argv += _health_arguments(flags)
     command = " ".join(
         quoted(argument) for argument in (*argv, full_image(flags.image), *flags.args)
     )
@@ -91,6 +97,8 @@ def _options(flags: Namespace) -> Iterator[Option]:
     yield Option("Service", "ExecStopPost", "/usr/bin/podman rm --force --ignore %N")
     for port in flags.publish:
         yield Option("X-Fleet", "Ports", _host_port(port))
+    if flags.port_name:
+        yield Option("X-Fleet", "PortNames", " ".join(" ".join(flags.port_name).split()))
     for name, value in (("Memory", flags.memory), ("CPU", flags.cpu)):
         if value:
             yield Option("X-Fleet", name, value)
@@ -98,6 +106,24 @@ def _options(flags: Namespace) -> Iterator[Option]:
         yield Option("X-Fleet", "MachineMetadata", pair)
     if getattr(flags, "global"):
         yield Option("X-Fleet", "Global", "true")
+
+
+def _health_arguments(flags: Namespace) -> list[str]:
+    """Return podman's arguments for a health check, which fleet then follows."""
+    if not flags.health_cmd:
+        if flags.health_interval:  # podman would ignore it.
+            raise CommandError("--health-interval needs --health-cmd", "add a command to run")
+        return []
+    try:
+        seconds = discovery.interval(flags.health_interval or str(discovery.INTERVAL_S))
+    except ValueError as error:
+        message = f"--health-interval={flags.health_interval} is invalid"
+        raise CommandError(message, str(error)) from error
+    return [
+        f"--health-cmd={flags.health_cmd}",
+        f"--health-interval={seconds:g}s",
+        f"--health-start-period={discovery.START_PERIOD_S:g}s",
+    ]
 
 
 def _host_port(published: str) -> str:

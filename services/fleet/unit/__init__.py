@@ -5,7 +5,8 @@
     unit("web@1.service", text)  # a validated Unit, ready for the registry
 
 `text` has the parser and serializer, and `names` validates unit names. `fleet_section` interprets
-`[X-Fleet]`, using the value parsers in `quantities`. `service` interprets systemd's settings.
+`[X-Fleet]`, using the value parsers in `quantities`, and `discovery` its settings for service
+discovery. `service` interprets systemd's settings.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from services.fleet.model import CutOff, JobState, Option, Requirements, Unit
-from services.fleet.unit import fleet_section, service
+from services.fleet.unit import discovery, fleet_section, service
 from services.fleet.unit.errors import UnitError as UnitError
 from services.fleet.unit.fleet_section import OptionError
 from services.fleet.unit.names import Name as Name
@@ -95,6 +96,7 @@ def unit(
         )
     try:
         parsed = fleet_section.requirements(parts, options)
+        discovery.read(parts, options)
     except OptionError as error:
         error.line = next((line for line, option in lines if option is error.option), 0)
         raise

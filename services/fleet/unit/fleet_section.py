@@ -37,6 +37,7 @@ KEYS = (
     "MachineID", "MachineOf", "MachineMetadata", "Conflicts", "Global", "Replaces",
     "CPU", "Memory", "Disk", "Ports", "Spread", "Pack", "Prefer", "Avoid",
     "CutOff", "SingleWriter", "RunOnce",
+    "PortNames", "HealthCheck", "HealthCheckInterval",
 )  # fmt: skip
 _KNOWN = {
     spelling.lower(): (key, rank)
@@ -56,7 +57,8 @@ _INCOMPATIBLE = (
 _NO_REQUIREMENTS = Requirements()
 
 
-def _is_fleet_option(option: Option) -> bool:
+def is_fleet_option(option: Option) -> bool:
+    """Return whether an option is in the `[X-Fleet]` section."""
     return option.section == SECTION or option.section.lower() == SECTION.lower()
 
 
@@ -75,15 +77,15 @@ class _Section:
     def __init__(self, name: Name, options: Iterable[Option]) -> None:
         self._by_key: dict[str, list[tuple[int, Option, str]]] = {}
         for option in options:
-            if not _is_fleet_option(option):
+            if not is_fleet_option(option):
                 continue
             if name.is_template and "%" in option.value:
                 continue  # Specifiers can only be expanded for an instance.
             key, rank = _KNOWN.get(option.name.lower(), ("", 0))
             if not key:
                 continue
-            values = [(rank, option, name.expand(value)) for value in _values(joined(option.value))]
-            self._by_key.setdefault(key, []).extend(values)
+            rows = [(rank, option, name.expand(value)) for value in values(joined(option.value))]
+            self._by_key.setdefault(key, []).extend(rows)
         for key in _SPELLINGS.keys() & self._by_key.keys():
             self._by_key[key].sort(key=lambda row: row[0])
 
@@ -148,7 +150,7 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
     return Requirements(
         machine=next(iter(section.all("MachineID")), ""),
         machine_of=section.all("MachineOf"),
-        metadata={key: frozenset(values) for key, values in metadata.items()},
+        metadata={key: frozenset(allowed) for key, allowed in metadata.items()},
         conflicts=tuple(_glob(word) for word in section.words("Conflicts")),
         replaces=tuple(_glob(value) for value in section.all("Replaces")),
         is_global=_is_global(section),
@@ -169,20 +171,20 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
 
 def without_run_once(options: Iterable[Option]) -> list[Option]:
     """Return the options without `RunOnce=`, which version 1 of fleetd stored unchecked."""
-    return [o for o in options if not (_is_fleet_option(o) and o.name.lower() == "runonce")]
+    return [o for o in options if not (is_fleet_option(o) and o.name.lower() == "runonce")]
 
 
 def lint(options: Iterable[Option]) -> Iterator[str]:
     """Yield a warning for each `[X-Fleet]` setting that has no effect."""
     for option in options:
-        if not _is_fleet_option(option):
+        if not is_fleet_option(option):
             continue
         key, _ = _KNOWN.get(option.name.lower(), ("", 0))
         if not key:
             suggestion = _suggestion(option)
             yield f'unrecognized requirement in [X-Fleet] section: "{option.name}"{suggestion}'
         elif key == "MachineMetadata":
-            for value in _values(option.value):
+            for value in values(option.value):
                 if not _metadata(value):
                     yield f'MachineMetadata={value} has no effect: expected "key=value"'
 
@@ -194,7 +196,7 @@ def _suggestion(option: Option) -> str:
     return f" (did you mean {_KNOWN[matches[0]][0]}?)" if matches else ""
 
 
-def _values(line: str) -> list[str]:
+def values(line: str) -> list[str]:
     """Split an option value into its double-quoted items. An unquoted value is a single item."""
     if not (line.startswith('"') and line.endswith('"')):
         return [line]

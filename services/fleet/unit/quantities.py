@@ -10,7 +10,7 @@ FALSE_VALUES = ("false", "no", "0", "off", "f", "")
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([KMGTP]?)(?:i?B)?", re.IGNORECASE | re.ASCII)
 _CPUS = re.compile(r"(\d+(?:\.\d+)?)\s*([%m]?)", re.ASCII)
 _PORTS = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(?:tcp|udp))?", re.IGNORECASE | re.ASCII)
-_LAST_PORT = 65535
+LAST_PORT = 65535
 
 
 def size(text: str) -> int:
@@ -35,7 +35,7 @@ def ports(text: str) -> frozenset[int]:
     for word in text.replace(",", " ").split():
         match = _PORTS.fullmatch(word)
         first, last = (int(match[1]), int(match[2] or match[1])) if match else (0, 0)
-        if not 0 < first <= last <= _LAST_PORT:
+        if not 0 < first <= last <= LAST_PORT:
             raise ValueError("expected ports such as 80 443 8000-8010")
         found.update(range(first, last + 1))
     return frozenset(found)

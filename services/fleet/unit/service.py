@@ -15,6 +15,8 @@ _DETACHED = re.compile(
     r"|\bcompose\b.*\sup\b.*\s(?:-d|--detach)\b"
 )
 _START = re.compile(rf"{_CLIENT}start((?:\s+[\w%@.=-]+)+)")
+_RUN = re.compile(rf"(?:^[-+!:]*|[\s'\";])(?:/usr)?(?:/bin/)?(?<![\w.-]){_CLIENT}(?:run|start)\s")
+_ELSEWHERE = re.compile(r"\b(?:sudo|su|runuser|ssh|DOCKER_HOST|CONTAINER_HOST)\b")
 _RESTART_POLICY = re.compile(
     rf"{_CLIENT}(?:run|create)\b.*\s--restart[= ](?:always|unless-stopped)"
 )
@@ -50,6 +52,24 @@ def is_job(options: Sequence[Option]) -> bool:
 def detaches_container(options: Sequence[Option]) -> bool:
     """Return whether a command of the unit starts a container in the background."""
     return any(map(_DETACHED.search, _start_commands(options)))
+
+
+def runs_container(options: Sequence[Option]) -> bool:
+    """Return whether the unit's program is a container that fleet will find on the machine."""
+    commands = list(_start_commands(options, "ExecStart"))
+    variables = _start_commands(options, "Environment")
+    is_rootless = setting(options, "User") not in ("", "root", "0") and any(
+        "podman" in command for command in commands
+    )
+    return (
+        any(map(_RUN.search, commands))
+        and not any(map(_ELSEWHERE.search, map(_before_client, (*commands, *variables))))
+        and not is_rootless
+    )
+
+
+def _before_client(command: str) -> str:
+    return re.split(_CLIENT, command, maxsplit=1)[0]
 
 
 def sets_restart_policy(options: Sequence[Option]) -> bool:

@@ -1,0 +1,67 @@
+"""Running a unit's `HealthCheck=` command."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+
+from services.fleet.model import Health
+from services.fleet.unit.discovery import START_PERIOD_S, Discovery
+
+log = logging.getLogger("strake.fleet.dns")
+
+FAILURES = 3
+"""The number of failures in a row that make a healthy unit unhealthy."""
+_START_INTERVAL_S = 0.5
+_MIN_TIMEOUT_S = 5.0
+_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin"
+
+
+async def follow(
+    unit: str, settings: Discovery, address: str, health: Health, report: Callable[[Health], None]
+) -> None:
+    """Check a unit whose health is `health` until cancelled, and `report` each change."""
+    loop, failures = asyncio.get_running_loop(), 0
+    end_of_start = loop.time() + START_PERIOD_S
+    while True:
+        problem = await _check(settings.check, address, max(settings.interval, _MIN_TIMEOUT_S))
+        failures = failures + 1 if problem else 0
+        gives_up = (
+            loop.time() >= end_of_start if health is Health.STARTING else failures >= FAILURES
+        )
+        verdict = Health.OK if not problem else Health.UNHEALTHY if gives_up else health
+        if verdict is not health:
+            log.info("%s is %s", unit, f"unhealthy: its check {problem}" if problem else "healthy")
+            report(health := verdict)
+        await asyncio.sleep(_START_INTERVAL_S if health is Health.STARTING else settings.interval)
+
+
+async def _check(command: str, address: str, timeout: float) -> str:
+    """Run a command, and return how it has failed or an empty string."""
+    null = asyncio.subprocess.DEVNULL
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *("/bin/sh", "-c", command),
+            stdin=null,
+            stdout=null,
+            stderr=null,
+            cwd="/",
+            env={"PATH": _PATH, "ADDRESS": address},
+            start_new_session=True,
+        )
+    except (OSError, ValueError) as error:
+        return f"cannot be run: {error}"
+    try:
+        async with asyncio.timeout(timeout):
+            status = await process.wait()
+    except TimeoutError:
+        return f"took more than {timeout:g} s"
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        await process.wait()
+    return f"exited with status {status}" if status else ""

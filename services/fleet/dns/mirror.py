@@ -1,0 +1,170 @@
+"""A machine's copy of the records, which outlasts fleetd's restarts and the absence of etcd.
+
+A registry that is new or was restored knows too few records at first. The former ones are then
+*held* until their units are published again, or until the machines have had time to report.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from contextlib import suppress
+from pathlib import Path
+
+from services.fleet.agent.tasks import until_first_error
+from services.fleet.agent.unit_files import now
+from services.fleet.dns import records
+from services.fleet.dns.pages import PagedStore
+from services.fleet.dns.records import Record
+from services.fleet.dns.zone import Zone
+from services.fleet.registry import Item, StoreError
+from services.fleet.registry.feed import DECODE_ERRORS
+from services.lib import files
+
+log = logging.getLogger("strake.fleet.dns")
+
+HOLD_S = 60.0
+_RETRY_DELAY_S = 0.5
+_SAVE_DELAY_S, _SAVE_DELAY_PER_RECORD_S = 0.2, 0.002
+"""The pause between two saves. It grows with the zone, which bounds their share of the CPU."""
+
+
+class Mirror:
+    """Keeps `zone` equal to the records in etcd, and saves it to `path`."""
+
+    def __init__(self, store: PagedStore, zone: Zone, path: Path) -> None:
+        self.is_current = asyncio.Event()
+        """Set while the zone follows etcd."""
+        self._store, self._zone, self._path = store, zone, path
+        self._marker, self._revision = "", 0
+        self._held: dict[str, set[str]] = {}
+        """The keys of the held records, by unit."""
+        self._former: list[tuple[str, str]] = []
+        self._hold_until = 0.0
+        self._unsaved, self._holding = asyncio.Event(), asyncio.Event()
+        self._load()
+
+    def former(self) -> list[tuple[str, str]]:
+        """Return the units and machines of the records in a registry that has just been lost."""
+        return self._former
+
+    async def run(self) -> None:
+        """Follow etcd until cancelled."""
+        try:
+            await until_first_error(self._follow(), self._release_held(), self._keep_saved())
+        finally:
+            if self._unsaved.is_set():
+                self._save()
+
+    async def _follow(self) -> None:
+        while True:
+            with suppress(StoreError):  # The agent logs that the registry is unreachable.
+                await self._read()
+                self.is_current.set()
+                async for items in self._store.watch(records.MARKER, self._revision + 1):
+                    if any(item.key == records.MARKER and item.value is None for item in items):
+                        break
+                    for item in items:
+                        self._apply(item)
+                    self._revision = items[-1].revision
+                    self._unsaved.set()
+            self.is_current.clear()
+            await asyncio.sleep(_RETRY_DELAY_S)
+
+    async def _read(self) -> None:
+        found, marker = dict[str, Record](), ""
+
+        def receive(item: Item) -> None:
+            nonlocal marker
+            if item.key == records.MARKER:
+                marker = (item.value or b"").decode(errors="replace")
+            elif record := _decode(item):
+                # Keeping the known object avoids having two copies of the zone in memory.
+                known = self._zone.get(item.key)
+                found[item.key] = known if known is not None and known == record else record
+
+        revision = await self._store.scan(records.MARKER, receive)
+        if self._marker and (marker != self._marker or revision < self._revision):
+            self._hold()
+        for record in list(self._zone):
+            if record.key not in found and record.key not in self._held.get(record.unit, ()):
+                self._zone.delete(record.key)
+        for record in found.values():
+            self._put(record)
+        self._marker, self._revision = marker, revision
+        self._zone.is_loaded = True
+        self._unsaved.set()
+
+    def _apply(self, item: Item) -> None:
+        if item.key == records.MARKER:
+            self._marker = (item.value or b"").decode(errors="replace")
+        elif record := _decode(item):
+            self._put(record)
+        else:
+            self._zone.delete(item.key)
+
+    def _put(self, record: Record) -> None:
+        for key in self._held.pop(record.unit, ()):
+            self._zone.delete(key)
+        self._zone.put(record)
+
+    def _hold(self) -> None:
+        log.info("the registry is new or was restored: keeping its DNS records for %d s", HOLD_S)
+        self._former = [(record.unit, record.machine) for record in self._zone]
+        for record in self._zone:
+            self._held.setdefault(record.unit, set()).add(record.key)
+        self._hold_until = now() + HOLD_S
+        self._holding.set()
+
+    async def _release_held(self) -> None:
+        while True:
+            await self._holding.wait()
+            while (left := self._hold_until - now()) > 0:
+                await asyncio.sleep(left)
+            await self.is_current.wait()
+            if now() >= self._hold_until:
+                for key in set[str]().union(*self._held.values()):
+                    self._zone.delete(key)
+                self._held, self._former = {}, []
+                self._holding.clear()
+                self._unsaved.set()
+
+    async def _keep_saved(self) -> None:
+        while True:
+            await self._unsaved.wait()
+            await asyncio.sleep(_SAVE_DELAY_S + _SAVE_DELAY_PER_RECORD_S * self._save())
+
+    def _save(self) -> int:
+        """Write a header and a line for each record, and return the number of records."""
+        self._unsaved.clear()
+        header = {"marker": self._marker, "revision": self._revision, "held": bool(self._held)}
+        count = 0
+        # Without the file, the next process only has to wait for etcd.
+        with suppress(OSError), files.atomic_writer(self._path, mode=0o600) as file:
+            file.write(json.dumps(header).encode() + b"\n")
+            for record in self._zone:
+                file.write(records.encode(record) + b"\n")
+                count += 1
+        return count
+
+    def _load(self) -> None:
+        with suppress(OSError, *DECODE_ERRORS), self._path.open("rb") as file:
+            header = json.loads(file.readline())
+            for line in file:
+                self._zone.put(records.decode(line))
+            self._marker, self._revision = header["marker"], header["revision"]
+            self._zone.is_loaded = True
+            if header["held"]:
+                self._hold()
+
+
+def _decode(item: Item) -> Record | None:
+    if item.value is None or not item.key.startswith(f"{records.MARKER}/"):
+        return None
+    try:
+        record = records.decode(item.value)
+    except DECODE_ERRORS as error:
+        log.warning("cannot read %s: %s", item.key, error)
+        return None
+    return record if record.key == item.key else None

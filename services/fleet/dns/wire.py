@@ -1,0 +1,189 @@
+"""The DNS message format of RFC 1035 and RFC 6891 (EDNS), as far as a server needs it. No I/O."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import NamedTuple
+
+Name = tuple[bytes, ...]
+"""The labels of a name, in lowercase."""
+
+_HEADER, _QUESTION, _RECORD = struct.Struct("!6H"), struct.Struct("!HH"), struct.Struct("!HHIH")
+_RESPONSE, _OPCODE, _AUTHORITATIVE, _TRUNCATED = 0x8000, 0x7800, 0x0400, 0x0200
+_ECHOED_FLAGS = _OPCODE | 0x0100 | 0x0010
+"""The opcode, Recursion Desired and Checking Disabled."""
+_DNSSEC_OK = 0x8000
+_POINTER = 0xC000
+_MAX_LABEL_BYTES, _MAX_NAME_BYTES = 63, 255
+_UDP_BYTES, _EDNS_BYTES, _TCP_BYTES = 512, 4096, 65535
+_IN, _ANY_CLASS = 1, 255
+_TTL_S = 0
+"""No record may be cached, because any of them may change at once."""
+
+
+class Type(IntEnum):
+    A = 1
+    NS = 2
+    SOA = 6
+    AAAA = 28
+    SRV = 33
+    OPT = 41
+    IXFR = 251
+    AXFR = 252
+    ANY = 255
+
+
+class Code(IntEnum):
+    NOERROR = 0
+    FORMERR = 1
+    SERVFAIL = 2
+    NXDOMAIN = 3
+    NOTIMP = 4
+    REFUSED = 5
+    BADVERS = 16
+
+
+class ResourceRecord(NamedTuple):
+    """A record of the class IN."""
+
+    name: Name
+    type: Type
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """The content of a response."""
+
+    code: Code = Code.NOERROR
+    records: Sequence[ResourceRecord] = ()
+    authority: Sequence[ResourceRecord] = ()
+    additional: Sequence[ResourceRecord] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Query:
+    name: Name = ()
+    type: int = 0
+    class_: int = _IN
+    question: bytes = b""
+    """The question section as it was sent, because the response must keep its case."""
+    edns: tuple[int, int] | None = None
+    """The client's UDP size, and the TTL field with its EDNS version and flags."""
+
+
+def encode_name(name: Name) -> bytes:
+    """Encode a name without compression, which RFC 2782 forbids for the target of SRV."""
+    return b"".join(bytes((len(label),)) + label for label in name) + b"\0"
+
+
+def respond(message: bytes, look_up: Callable[[Name, int], Answer], *, tcp: bool) -> bytes:
+    """Return the response to a message, or nothing if the message is not a request."""
+    if len(message) < _HEADER.size:
+        return b""
+    identifier, flags = _HEADER.unpack_from(message)[:2]
+    if flags & _RESPONSE:
+        return b""
+    try:
+        query = _parse(message)
+    except (ValueError, IndexError, struct.error):
+        query, answer = _Query(), Answer(Code.NOTIMP if flags & _OPCODE else Code.FORMERR)
+    else:
+        code = _objection(query, flags)
+        answer = Answer(code) if code else look_up(query.name, query.type)
+    udp_bytes = min(max(query.edns[0], _UDP_BYTES), _EDNS_BYTES) if query.edns else _UDP_BYTES
+    return _encode(identifier, flags, query, answer, _TCP_BYTES if tcp else udp_bytes)
+
+
+def _objection(query: _Query, flags: int) -> Code:
+    if query.edns and query.edns[1] >> 16 & 0xFF:
+        return Code.BADVERS
+    if flags & _OPCODE:
+        return Code.NOTIMP
+    if query.class_ not in (_IN, _ANY_CLASS) or query.type in (Type.AXFR, Type.IXFR):
+        return Code.REFUSED
+    return Code.NOERROR
+
+
+def _parse(message: bytes) -> _Query:
+    _, _, questions, answers, authorities, additionals = _HEADER.unpack_from(message)
+    if questions != 1:
+        raise ValueError("not exactly one question")
+    name, offset = _read_name(message, _HEADER.size, may_point=False)
+    type_, class_ = _QUESTION.unpack_from(message, offset)
+    offset += _QUESTION.size
+    question, edns = message[_HEADER.size : offset], None
+    for index in range(-answers - authorities, additionals):
+        start = offset
+        _, offset = _read_name(message, offset, may_point=True)
+        kind, size, ttl, length = _RECORD.unpack_from(message, offset)
+        offset += _RECORD.size + length
+        if kind == Type.OPT:
+            if edns or index < 0 or message[start]:
+                raise ValueError("a misplaced OPT record")
+            edns = size, ttl
+    if offset != len(message):
+        raise ValueError("the length does not match the content")
+    return _Query(name, type_, class_, question, edns)
+
+
+def _read_name(message: bytes, start: int, *, may_point: bool) -> tuple[Name, int]:
+    """Return a name's labels up to a pointer, which is not followed, and the offset after it."""
+    labels, offset = list[bytes](), start
+    while length := message[offset]:
+        if may_point and length << 8 >= _POINTER:
+            return tuple(labels), offset + 2
+        labels.append(message[offset + 1 : offset + 1 + length].lower())
+        offset += 1 + length
+        if length > _MAX_LABEL_BYTES or offset - start >= _MAX_NAME_BYTES:
+            raise ValueError("an invalid name")
+    return tuple(labels), offset + 1
+
+
+def _encode(identifier: int, flags: int, query: _Query, answer: Answer, limit: int) -> bytes:
+    opt = b""
+    if query.edns:
+        ttl = answer.code >> 4 << 24 | query.edns[1] & _DNSSEC_OK
+        opt = b"\0" + _RECORD.pack(Type.OPT, _EDNS_BYTES, ttl, 0)
+    writer = _Writer(query, limit - len(opt))
+    answers, authorities = writer.add(answer.records), writer.add(answer.authority)
+    flags = _RESPONSE | flags & _ECHOED_FLAGS | answer.code & 0xF
+    if answer.code in (Code.NOERROR, Code.NXDOMAIN):
+        flags |= _AUTHORITATIVE
+    # Missing additional records are no truncation, and over TCP the client cannot get more.
+    if answers + authorities < len(answer.records) + len(answer.authority) and limit < _TCP_BYTES:
+        flags |= _TRUNCATED
+    additionals = (0 if flags & _TRUNCATED else writer.add(answer.additional)) + bool(opt)
+    counts = bool(query.question), answers, authorities, additionals
+    _HEADER.pack_into(writer.message, 0, identifier, flags, *counts)
+    return bytes(writer.message) + opt
+
+
+class _Writer:
+    """A message of limited size, in which the names of records are compressed."""
+
+    def __init__(self, query: _Query, limit: int) -> None:
+        self.message, self._limit = bytearray(_HEADER.size) + query.question, limit
+        self._offsets: dict[Name, int] = {}
+        offset = _HEADER.size
+        for index, label in enumerate(query.name):
+            self._offsets[query.name[index:]] = offset
+            offset += 1 + len(label)
+
+    def add(self, records: Sequence[ResourceRecord]) -> int:
+        """Append as many records as fit, and return their number."""
+        for count, (name, type_, data) in enumerate(records):
+            encoded = self._name(name) + _RECORD.pack(type_, _IN, _TTL_S, len(data)) + data
+            if len(self.message) + len(encoded) > self._limit:
+                return count
+            self.message += encoded
+        return len(records)
+
+    def _name(self, name: Name) -> bytes:
+        for index in range(len(name)):
+            if offset := self._offsets.get(name[index:]):
+                return encode_name(name[:index])[:-1] + (_POINTER | offset).to_bytes(2)
+        return encode_name(name)
