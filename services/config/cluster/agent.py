@@ -1,0 +1,42 @@
+"""Reads from etcd through fleetd, which has the credentials. An answer shows that both work.
+
+The question and the answer are each one line of JSON on a Unix socket.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.config.errors import ConfigError
+
+SOCKET = "agent.sock"
+
+Keys = Mapping[str, Mapping[str, str] | str]
+"""For each name, the keys at and below it with their values, or why they cannot be read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    keys: Keys
+    is_member: bool
+    """Whether an etcd member on this machine is part of a working cluster."""
+
+
+def ask(path: Path, names: Sequence[str], timeout_s: float) -> Answer:
+    """Have fleetd read keys over a new connection. Raises ConfigError."""
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(timeout_s)
+            connection.connect(str(path))
+            connection.sendall(json.dumps({"keys": list(names)}).encode() + b"\n")
+            with connection.makefile("rb") as stream:
+                answer = json.loads(stream.readline())
+    except (OSError, ValueError) as error:
+        raise ConfigError("fleetd does not answer") from error
+    if "error" in answer:
+        raise ConfigError(f"etcd does not answer ({answer['error']})")
+    return Answer(answer["keys"], answer["is_member"])

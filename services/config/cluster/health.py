@@ -1,0 +1,116 @@
+"""Judges a machine after a change. Only what worked before can count against a config."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from services.config.cluster.agent import Answer
+from services.config.cluster.system import LONG_TIMEOUT_S, System, UnitState
+from services.config.cluster.units import is_running
+from services.config.errors import ConfigError
+from services.config.predict.status import unit_problem
+
+SETTLE_S = 5
+CONTACT_S = 30
+ESSENTIAL_UNITS = (
+    "etcd.service",
+    "flanneld.service",
+    "fleet.service",
+    "ssh.socket",
+    "systemd-journald.service",
+    "systemd-networkd.service",
+    "systemd-resolved.service",
+)
+"""Units that must go on running, whether or not the config names them."""
+
+CHECKS = ("/usr/lib/strake/health",)
+_SSHD = ("/bin/sh", "-c", "sshd -G -f /usr/lib/strake/sshd_config >/dev/null")
+_UNHEALTHY = re.compile(r"<3>UNHEALTHY: (/.*) ((?:timed out after|exited with status) \d+.*)")
+_POLL_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class Baseline:
+    """The machine before a change."""
+
+    checks: Mapping[str, str]
+    units: Mapping[str, UnitState]
+    failing_units: Collection[str]
+
+
+def failing_checks(system: System) -> dict[str, str]:
+    """Run the health checks. Return a description of each failure, without its output."""
+    outcome = system.run(CHECKS, LONG_TIMEOUT_S)
+    failing = {
+        path.rpartition("/")[2]: f"the health check {path} {how}"
+        for path, how in _UNHEALTHY.findall(outcome.output)
+    }
+    if outcome.failure and not (failing and outcome.failure.startswith("exited")):
+        failing[""] = f"the health checks {outcome.failure}"
+    if system.run(_SSHD).failure:
+        failing["/sshd"] = "sshd rejects its configuration"
+    return failing
+
+
+def failing_units(states: Mapping[str, UnitState], now: float) -> dict[str, str]:
+    """Describe the units that have failed or restart in a loop."""
+    problems = {name: unit_problem(state, now) for name, state in states.items()}
+    return {name: f"{name} {problem}" for name, problem in problems.items() if problem}
+
+
+def contact(system: System, names: Sequence[str] = (), *, as_member: bool = False) -> Answer:
+    """Wait until fleetd reaches etcd. Raises ConfigError."""
+    deadline = system.now() + CONTACT_S
+    while True:
+        try:
+            answer = system.ask(names)
+            if answer.is_member or not as_member:
+                return answer
+            reason = "its etcd member is unhealthy"
+        except ConfigError as error:
+            reason = error.message
+        if system.now() >= deadline:
+            raise ConfigError(f"the machine has no contact with the cluster: {reason}")
+        system.sleep(_POLL_S)
+
+
+class Watch:
+    """Follows units from the moment at which they have been started."""
+
+    def __init__(self, system: System, before: Baseline, names: Iterable[str]) -> None:
+        self._system, self._before = system, before
+        self._start = system.units(names)
+
+    def settle(self) -> None:
+        """Raise ConfigError if a unit fails within the settle time."""
+        deadline = self._system.now() + SETTLE_S
+        while self._system.now() < deadline:
+            self.check()
+            self._system.sleep(_POLL_S)
+
+    def check(self) -> list[str]:
+        """Raise ConfigError if a unit is newly failing. Return notes on those that still are."""
+        states = self._system.units(self._start)
+        problems = failing_units(states, self._system.now())
+        for name, state in states.items():
+            restarts = int(state.get("NRestarts") or 0)
+            if restarts > int(self._start[name].get("NRestarts") or 0):
+                problems.setdefault(name, f"{name} has ended and was restarted")
+            if name in ESSENTIAL_UNITS and is_running(self._before.units[name]):
+                if not is_running(state):
+                    problems.setdefault(name, f"{name} has stopped")
+        for name, problem in problems.items():
+            if name not in self._before.failing_units:
+                raise ConfigError(f"{problem}: see `journalctl -u {name}`")
+        return [f"as before, {problem}" for problem in problems.values()]
+
+
+def check_again(system: System, before: Baseline) -> list[str]:
+    """Raise ConfigError if a health check is newly failing. Return notes on the others."""
+    failing = failing_checks(system)
+    for name, problem in failing.items():
+        if name not in before.checks:
+            raise ConfigError(problem)
+    return [f"as before, {problem}" for problem in failing.values()]

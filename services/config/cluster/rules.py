@@ -1,0 +1,107 @@
+"""What a cluster's config must not contain, and what it cannot do on a running machine."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+
+from services.config import writable_paths, yamltext
+from services.config.cluster import store
+from services.config.desired import DesiredState, Finding, Level
+from services.config.limits import LimitError
+from services.config.predict.intent import Intent
+from services.config.predict.notice import Notice, about_file
+from services.config.userdata import Kind, UserData
+
+_STORAGE = ("disks", "filesystems", "luks", "raid")
+_TOP_LEVEL = ("boot_device", "disk_setup", "fs_setup")
+_RESERVED = (store.DIRECTORY, store.RUNTIME_DIRECTORY, "/var/lib/fleet/cluster")
+_OWN_UNITS = "strake-cluster-"
+_NOT_LIVE = {
+    r"/etc/fstab": "its file systems are mounted at the next boot: a mount unit takes effect now",
+    r"/(etc|run)/systemd/network/.*\.link": "it may take effect only at the next boot",
+    r"/(etc|run)/systemd/network/.*\.netdev": "an existing device is changed or removed only at "
+    "the next boot",
+    r"/(etc|run)/systemd/(system\.conf.*|system/[a-z]+\.d/.*|system/.*-\.[a-z]+\.d/.*)": "running "
+    "units get its settings only when they restart",
+    r"/(etc|run)/systemd/user.*|.*/\.config/(systemd|containers/systemd)/.*": "the units of users "
+    "are not reloaded or started: it takes effect at the next boot",
+    r"/etc/(environment|locale\.conf|security/limits\..*)": "it takes effect for new logins",
+    r"/etc/(docker|containers)/[^/]*\.(json|conf)": "running containers and daemons keep their "
+    "settings until they restart",
+    r"/etc/fleet/fleet\.conf": "fleet reads it when it restarts: give fleet.service the command "
+    "`restart`, or a drop-in",
+}
+
+
+def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator[Finding]:
+    """Yield an error for each section that could erase a disk.
+
+    `desired` includes referenced configs. The text also has what the parsers skip or reject.
+    """
+    lines = dict(_written_sections(user_data))
+    for name in ("disks", "filesystems"):
+        if desired and getattr(desired, name):
+            lines.setdefault(f"storage.{name}", 1)
+    for name, line in lines.items():
+        text = (
+            f"{name} is refused in a cluster's config, because it can erase disks: set up disks in "
+            "the machine's own config, and mount them with a mount unit"
+        )
+        yield Finding(Level.ERROR, line, text)
+
+
+def _written_sections(user_data: UserData) -> Iterator[tuple[str, int]]:
+    for part in (user_data, *user_data.parts):
+        root = None
+        if part.kind is not Kind.SCRIPT:
+            with suppress(yamltext.YamlError, LimitError):  # the parser reports these
+                root = yamltext.parse(part.text).root
+        for entry in root.entries if isinstance(root, yamltext.Mapping) else ():
+            if (name := entry.key.replace("-", "_")) in _TOP_LEVEL:
+                yield name, entry.line
+            elif name == "storage" and isinstance(entry.value, yamltext.Mapping):
+                for inner in entry.value.entries:
+                    is_empty = isinstance(inner.value, yamltext.Sequence) and not inner.value.items
+                    if inner.key in _STORAGE and not is_empty:
+                        yield f"storage.{inner.key}", inner.line
+
+
+def refusals(desired: DesiredState) -> Iterator[Notice]:
+    """Yield an error for everything else that a machine could not take back."""
+    if desired.script or any(script.program for script in desired.scripts):
+        text = "a script cannot be a cluster's config: use a unit, or runcmd in a cloud-config"
+        yield Notice(text, ("#!",), Level.ERROR)
+    for link in desired.links:
+        if link.hard:
+            text = f"the hard link {link.path} cannot be reverted: use a symbolic link"
+            yield Notice(text, (link.path,), Level.ERROR)
+    intent = Intent.of(desired)
+    for path in (*intent.paths, *intent.directories):
+        if f"/{_OWN_UNITS}" in path or any(writable_paths.within(path, d) for d in _RESERVED):
+            yield about_file(path, f"{path} is managed by fleet", level=Level.ERROR)
+    for unit in desired.units:
+        if unit.name.startswith(_OWN_UNITS):
+            yield Notice(f"{unit.name} is managed by fleet", (unit.name,), Level.ERROR)
+
+
+def remarks(desired: DesiredState) -> Iterator[Notice]:
+    """Name what takes effect only later, and what cannot be undone."""
+    for path in Intent.of(desired).paths:
+        for pattern, text in _NOT_LIVE.items():
+            if re.fullmatch(pattern, path):
+                yield about_file(path, f"{path}: {text}", level=Level.INFO)
+    for unit in desired.units:
+        texts = (unit.content or "", *(drop_in.content for drop_in in unit.drop_ins))
+        if any(re.search(r"(?im)^\s*ConditionFirstBoot\s*=\s*(yes|true|on|1)", t) for t in texts):
+            text = f"{unit.name} does not run: ConditionFirstBoot= is false in a cluster's config"
+            yield Notice(text, (unit.name,))
+    for name in dict.fromkeys(script.name for script in desired.scripts if script.commands):
+        yield Notice(f"the effects of {name} cannot be undone", (name,), Level.INFO)
+    for account in (*desired.users, *desired.groups):
+        if not account.exists:
+            text = f"{account.name} is deleted, and does not come back with an earlier revision"
+            yield Notice(text, (account.name,), Level.INFO)
+    if desired.hostname:
+        yield Notice(f"every machine of the group gets the hostname {desired.hostname}", ("hostname",))

@@ -1,0 +1,144 @@
+"""Copies of files, links and directories, kept aside under the paths that they stand for."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import shutil
+import stat
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.config.writable_paths import within
+from services.lib import files
+
+
+def is_volatile(path: str) -> bool:
+    """Return whether a path is lost at a reboot."""
+    return within(path, "/run") or within(path, "/tmp")
+
+
+@dataclass(frozen=True, slots=True)
+class Shelf:
+    """A directory with one slot for each path. An empty slot means that the path does not exist.
+
+    A slot of a directory has its mode and owner, but not its entries.
+    """
+
+    directory: Path
+    volatile_directory: Path | None = None
+    """Where the slots of volatile paths are, if they should not outlive their paths."""
+
+    def slot(self, path: str) -> Path:
+        directory = (is_volatile(path) and self.volatile_directory) or self.directory
+        return directory / hashlib.sha256(os.fsencode(path)).hexdigest()[:32]
+
+    def text(self, path: str) -> str:
+        """Return the text of a file, or "" if it is none."""
+        slot = self.slot(path)
+        return slot.read_text(errors="replace") if slot.is_file() else ""
+
+    def keep_only(self, paths: Iterable[str]) -> None:
+        """Empty all other slots."""
+        kept = set(map(self.slot, paths))
+        for directory in filter(None, (self.directory, self.volatile_directory)):
+            for slot in set(directory.glob("*")) - kept:
+                _remove(slot)
+
+
+class Tree(Shelf):
+    """The machine's own file system, with the interface of a shelf."""
+
+    def slot(self, path: str) -> Path:
+        return self.directory / path.lstrip("/")
+
+
+def _status(path: Path) -> os.stat_result | None:
+    try:
+        return path.lstat()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+
+
+def is_directory(path: Path) -> bool:
+    """Return whether `path` is a directory, and not a link to one."""
+    status = _status(path)
+    return status is not None and stat.S_ISDIR(status.st_mode)
+
+
+def same(one: Path, other: Path) -> bool:
+    """Return whether two nodes have the same type, mode, owner and content, or are both missing."""
+    left, right = _status(one), _status(other)
+    if left is None or right is None:
+        return left is right
+    if (left.st_mode, left.st_uid, left.st_gid) != (right.st_mode, right.st_uid, right.st_gid):
+        return False
+    if stat.S_ISLNK(left.st_mode):
+        return os.readlink(one) == os.readlink(other)
+    return not stat.S_ISREG(left.st_mode) or (
+        left.st_size == right.st_size and files.sha256(one) == files.sha256(other)
+    )
+
+
+def copy(source: Path, target: Path) -> None:
+    """Make `target` the same as `source`, durably. A file or link is replaced atomically.
+
+    A directory that still has entries is not removed. Raises OSError.
+    """
+    status = _status(source)
+    if status is None or is_directory(source) != is_directory(target):
+        _remove(target)
+    if status is None:
+        return
+    target.parent.mkdir(parents=True, exist_ok=True)
+    temporary = target.with_name(f".{target.name[:200]}.copy")
+    if stat.S_ISREG(status.st_mode):
+        with source.open("rb") as content:
+            with files.atomic_writer(target, mode=0o600, temporary=temporary) as file:
+                shutil.copyfileobj(content, file)
+                file.flush()
+                os.fchown(file.fileno(), status.st_uid, status.st_gid)
+                os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
+        return
+    if stat.S_ISLNK(status.st_mode):
+        temporary.unlink(missing_ok=True)
+        temporary.symlink_to(os.readlink(source))
+        os.lchown(temporary, status.st_uid, status.st_gid)
+        temporary.replace(target)
+    elif stat.S_ISDIR(status.st_mode):
+        target.mkdir(0o700, exist_ok=True)
+        os.lchown(target, status.st_uid, status.st_gid)
+        target.chmod(stat.S_IMODE(status.st_mode))
+    else:
+        raise OSError(errno.EINVAL, "it is not a file, a link or a directory", str(source))
+    files.sync_directory(target.parent)
+
+
+def _remove(path: Path) -> None:
+    if _status(path) is None:
+        return
+    try:
+        path.rmdir() if is_directory(path) else path.unlink()
+    except OSError as error:
+        if error.errno not in (errno.ENOTEMPTY, errno.EBUSY):
+            raise
+    files.sync_directory(path.parent)
+
+
+def install(sources: Mapping[str, Shelf], tree: Tree) -> None:
+    """Copy each path from its shelf into the tree. Removals come first, and make room.
+
+    Raises:
+        OSError: the first failure, after all other paths have been tried.
+    """
+    absent = {path for path, shelf in sources.items() if _status(shelf.slot(path)) is None}
+    failures = []
+    for path in (*sorted(absent, reverse=True), *sorted(sources.keys() - absent)):
+        try:
+            copy(sources[path].slot(path), tree.slot(path))
+        except OSError as error:
+            failures.append(OSError(error.errno, error.strerror, path))
+    if failures:
+        raise failures[0]

@@ -1,0 +1,210 @@
+"""What the machine stores about the cluster's config. Only root can read any of it.
+
+    /var/lib/strake/cluster-config/
+        texts/DIGEST    the configs, as fleetd has fetched them
+        state.json      the config that is in effect; replacing this file commits a trial
+        wanted-ID/      the held paths as that config wants them
+        originals/      the held paths as they would be without it
+        trial/          undo.json, and the paths as they were before the trial that is under way
+        result.json     the outcome of the last trial
+    /run/strake/cluster-config/
+        request.json    the trial that fleetd asks for
+        result.json     a copy, for when the disk is full
+        templates.json  the problems of templates
+
+fleetd uses `texts`, the files in /run, `result.json`, and `watched` in `state.json`.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, field, fields
+from pathlib import Path
+from typing import Any, TypeVar
+
+from services.config.cluster.shelves import Shelf, Tree
+from services.config.errors import ConfigError
+from services.lib import files
+
+DIRECTORY = "/var/lib/strake/cluster-config"
+RUNTIME_DIRECTORY = "/run/strake/cluster-config"
+
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """An order to apply configs. Each layer has a `group`, a `revision` and a `digest`."""
+
+    serial: int
+    layers: list[Json]
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """`state` is `applied`, `failed`, or `postponed` if the machine could not judge a config."""
+
+    serial: int
+    state: str
+    detail: str = ""
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class State:
+    """The cluster's config that is in effect."""
+
+    id: str = ""
+    serial: int = 0
+    layers: list[Json] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    held: list[str] = field(default_factory=list)
+    """The paths that it sets, without symbolic links in their directories."""
+    keeps_edits: bool = False
+    """It has a `runcmd`, which may edit its files, so they are not written again."""
+    addresses: dict[str, str] = field(default_factory=dict)
+    """The values of the address variables that it uses."""
+    running: list[str] = field(default_factory=list)
+    stopped: list[str] = field(default_factory=list)
+    commands: list[list[str]] = field(default_factory=list)
+    """The verb and the unit of each unit command, for the next boot."""
+    bootcmd: list[Json] = field(default_factory=list)
+    scripts: list[str] = field(default_factory=list)
+    """The fingerprints of the scripts that have run."""
+    templates: list[Json] = field(default_factory=list)
+    watched: list[str] = field(default_factory=list)
+    """The keys of all templates."""
+    accounts: Json = field(default_factory=dict)
+    """See `accounts.Record`."""
+    original_units: dict[str, bool] = field(default_factory=dict)
+    """Whether each unit in `running` and `stopped` ran before the config had a say."""
+    original_kernel: dict[str, str] = field(default_factory=dict)
+    """The values that the kernel parameters had before the config set them."""
+
+
+@dataclass(slots=True)
+class Undo:
+    """How to take back a trial. Each entry is stored before the change that it undoes."""
+
+    id: str
+    """The ID of the state that the trial is to commit."""
+    serial: int
+    reason: str = ""
+    """Why the trial has failed, once that is known."""
+    paths: list[str] = field(default_factory=list)
+    homes: list[str] = field(default_factory=list)
+    """The home directories that the trial creates."""
+    touched: list[str] = field(default_factory=list)
+    """The units that the trial starts, stops or restarts."""
+    running: list[str] = field(default_factory=list)
+    """The touched and watched units that ran before."""
+    kernel: dict[str, str] = field(default_factory=dict)
+    firewall: list[str] | None = None
+
+
+_Record = TypeVar("_Record", Request, Result, State, Undo)
+
+
+class Store:
+    """The stored state of the machine under `root`. Methods may raise OSError or ConfigError."""
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self.root = root
+        self.directory, self.runtime = root / DIRECTORY[1:], root / RUNTIME_DIRECTORY[1:]
+        self.trial = self.directory / "trial"
+        self.live = Tree(root)
+        self.originals = Shelf(self.directory / "originals", self.runtime / "originals")
+        self.before = Shelf(self.trial / "before")
+        self.pending_reloads = Shelf(self.runtime / "reloads")
+
+    def wanted(self, state: State) -> Shelf:
+        return Shelf(self.directory / f"wanted-{state.id}")
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Wait until no other job runs."""
+        for directory in (self.runtime, self.directory):
+            directory.parent.mkdir(parents=True, exist_ok=True)
+            directory.mkdir(0o700, exist_ok=True)
+        with (self.runtime / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
+    def text(self, layer: Json) -> bytes:
+        return (self.directory / "texts" / layer["digest"]).read_bytes()
+
+    def request(self) -> Request | None:
+        return _load(Request, self.runtime / "request.json")
+
+    def state(self) -> State:
+        return _load(State, self.directory / "state.json") or State()
+
+    def undo(self) -> Undo | None:
+        return _load(Undo, self.trial / "undo.json")
+
+    def result(self) -> Result | None:
+        return _load(Result, self.runtime / "result.json") or _load(
+            Result, self.directory / "result.json"
+        )
+
+    def template_problems(self) -> list[str]:
+        path = self.runtime / "templates.json"
+        return list(json.loads(path.read_bytes())["problems"]) if path.exists() else []
+
+    def save_template_problems(self, problems: list[str], *, retry: bool) -> None:
+        _write(self.runtime / "templates.json", {"problems": problems, "retry": retry})
+
+    def save_undo(self, undo: Undo) -> None:
+        self.trial.mkdir(exist_ok=True)
+        _write(self.trial / "undo.json", asdict(undo))
+        files.sync_directory(self.directory)
+
+    def reserve(self, size: int) -> None:
+        """Set disk space aside, so that a revert also works if the trial fills the disk."""
+        with (self.trial / "reserve").open("ab") as file:
+            os.posix_fallocate(file.fileno(), 0, size)
+
+    def release_reserve(self) -> None:
+        (self.trial / "reserve").unlink(missing_ok=True)
+
+    def commit(self, state: State) -> None:
+        _write(self.directory / "state.json", asdict(state))
+
+    def save_result(self, result: Result) -> None:
+        _write(self.runtime / "result.json", asdict(result))
+        with suppress(OSError):
+            _write(self.directory / "result.json", asdict(result))
+
+    def clean_up(self) -> None:
+        """End a trial: remove its record, and all that the state in effect does not need."""
+        state = self.state()
+        if self.trial.exists():
+            (self.trial / "undo.json").unlink(missing_ok=True)
+            files.sync_directory(self.trial)
+        for directory in {self.trial, *self.directory.glob("wanted-*")}:
+            if directory.exists() and not (state.held and directory.name == f"wanted-{state.id}"):
+                files.remove_tree(directory)
+        self.originals.keep_only(state.held)
+        if not state.layers:
+            (self.directory / "state.json").unlink(missing_ok=True)
+
+
+def _load(kind: type[_Record], path: Path) -> _Record | None:
+    """Read a record. Fields that a later release has added are ignored."""
+    try:
+        stored = json.loads(path.read_bytes())
+        return kind(**{each.name: stored[each.name] for each in fields(kind) if each.name in stored})
+    except FileNotFoundError:
+        return None
+    except (ValueError, TypeError) as error:
+        raise ConfigError(f"{path} is damaged", "remove it, and set the config again") from error
+
+
+def _write(path: Path, value: Json) -> None:
+    data = json.dumps(value, indent=1).encode() + b"\n"
+    with files.atomic_writer(path, mode=0o600, temporary=path.with_suffix(".new")) as file:
+        file.write(data)

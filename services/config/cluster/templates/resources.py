@@ -1,0 +1,152 @@
+"""Reads confd's template resources from the files of a config."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from services.config import writable_paths
+from services.config.cluster.templates import syntax
+from services.config.cluster.templates.values import TemplateError
+from services.config.desired import File, Level
+from services.config.errors import ConfigError
+from services.config.predict.notice import Notice
+from services.lib import toml
+
+RESOURCES = "/etc/confd/conf.d/"
+TEMPLATES = "/etc/confd/templates/"
+PLACEHOLDER = re.compile(r"\{\{\s*\.src\s*\}\}")
+"""Stands for the new file in `check_cmd`, and for the installed one in `reload_cmd`."""
+
+_MODE = toml.StringFormat(r"(?:0o?)?[0-7]{3,4}", 'an octal mode such as "0644"')
+_COMMAND_FILES = re.compile(
+    r"""/(?:etc|run|var/local/lib)/(?:systemd/(?:system|user|[\w-]+-generators)|containers/systemd
+        |tmpfiles\.d|sysusers\.d|sysctl|udev/)
+    |/etc/(?:sudoers|pam\.d/|profile|bash|environment|ld\.so|passwd|shadow|group|gshadow|fstab
+        |ssh/|confd/|fleet/|strake/|coreos/)
+    |/var/(?:opt|local)/s?bin/|/var/lib/strake/|.*/\.(?:ssh/|bash|profile|config/systemd/)""",
+    re.VERBOSE,
+)
+"""The files that the system itself takes commands or access rights from."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """A file that is rendered from keys. The fields are confd's."""
+
+    dest: str
+    src: str
+    text: str
+    """The content of `src`."""
+    keys: Sequence[str]
+    """The full names of the keys that the template can read, each with all keys below it."""
+    prefix: str = ""
+    """The start of the keys' names, which the template does not see."""
+    mode: int | None = None
+    uid: int = 0
+    gid: int = 0
+    check_cmd: str = ""
+    reload_cmd: str = ""
+
+
+def read(files: Sequence[File]) -> tuple[list[Resource], list[Notice]]:
+    """Return the valid resources among the files of a config, and the problems."""
+    by_path = {file.path: file for file in files}
+    found: dict[str, Resource] = {}
+    notices = []
+    for path in sorted(p for p in by_path if p.startswith(RESOURCES) and p.endswith(".toml")):
+        try:
+            resource = _resource(path, by_path)
+            if resource.dest in found:
+                raise ConfigError(f"{path}: another template also has the dest {resource.dest}")
+            notices += _check_template(resource, path)
+            found[resource.dest] = resource
+        except ConfigError as error:
+            text = error.message + (error.hint and f": {error.hint}")
+            notices.append(Notice(text, (path,), Level.ERROR))
+    return list(found.values()), notices
+
+
+def _text(path: str, files: Mapping[str, File]) -> str:
+    file = files[path]
+    if not isinstance(file.content, bytes) or file.append:
+        raise ConfigError(f"{path} must have its whole content in the config")
+    return file.content.decode(errors="surrogateescape").removeprefix("\ufeff")
+
+
+def _resource(path: str, files: Mapping[str, File]) -> Resource:
+    with toml.parse(_text(path, files), path, ConfigError) as document:
+        table = document.table("template")
+        for name, instead in (("owner", "uid"), ("group", "gid")):
+            if name in table:
+                table.fail(f"{name} is not supported", f"give the number as {instead}")
+        src = posixpath.normpath(TEMPLATES + table.string("src"))
+        if src not in files:
+            table.fail(f"the config does not contain {src}")
+        prefix = _key(table.string("prefix", toml.ANY, ""))
+        mode = table.string("mode", _MODE, "")
+        resource = Resource(
+            posixpath.normpath(re.sub("/+", "/", table.string("dest"))),
+            src,
+            _text(src, files),
+            [prefix + _key(key) or "/" for key in table.strings("keys")],
+            prefix,
+            int(mode, 8) if mode else None,
+            table.integer("uid", default=0),
+            table.integer("gid", default=0),
+            table.string("check_cmd", toml.ANY, ""),
+            table.string("reload_cmd", toml.ANY, ""),
+        )
+        if problem := next(_problems(resource), ""):
+            table.fail(problem)
+    return resource
+
+
+def _key(text: str) -> str:
+    """Return a key with one slash before each part. The root is ""."""
+    return "".join(f"/{part}" for part in text.split("/") if part)
+
+
+def _problems(resource: Resource) -> Iterator[str]:
+    dest = resource.dest
+    if not dest.startswith("/") or "\0" in dest:
+        yield "dest must be an absolute path"
+    if reason := writable_paths.why_unwritable(dest):
+        yield f"{dest} cannot be written: {reason}"
+    if problem := command_problem(writable_paths.resolve(dest), resource.mode or 0):
+        yield problem
+    if max(resource.uid, resource.gid) >= (1 << 32) - 1:
+        yield "uid or gid is too large"
+    for command in (resource.check_cmd, resource.reload_cmd):
+        if "\0" in command:
+            yield "a command contains a NUL character"
+    if "{{" in PLACEHOLDER.sub("", resource.check_cmd):
+        yield "check_cmd can contain no other action than {{.src}}"
+
+
+def command_problem(path: str, mode: int) -> str:
+    """Return why a file must not be a template, or "". `path` is without symbolic links."""
+    if mode & 0o111 or _COMMAND_FILES.match(path):
+        what = "an executable file" if mode & 0o111 else "a file that grants access or has commands"
+        return (
+            f"{path} is {what}, so whoever writes its keys could run commands as root: "
+            "render a data file, and let a unit read it"
+        )
+    return ""
+
+
+def _check_template(resource: Resource, path: str) -> Iterator[Notice]:
+    try:
+        template = syntax.parse(resource.text)
+    except TemplateError as error:
+        line = resource.text.split("\n")[error.line - 1].strip()
+        text = f"{resource.src}, line {error.line}: {error.message}"
+        yield Notice(text, (resource.src, line), Level.ERROR)
+        return
+    for key in dict.fromkeys(template.literal_keys):
+        name = re.split(r"[*?\[]", resource.prefix + key)[0]
+        if not any(writable_paths.within(name, k) or k.startswith(name) for k in resource.keys):
+            text = f"{resource.src} reads {key}, which `keys` in {path} does not include"
+            yield Notice(text, (resource.src, key))

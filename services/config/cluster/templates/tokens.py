@@ -1,0 +1,63 @@
+"""Splits a template into text and the tokens of its actions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from services.config.cluster.templates.values import TemplateError
+
+_SPACE = " \t\r\n"
+_OPEN = re.compile(r"\{\{(-[ \t\r\n])?")
+_COMMENT = re.compile(r"/\*.*?\*/(?=(?:[ \t\r\n]-)?\}\})", re.DOTALL)
+_TOKEN = re.compile(
+    r"""(?P<close>(?:[ \t\r\n]+-)?\}\})
+    |(?P<space>[ \t\r\n]+)
+    |(?P<string>"(?:[^"\\\n]|\\.)*"|`[^`]*`)
+    |(?P<number>[-+]?[0-9][\w.]*)
+    |(?P<field>(?:\.[^\W\d]\w*)+)
+    |(?P<variable>\$\w*)
+    |(?P<word>[^\W\d]\w*)
+    |(?P<mark>:=|[=|(),.])""",
+    re.VERBOSE,
+)
+
+
+class Token(NamedTuple):
+    """`kind` is "text", "end" for the end of the template, or the name of a group in `_TOKEN`."""
+
+    kind: str
+    text: str
+    line: int
+    adjoins: bool = False
+    """Whether it follows the previous token without a space."""
+
+
+def tokens(source: str) -> Iterator[Token]:
+    """Yield the tokens, without comments and the white space that `{{-` and `-}}` remove."""
+    position, line, trims = 0, 1, False
+    while True:
+        opening = _OPEN.search(source, position)
+        text = source[position : opening.start() if opening else None]
+        text = text.lstrip(_SPACE) if trims else text
+        if text := text.rstrip(_SPACE) if opening and opening[1] else text:
+            yield Token("text", text, line)
+        if opening is None:
+            yield Token("end", "", line)
+            return
+        line += source.count("\n", position, opening.end())
+        position, adjoins, kind = opening.end(), False, ""
+        if comment := _COMMENT.match(source, position):
+            position, line = comment.end(), line + comment[0].count("\n")
+        while kind != "close":
+            match = _TOKEN.match(source, position)
+            if match is None:
+                found = source[position : position + 1]
+                reason = f"unexpected {found!r} in an action" if found else "unclosed action"
+                raise TemplateError(reason, line)
+            kind = match.lastgroup or ""
+            if kind != "space" and not comment:
+                yield Token(kind, match[0], line, adjoins)
+            adjoins, trims = kind != "space", match[0] != "}}"
+            position, line = match.end(), line + match[0].count("\n")

@@ -1,0 +1,195 @@
+"""Decides which units to stop, restart and start, so that they match a config's files."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from services.config import writable_paths
+from services.config.apply import quadlets, reloads
+from services.config.apply.units import MISSPELLED, NETWORK
+from services.config.cluster.draft import Draft
+from services.config.cluster.shelves import Tree
+from services.config.cluster.store import State
+from services.config.cluster.system import System, UnitState
+from services.config.desired import DesiredState
+from services.config.predict.unit_files import UnitFiles, is_valid_name, template_of
+from services.lib.systemd import unit_file
+
+_UNIT_FILE = re.compile(r"/(?:etc|run)/systemd/system/([^/]+?)(?:\.d/[^/]+)?")
+_DEPENDENCY = re.compile(r"/(?:etc|run)/systemd/system/([^/]+)\.(?:wants|requires|upholds)/([^/]+)")
+_QUADLET_DROP_IN = re.compile(r"\.d/[^/]+\.conf$")
+_PATH = re.compile(r"/[\w@%+./-]+")
+_STARTING = ("start", "restart", "reload-or-restart")
+_ONLY_AT_BOOT = re.compile(r"(dbus|dbus-broker|user@.*|strake-.*)\.(service|socket)|(var|etc)\.mount")
+"""Units that a running machine does not survive restarting, or that belong to its boot."""
+_PASSIVE = (".target", ".slice", ".device", ".scope")
+"""Reloading systemd updates these. Restarting one would restart every unit in it."""
+
+
+@dataclass(slots=True)
+class Wishes:
+    """What a config says about units, by their real names."""
+
+    running: list[str] = field(default_factory=list)
+    stopped: list[str] = field(default_factory=list)
+    commands: dict[str, str] = field(default_factory=dict)
+    """The verb for each unit that has a command, in the config's order."""
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Actions:
+    """`stop` comes before the files change, and `commands` after. Each is a verb with units."""
+
+    stop: list[str] = field(default_factory=list)
+    commands: list[tuple[str, ...]] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    @property
+    def started(self) -> list[str]:
+        return [name for _, *names in self.commands for name in names]
+
+
+def is_running(state: UnitState) -> bool:
+    return state["ActiveState"] not in ("inactive", "failed")
+
+
+def _is_concrete(name: str) -> bool:
+    return is_valid_name(name) and "@." not in name
+
+
+def wishes(desired: DesiredState, draft: Draft, system: System) -> Wishes:
+    """Collect the units that are to run and not to run.
+
+    An enabled unit runs if what wants it is active: one for shutdown.target must not start now.
+    """
+    files, result = UnitFiles(draft), Wishes()
+    decided: dict[str, bool] = {}
+    enabled = set()
+    for unit in desired.units:
+        name = files.real_name(MISSPELLED.get(unit.name, unit.name))
+        if unit.name.endswith(NETWORK) or not _is_concrete(name):
+            continue
+        if unit.enabled:
+            enabled.add(name)
+        if unit.masked or unit.command == "stop" or (unit.enabled is False and not unit.command):
+            decided[name] = False
+            result.commands.pop(name, None)
+        elif unit.command in _STARTING:
+            decided[name] = True
+        if unit.command and not unit.masked:
+            result.commands[name] = unit.command
+    wanted = [pair for pair in _dependencies(draft, enabled) if all(map(_is_concrete, pair))]
+    owners = system.units(owner for owner, _ in wanted)
+    for owner, name in wanted:
+        # A machine that gets its config early has not reached its boot targets yet.
+        is_due = owner in ("multi-user.target", "default.target") or is_running(owners[owner])
+        if is_due or decided.get(owner):
+            decided.setdefault(files.real_name(name), True)
+    for owner, name in wanted:
+        if name not in decided:
+            result.notes.append(f"{name} is not started now: it starts with {owner}")
+    result.running = [name for name, runs in decided.items() if runs]
+    result.stopped = [name for name, runs in decided.items() if not runs]
+    return result
+
+
+def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Yield each unit that the config enables, after the unit that wants it."""
+    for path in (p for top in ("etc", "run") for p in draft.glob(f"/{top}/systemd/system/*.*s/*")):
+        if (match := _DEPENDENCY.fullmatch(path)) and (path in draft.held or match[2] in enabled):
+            yield match[1], match[2]
+    for path in sorted(path for path in draft.held if path.startswith(quadlets.DIRECTORIES)):
+        text = draft.text(path)
+        for entry in unit_file.entries(text):
+            if entry.section == "Install" and entry.key in ("WantedBy", "RequiredBy"):
+                yield from ((owner, quadlets.unit_name(path, text)) for owner in entry.value.split())
+
+
+def affected(
+    changed: Collection[str], named: Iterable[str], draft: Draft, live: Tree, system: System
+) -> list[str]:
+    """Return the units whose definition changes, or that name a changed file in it.
+
+    `named` are the units of the config. Call this before the files change.
+    """
+    files = UnitFiles(draft)
+    names = [name for path in changed for name in _defined_by(path, draft, live)]
+    own = (name for path in draft.held for name in _defined_by(path, draft, live))
+    for name in {*named, *own}:
+        sources = (*files.sources(name), files.quadlets.get(template_of(name), ""))
+        paths = (path for source in sources if source for path in _PATH.findall(draft.text(source)))
+        if any(draft.resolve(path, follow=False) in changed for path in paths):
+            names.append(name)
+    result: list[str] = []
+    for name in sorted(filter(is_valid_name, set(names))):
+        result += system.instances(name) if "@." in name else [files.real_name(name)]
+    return [name for name in dict.fromkeys(result) if not name.endswith(_PASSIVE)]
+
+
+def _defined_by(path: str, draft: Draft, live: Tree) -> Iterator[str]:
+    if match := _UNIT_FILE.fullmatch(path):
+        yield from filter(is_valid_name, [match[1]])
+    elif path.startswith(quadlets.DIRECTORIES):
+        path = _QUADLET_DROP_IN.sub("", path)
+        texts = (draft.text(path), live.text(path))
+        yield from filter(None, {quadlets.unit_name(path, text) for text in texts})
+
+
+def actions(
+    old: State,
+    new: Wishes,
+    changed: Sequence[str],
+    gone: Collection[str],
+    commanded: Collection[str],
+    states: Mapping[str, UnitState],
+) -> Actions:
+    """Decide what to do with each unit.
+
+    Args:
+        changed: the result of `affected`.
+        gone: those of them that will be masked or no longer exist.
+        commanded: the units that have a command in a config that is new to the machine.
+    """
+    result = Actions()
+    released = {n: ran for n, ran in old.original_units.items() if n not in (*new.running, *new.stopped)}
+    unwanted = [*new.stopped, *gone, *(name for name, ran in released.items() if not ran)]
+    result.stop = [n for n in dict.fromkeys(unwanted) if states[n]["ActiveState"] != "inactive"]
+    verbs: dict[str, str] = {}
+    for name in dict.fromkeys((*new.commands, *new.running, *changed, *released)):
+        state, command = states[name], new.commands.get(name, "")
+        if name in unwanted:
+            continue
+        if is_running(state) and name in changed:
+            if _ONLY_AT_BOOT.fullmatch(name) or state.get("RefuseManualStop") == "yes":
+                result.notes.append(f"{name} cannot be restarted: it changes at the next boot")
+            else:
+                verbs[name] = "restart"
+        elif name in commanded and command not in ("", "start"):
+            verbs[name] = "start" if command == "reload" and not is_running(state) else command
+        elif not is_running(state) and (name in new.running or released.get(name)):
+            has_run = state.get("Type") == "oneshot" and state["ActiveState"] == "inactive"
+            if not (has_run and name in old.running and name not in changed):
+                verbs[name] = "start"
+    result.commands = [(verbs.pop(name), *_with_service(name, states)) for name in new.commands if name in verbs]
+    for verb in ("restart", "start"):
+        if names := [name for name in verbs if verbs[name] == verb]:
+            together = (each for name in names for each in _with_service(name, states))
+            result.commands.append((verb, *dict.fromkeys(together)))
+    return result
+
+
+def _with_service(name: str, states: Mapping[str, UnitState]) -> list[str]:
+    """Add the running service of a socket: systemd refuses to restart the socket alone."""
+    triggered = states[name].get("Triggers", "").split() if name.endswith(".socket") else []
+    return [name, *(each for each in triggered if each in states and is_running(states[each]))]
+
+
+def reload_commands(paths: Iterable[str]) -> list[tuple[str, ...]]:
+    """Return the commands that make the system read changed files again."""
+    names = list(paths)
+    for link, target in writable_paths.LINKS.items():
+        names += [link + p.removeprefix(target) for p in names if writable_paths.within(p, target)]
+    return [step.argv for step in reloads.steps(names)]
