@@ -11,7 +11,8 @@ parser for that format, which takes a config and a `Context` and returns a `Pars
 changing the machine. `limits` bounds all of this. `downloads` gets remote content through
 `fetching`, and `redaction` keeps credentials out of messages. `apply` compares the desired state
 with the machine and performs the missing steps. `provision` ties these stages together, and
-`predict` finds out what a config will do.
+`predict` finds out what a config will do. `cluster` applies the configs that fleet assigns to a
+running machine.
 
 The entry points are `__main__` (at boot), `ctl` (`strakectl config`) and `cloudinit`
 (`coreos-cloudinit`).

@@ -5,6 +5,8 @@ Afterburn (formerly coreos-metadata) uses different variable names on each platf
 
 from __future__ import annotations
 
+from pathlib import Path
+
 from services.config.desired import File
 from services.config.sources.metadata import Metadata
 
@@ -17,6 +19,19 @@ _VARIABLES = {
     "custom": ("PRIVATE_IPV4", "PUBLIC_IPV4"),
 }
 _RENAMED = {"ec2": "aws", "gce": "gcp"}
+
+
+def load_addresses(root: Path = Path("/")) -> dict[str, str]:
+    """Return the IPv4 addresses from the metadata files of this boot."""
+    path = root / "run/metadata/coreos"
+    lines = path.read_text(errors="replace").splitlines() if path.exists() else []
+    values = dict(line.partition("=")[::2] for line in lines)
+    return {
+        name: values[variable]
+        for platform, keys in _VARIABLES.items()
+        for name, key in zip(("private_ipv4", "public_ipv4"), keys, strict=True)
+        if (variable := f"COREOS_{platform.upper()}_{key}") in values
+    }
 
 
 def files(metadata: Metadata) -> tuple[File, ...]:

@@ -16,6 +16,7 @@ from services.config.apply.machine import LocalMachine
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
 from services.config.apply.steps import WriteMarker
+from services.config.cluster.store import Store
 from services.config.desired import Context, DesiredState, Finding, Level, Remote
 from services.config.errors import ConfigError
 from services.config.predict import describe, status
@@ -184,24 +185,55 @@ def status_lines(state: dict[str, Any]) -> list[str]:
     shown = "\n".join(details)
     details += [note for note in state["notes"] if note not in shown]
     platform = state["platform"] or "configuration"
-    return [f"{platform}: {headline}", *(f"  {line}" for line in dict.fromkeys(details))]
+    lines = [f"{platform}: {headline}", *(f"  {line}" for line in dict.fromkeys(details))]
+    return lines + (_cluster_lines(state["cluster"]) if "cluster" in state else [])
+
+
+def cluster_json(store: Store) -> dict[str, Any]:
+    """Describe the cluster's config, or return nothing if the machine has never been given one."""
+    state, result = store.state(), store.result()
+    if not (state.layers or result or store.undo()):
+        return {}
+    return {
+        "state": "applying" if store.undo() else result.state if result else "applied",
+        "layers": [{key: layer[key] for key in ("group", "revision")} for layer in state.layers],
+        "detail": result.detail if result else "",
+        "notes": state.notes,
+        "templates": store.template_problems() if state.templates else [],
+        "paths": state.held,
+    }
+
+
+def _cluster_lines(cluster: dict[str, Any]) -> list[str]:
+    layers = ", ".join(f"{each['group']} (revision {each['revision']})" for each in cluster["layers"])
+    last = {
+        "applying": "another config is being tried",
+        "failed": f"the last config failed and was reverted: {cluster['detail']}",
+        "postponed": f"the last config was postponed: {cluster['detail']}",
+    }.get(cluster["state"])
+    details = filter(None, (last, *cluster["notes"], *cluster["templates"]))
+    return [f"cluster: {layers or 'nothing'}", *(f"  {line}" for line in details)]
 
 
 def _status(args: argparse.Namespace) -> int:
     try:
         report = record.Report.load()
         setup = status.current(LocalMachine())
+        cluster = cluster_json(Store())
     except PermissionError:
         raise ConfigError(
             "only root may read the report", command="sudo strakectl config status"
         ) from None
     if report is None and setup.intent.first_boot_only:
         report = Report(outcome=Outcome.APPLIED_EARLIER)  # its source is no longer attached
+    if report is None and cluster:
+        report = Report()
     if report is None:
         print("null" if args.json else "no config was provided to this machine")
         return 0
     warnings = [str(notice) for notice in status.warnings(setup)]
     state = status_json(report, warnings, status.failing_units(setup))
+    state |= {"cluster": cluster} if cluster else {}
     print(json.dumps(state, indent=1) if args.json else "\n".join(status_lines(state)))
     return 0
 

@@ -19,6 +19,9 @@ from services.config.apply.perform import perform
 from services.config.apply.plan import plan
 from services.config.apply.record import Outcome, Report
 from services.config.apply.steps import Remove, Run, Step, Write
+from services.config.cluster import diversion
+from services.config.cluster.diversion import Diversion
+from services.config.cluster.store import State, Store
 from services.config.desired import (
     DEFAULT_USER,
     Context,
@@ -322,6 +325,19 @@ class Provisioner:
         self.fail(failures)
         return not failures
 
+    def _beneath_cluster(self, desired: DesiredState) -> tuple[Diversion, DesiredState]:
+        """Return the machine and the state to plan with, so that a cluster's config prevails."""
+        store = Store(self._root)
+        try:
+            state = store.state()
+        except ConfigError as error:
+            self.fail([error.message])
+            state = State()
+        machine = diversion.for_platform(self._machine, store, state)
+        held = filter(machine.holds, intent.Intent.of(desired).paths)
+        self._note(f"{path} is set by the cluster's config, which takes precedence" for path in held)
+        return machine, diversion.without_contradictions(desired, state)
+
     def _apply(
         self,
         desired: DesiredState,
@@ -330,11 +346,12 @@ class Provisioner:
     ) -> Outcome:
         """Plan and perform a desired state, and queue its commands."""
         try:
-            change_plan = plan(desired, self._machine, keys)
+            machine, desired = self._beneath_cluster(desired)
+            change_plan = plan(desired, machine, keys)
             self.fail(change_plan.refusals)
             if desired.first_boot_only and change_plan.refusals:
                 return Outcome.REFUSED
-            steps = adapt(change_plan.steps)
+            steps = adapt(tuple(machine.divert(change_plan.steps)))
             failures = perform(steps, atomic=desired.first_boot_only, root=self._root)
         except ConfigError as error:
             self.fail([error.message])

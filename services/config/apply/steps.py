@@ -128,6 +128,8 @@ class RunScript:
     instance_id: str = ""
     marker: Marker | None = None
     """It is written before the script starts, because the script may reboot the machine."""
+    timeout_s: int = 0
+    """The time limit, or 0 for none."""
 
     def __str__(self) -> str:
         return f"run {self.script.name}"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from services.config.cluster.agent import Answer
 from services.config.cluster.system import LONG_TIMEOUT_S, System, UnitState
@@ -14,6 +14,7 @@ from services.config.predict.status import unit_problem
 
 SETTLE_S = 5
 CONTACT_S = 30
+NO_CONTACT = "the machine has no contact with the cluster"
 ESSENTIAL_UNITS = (
     "etcd.service",
     "flanneld.service",
@@ -36,8 +37,8 @@ class Baseline:
     """The machine before a change."""
 
     checks: Mapping[str, str]
-    units: Mapping[str, UnitState]
-    failing_units: Collection[str]
+    units: dict[str, UnitState] = field(default_factory=dict)
+    failing_units: set[str] = field(default_factory=set)
 
 
 def failing_checks(system: System) -> dict[str, str]:
@@ -60,9 +61,9 @@ def failing_units(states: Mapping[str, UnitState], now: float) -> dict[str, str]
     return {name: f"{name} {problem}" for name, problem in problems.items() if problem}
 
 
-def contact(system: System, names: Sequence[str] = (), *, as_member: bool = False) -> Answer:
+def contact(system: System, names: Sequence[str] = (), *, as_member: bool = False, timeout_s: int = CONTACT_S) -> Answer:
     """Wait until fleetd reaches etcd. Raises ConfigError."""
-    deadline = system.now() + CONTACT_S
+    deadline = system.now() + timeout_s
     while True:
         try:
             answer = system.ask(names)
@@ -72,7 +73,7 @@ def contact(system: System, names: Sequence[str] = (), *, as_member: bool = Fals
         except ConfigError as error:
             reason = error.message
         if system.now() >= deadline:
-            raise ConfigError(f"the machine has no contact with the cluster: {reason}")
+            raise ConfigError(f"{NO_CONTACT}: {reason}")
         system.sleep(_POLL_S)
 
 

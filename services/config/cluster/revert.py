@@ -5,10 +5,8 @@ Every step can be repeated, and the record is removed last, so a revert can itse
 
 from __future__ import annotations
 
-from contextlib import suppress
-
-from services.config.cluster import kernel, shelves, units
-from services.config.cluster.store import Result, State, Store, Undo
+from services.config.cluster import health, kernel, shelves, units
+from services.config.cluster.store import Result, Store, Undo
 from services.config.cluster.system import LONG_TIMEOUT_S, System
 from services.config.cluster.templates.render import Renderer
 from services.config.cluster.templates.resources import Resource
@@ -18,7 +16,7 @@ from services.lib import files
 _RECONNECT_S = 5
 
 
-def finish(store: Store, system: System, *, at_boot: bool = False) -> list[str]:
+def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = False) -> list[str]:
     """End the recorded trial, if there is one, and return the paths that were restored.
 
     `at_boot` means that the machine has restarted since, and that no units are running yet.
@@ -33,9 +31,12 @@ def finish(store: Store, system: System, *, at_boot: bool = False) -> list[str]:
     elif undo:
         store.release_reserve()
         cause = "the machine restarted" if at_boot else "the attempt was stopped or took too long"
-        reason = undo.reason or f"{cause} before the config had proved healthy"
+        reason = reason or f"{cause} before the config had proved healthy"
         try:
-            restored = _restore_files(undo, store) if at_boot else _revert(undo, state, store, system)
+            if at_boot or system.is_stopping():
+                restored = _restore_files(undo, store)
+            else:
+                restored = _revert(undo, store, system, reason.startswith(health.NO_CONTACT))
         except OSError as error:
             reason += f"; {error.filename} is not restored yet: {(error.strerror or '').lower()}"
             raise
@@ -59,9 +60,7 @@ def _restore_files(undo: Undo, store: Store, *, volatile: bool = False) -> list[
     return paths
 
 
-def _revert(undo: Undo, state: State, store: Store, system: System) -> list[str]:
-    if system.is_stopping():
-        return _restore_files(undo, store)
+def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[str]:
     for name in ("bootcmd", "runcmd"):
         system.stop_script(name)
     if started := [name for name in undo.touched if name not in undo.running]:
@@ -70,17 +69,18 @@ def _revert(undo: Undo, state: State, store: Store, system: System) -> list[str]
     kernel.write(undo.kernel, store.live)
     # A failed unit may have used up its start limit, and must not count as failing next time.
     if names := [*started, *undo.running]:
-        system.run(("systemctl", "reset-failed", "--", *names))
+        system.run(("systemctl", "reset-failed", "--", *names), quiet=True)
     for command in units.reload_commands(restored):
         system.run(command)
-    if undo.firewall is not None and undo.reason.startswith("the machine has no contact"):
-        _reconnect(undo.firewall, system)
     for verb, chosen in (
         ("restart", [name for name in undo.running if name in undo.touched]),
         ("start", [name for name in undo.running if name not in undo.touched]),
     ):
         if chosen:
             system.run(("systemctl", verb, "--", *chosen), LONG_TIMEOUT_S)
+    if is_cut_off:
+        _reconnect(undo, system)
+    state = store.state()
     renderer = Renderer(store, system, store.wanted(state))
     templates = [Resource(**each) for each in state.templates if each["dest"] in restored]
     for template in templates:
@@ -89,14 +89,17 @@ def _revert(undo: Undo, state: State, store: Store, system: System) -> list[str]
     return restored
 
 
-def _reconnect(firewall: list[str], system: System) -> None:
+def _reconnect(undo: Undo, system: System) -> None:
     """Undo what a unit or a command may have done to the network, if the files were not enough."""
-    system.sleep(_RECONNECT_S)
-    with suppress(ConfigError):
-        if system.ask().is_member:
-            return
-    kernel.remove_new_firewall_rules(firewall, system)
-    with suppress(ConfigError):
-        system.ask()
-        return
-    system.run(("systemctl", "try-restart", "systemd-networkd.service"))
+    if undo.firewall is not None and not _has_contact(undo, system):
+        kernel.remove_new_firewall_rules(undo.firewall, system)
+    if not _has_contact(undo, system):
+        system.run(("systemctl", "try-restart", "systemd-networkd.service"))
+
+
+def _has_contact(undo: Undo, system: System) -> bool:
+    try:
+        health.contact(system, as_member=undo.was_member, timeout_s=_RECONNECT_S)
+    except ConfigError:
+        return False
+    return True

@@ -14,9 +14,17 @@ from services.config.predict.intent import Intent
 from services.config.predict.notice import Notice, about_file
 from services.config.userdata import Kind, UserData
 
+DISKS = "is refused in a cluster's config, because it can erase disks"
 _STORAGE = ("disks", "filesystems", "luks", "raid")
 _TOP_LEVEL = ("boot_device", "disk_setup", "fs_setup")
-_RESERVED = (store.DIRECTORY, store.RUNTIME_DIRECTORY, "/var/lib/fleet/cluster")
+_RESERVED = (
+    store.DIRECTORY,
+    store.RUNTIME_DIRECTORY,
+    "/etc/fleet/join-token",
+    "/etc/fleet/member.json",
+    "/etc/systemd/system/etcd.service.d/10-cluster.conf",
+    "/var/lib/fleet/cluster",
+)
 _OWN_UNITS = "strake-cluster-"
 _NOT_LIVE = {
     r"/etc/fstab": "its file systems are mounted at the next boot: a mount unit takes effect now",
@@ -30,8 +38,6 @@ _NOT_LIVE = {
     r"/etc/(environment|locale\.conf|security/limits\..*)": "it takes effect for new logins",
     r"/etc/(docker|containers)/[^/]*\.(json|conf)": "running containers and daemons keep their "
     "settings until they restart",
-    r"/etc/fleet/fleet\.conf": "fleet reads it when it restarts: give fleet.service the command "
-    "`restart`, or a drop-in",
 }
 
 
@@ -46,8 +52,8 @@ def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator
             lines.setdefault(f"storage.{name}", 1)
     for name, line in lines.items():
         text = (
-            f"{name} is refused in a cluster's config, because it can erase disks: set up disks in "
-            "the machine's own config, and mount them with a mount unit"
+            f"{name} {DISKS}: set up disks in the machine's own config, and mount them with a mount "
+            "unit"
         )
         yield Finding(Level.ERROR, line, text)
 

@@ -82,6 +82,14 @@ def same(one: Path, other: Path) -> bool:
     )
 
 
+def may_differ(wanted: Path, present: Path, keeps_edits: bool) -> bool:
+    """Return whether a node that was installed earlier is left as others have changed it.
+
+    A service may take over its directory, and `runcmd` may edit any file.
+    """
+    return is_directory(present) if is_directory(wanted) else keeps_edits and present.is_file()
+
+
 def copy(source: Path, target: Path) -> None:
     """Make `target` the same as `source`, durably. A file or link is replaced atomically.
 

@@ -72,7 +72,7 @@ class State:
     stopped: list[str] = field(default_factory=list)
     commands: list[list[str]] = field(default_factory=list)
     """The verb and the unit of each unit command, for the next boot."""
-    bootcmd: list[Json] = field(default_factory=list)
+    bootcmd: list[list[Json]] = field(default_factory=list)
     scripts: list[str] = field(default_factory=list)
     """The fingerprints of the scripts that have run."""
     templates: list[Json] = field(default_factory=list)
@@ -93,8 +93,8 @@ class Undo:
     id: str
     """The ID of the state that the trial is to commit."""
     serial: int
-    reason: str = ""
-    """Why the trial has failed, once that is known."""
+    was_member: bool = False
+    """Whether the machine had a healthy etcd member."""
     paths: list[str] = field(default_factory=list)
     homes: list[str] = field(default_factory=list)
     """The home directories that the trial creates."""

@@ -25,12 +25,14 @@ TIMEOUT_S = 60
 LONG_TIMEOUT_S = 300
 """The time for a script, or for units to start. Either may have to pull an image."""
 
-_ANSWER_TIMEOUT_S = 15
+_ANSWER_TIMEOUT_S = 10
 _MAX_OUTPUT = 16 << 20
 _PROPERTIES = (
     "Id,LoadState,ActiveState,SubState,Result,NRestarts,RestartUSec,ExecMainStatus,Type,Triggers,"
     "ExecMainStartTimestampMonotonic,RefuseManualStop"
 )
+_REBOOTING = Path("/run/strake/rebooting")
+_SHUTDOWN_DELAY_S = 600
 _INHIBIT = ("systemd-inhibit", "--what=shutdown", "--who=fleet", "--why=A config is being applied")
 
 UnitState = Mapping[str, str]
@@ -57,8 +59,8 @@ class System:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def run(self, argv: Sequence[str], timeout_s: float = TIMEOUT_S, stdin: str = "") -> Outcome:
-        """Run a command. The output of one that fails goes to the journal."""
+    def run(self, argv: Sequence[str], timeout_s: float = TIMEOUT_S, stdin: str = "", *, quiet: bool = False) -> Outcome:
+        """Run a command. The output of one that fails goes to the journal, unless `quiet`."""
         # A file, because a pipe would stay open in a process that the command leaves behind.
         with tempfile.TemporaryFile(dir=RUNTIME_DIRECTORY) as output:
             try:
@@ -76,7 +78,7 @@ class System:
                 failure = f"did not finish within {timeout_s:g} s"
             output.seek(0)
             text = output.read(_MAX_OUTPUT).decode(errors="replace")
-        if failure and text.strip():
+        if failure and text.strip() and not quiet:
             print(text.strip()[-4000:], flush=True)
         return Outcome(failure, text)
 
@@ -94,9 +96,7 @@ class System:
     def stop_script(self, name: str) -> None:
         """End all processes of a script that has failed."""
         for verb in (("kill", "--signal=KILL"), ("reset-failed",)):
-            subprocess.run(
-                ("systemctl", *verb, f"cluster-{name}.service"), capture_output=True, check=False
-            )
+            self.run(("systemctl", *verb, f"cluster-{name}.service"), quiet=True)
 
     def units(self, names: Iterable[str]) -> dict[str, UnitState]:
         """Return the states of units. Raises ConfigError."""
@@ -118,13 +118,22 @@ class System:
         return [line.split()[0] for line in listed.splitlines() if line.strip()]
 
     def is_stopping(self) -> bool:
-        """Return whether the machine is shutting down."""
+        """Return whether the machine is shutting down, or an update is about to reboot it."""
+        with suppress(FileNotFoundError):
+            if time.time() - _REBOOTING.stat().st_mtime < _SHUTDOWN_DELAY_S:
+                return True
         shown = self.run(("systemctl", "show", "--value", "--property=SystemState"))
         return shown.output.strip() == "stopping"
 
     def ask(self, names: Sequence[str] = ()) -> agent.Answer:
         """Have fleetd read from etcd. Raises ConfigError."""
         return agent.ask(Path(RUNTIME_DIRECTORY, agent.SOCKET), names, _ANSWER_TIMEOUT_S)
+
+    def has_addresses(self) -> bool:
+        """Return whether the addresses of this boot are known. A cloud has to be asked for them."""
+        platform = self.units(["strake-config.service"])["strake-config.service"]
+        is_asking = platform["ActiveState"] == "active" and platform["SubState"] == "running"
+        return bool(afterburn.load_addresses() or (not is_asking and sources.System().addresses()))
 
     def addresses(self) -> dict[str, str]:
         """Return the values of the address variables, as the platform's config gets them."""

@@ -117,6 +117,7 @@ def affected(
     """
     files = UnitFiles(draft)
     names = [name for path in changed for name in _defined_by(path, draft, live)]
+    names += ["fleet.service"] * ("/etc/fleet/fleet.conf" in changed)
     own = (name for path in draft.held for name in _defined_by(path, draft, live))
     for name in {*named, *own}:
         sources = (*files.sources(name), files.quadlets.get(template_of(name), ""))

@@ -1,0 +1,85 @@
+"""Boots a machine with the last config that was committed. Neither part needs etcd."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from services.config.apply.units import BOOT_TARGETS
+from services.config.cluster import revert, shelves, trial, units
+from services.config.cluster.store import Request, Store
+from services.config.cluster.system import LONG_TIMEOUT_S, System
+from services.config.desired import Command, Frequency, Script
+
+START_UNIT = "strake-cluster-config-start.service"
+
+_ADDRESS_TIMEOUT_S = 60
+_HEAD_START_S = 10
+"""How long fleet waits for unit commands. One of them may be waiting for fleet."""
+
+
+def restore_files(store: Store, system: System) -> None:
+    """Revert a trial that was not committed, and write the files that are missing or differ.
+
+    This runs early, but systemd has already read the units. Raises OSError.
+    """
+    undo = store.undo()
+    changed = revert.finish(store, system, at_boot=True)
+    state = store.state()
+    wanted, live = store.wanted(state), store.live
+    originals = store.runtime / "originals"
+    if not originals.exists():
+        originals.mkdir()
+        for path in filter(shelves.is_volatile, state.held):
+            shelves.copy(live.slot(path), store.originals.slot(path))
+    stale = [
+        path
+        for path in state.held
+        if not shelves.may_differ(wanted.slot(path), live.slot(path), state.keeps_edits)
+        and not shelves.same(wanted.slot(path), live.slot(path))
+    ]
+    try:
+        shelves.install(dict.fromkeys(stale, wanted), live)
+    finally:
+        if undo and undo.id != state.id:
+            known = (*undo.running, *state.running)
+            if unproven := [name for name in undo.touched if name not in known]:
+                system.run(("systemctl", "--no-block", "stop", "--", *unproven), quiet=True)
+        commands = units.reload_commands((*changed, *stale))
+        for command in commands:
+            system.run(command)
+        targets = BOOT_TARGETS if ("systemctl", "daemon-reload") in commands else ()
+        has_work = state.commands or state.bootcmd or state.addresses
+        if names := (*targets, *[START_UNIT] * bool(has_work)):
+            system.run(("systemctl", "--no-block", "start", *names))
+
+
+def start_units(store: Store, system: System, release_fleet: Callable[[], object]) -> list[str]:
+    """Run `bootcmd` and the unit commands, once there is an address. Return the failures."""
+    deadline = system.now() + _ADDRESS_TIMEOUT_S
+    while not system.has_addresses() and system.now() < deadline:
+        system.sleep(0.2)
+    timer = threading.Timer(_HEAD_START_S, release_fleet)
+    timer.daemon = True
+    timer.start()
+    with store.locked():
+        _follow_addresses(store, system)
+    state, failures = store.state(), []
+    for commands in state.bootcmd:
+        lines = tuple(Command(**command) for command in commands)
+        failures += system.run_script(Script("bootcmd", Frequency.BOOT, lines))
+    for verb, name in state.commands:
+        if name.startswith("fleet."):
+            release_fleet()
+        if failure := system.run(("systemctl", verb, "--", name), LONG_TIMEOUT_S).failure:
+            failures.append(f"`systemctl {verb} {name}` {failure}")
+    timer.cancel()
+    release_fleet()
+    return failures
+
+
+def _follow_addresses(store: Store, system: System) -> None:
+    """Apply the config again if the machine has come up with other addresses."""
+    state, known = store.state(), system.addresses()
+    if any(known.get(name, used) != used for name, used in state.addresses.items()):
+        trial.attempt(Request(state.serial, state.layers), store, system, in_cluster=False)

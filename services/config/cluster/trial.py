@@ -1,0 +1,356 @@
+"""Applies configs on trial. They are committed only if the machine is healthy afterwards.
+
+The order is a cloud-config's: `bootcmd`, accounts, files, templates, units, `runcmd`. Before each
+change, the undo record says how to take it back.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import traceback
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import asdict, dataclass, replace
+
+from services.config import addresses, downloads, userdata
+from services.config.apply import once
+from services.config.apply.steps import Run
+from services.config.cluster import (
+    accounts,
+    draft,
+    health,
+    kernel,
+    layers,
+    revert,
+    rules,
+    shelves,
+    units,
+)
+from services.config.cluster.diversion import Diversion
+from services.config.cluster.draft import Draft
+from services.config.cluster.shelves import Shelf
+from services.config.cluster.store import Request, Result, State, Store, Undo
+from services.config.cluster.system import LONG_TIMEOUT_S, System
+from services.config.cluster.templates import resources
+from services.config.cluster.templates.render import Renderer
+from services.config.cluster.templates.resources import Resource
+from services.config.desired import Context, DesiredState, Instance, Level, Script
+from services.config.errors import ConfigError
+from services.config.imported_keys import with_imported_keys
+from services.config.predict.unit_files import UnitFiles
+from services.config.redaction import redact
+
+_MIN_RESERVE = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class _Layer:
+    group: str
+    desired: DesiredState
+    is_new: bool
+    """Whether the machine does not run this text yet."""
+
+
+def attempt(request: Request, store: Store, system: System, *, in_cluster: bool = True) -> None:
+    """Carry out a request, and store the result. Without `in_cluster`, etcd is not needed.
+
+    Raises:
+        OSError: the trial has failed, and could not be reverted completely.
+    """
+    revert.finish(store, system)
+    with system.inhibiting_shutdown():
+        trial = _Trial(request, store, system, in_cluster)
+        if reason := trial.obstacle():
+            store.save_result(Result(request.serial, "postponed", reason))
+            return
+        try:
+            trial.run()
+        # Whatever has gone wrong, the machine must not stay half changed.
+        except Exception as error:  # noqa: BLE001
+            trial.fail(error)
+        else:
+            revert.finish(store, system)
+
+
+class _Trial:
+    def __init__(self, request: Request, store: Store, system: System, in_cluster: bool) -> None:
+        self._store, self._system, self._in_cluster = store, system, in_cluster
+        self._old = store.state()
+        self._new = State(os.urandom(8).hex(), request.serial, request.layers)
+        self._undo = Undo(self._new.id, request.serial)
+        self._base = Diversion(system.machine, store, self._old.held)
+        self._wanted = store.wanted(self._new)
+        self._renderer = Renderer(store, system, self._wanted)
+        self._fetch = layers.downloader(LONG_TIMEOUT_S)
+
+    def obstacle(self) -> str:
+        """Return why no config can be judged now, or ""."""
+        if self._system.is_stopping():
+            return "the machine is shutting down"
+        try:
+            self._undo.was_member = self._in_cluster and self._system.ask().is_member
+        except ConfigError as error:
+            return error.message
+        return ""
+
+    def run(self) -> None:
+        """Apply, judge and commit. After an exception, the caller must call `fail`."""
+        parsed = self._parse()
+        desired = layers.merge([layer.desired for layer in parsed])
+        templates = self._read_templates(desired)
+        scripts = self._due_scripts(parsed)
+        before = self._begin()
+        self._run_scripts(script for script in scripts if script.early)
+        desired = self._download(desired)
+        created = self._change_accounts(parsed, desired)
+        wanted = draft.build(desired, self._base, created, [each.dest for each in templates])
+        templates = [replace(t, dest=wanted.resolve(t.dest, follow=False)) for t in templates]
+        changes = self._stage(wanted, templates)
+        actions, watched = self._plan_units(parsed, desired, wanted, changes, before)
+        self._record(changes, templates, includes_all=bool(scripts))
+
+        self._command_units(("stop", *actions.stop), before)
+        shelves.install(changes, self._store.live)
+        self._restore_kernel_parameters()
+        self._render(templates)
+        self._reload(changes)
+        for command in actions.commands:
+            self._command_units(command, before)
+        watch = health.Watch(self._system, before, watched)
+        if actions.commands and templates:
+            self._system.sleep(1)  # a signal to reload would end a program that is still starting
+        self._renderer.reload(templates)
+        self._run_scripts(script for script in scripts if not script.early)
+
+        if changes or scripts or actions.commands or actions.stop or templates:
+            watch.settle()
+        self._new.notes += health.check_again(self._system, before)
+        if self._in_cluster:
+            health.contact(self._system, as_member=self._undo.was_member)
+        self._new.notes = [*dict.fromkeys(map(redact, (*self._new.notes, *watch.check())))]
+        self._store.commit(self._new)
+
+    def fail(self, error: Exception) -> None:
+        """Revert, and store the reason."""
+        if isinstance(error, ConfigError):
+            reason = error.message
+        elif isinstance(error, OSError):
+            where = f" {error.filename}" if error.filename else " to the disk"
+            reason = f"cannot write{where}: {(error.strerror or '').lower()}"
+        else:
+            traceback.print_exc()
+            reason = f"unexpected {type(error).__name__}: see `journalctl -u strake-cluster-config`"
+        reason = redact("; ".join(dict.fromkeys((reason, *self._renderer.problems.messages.values()))))
+        print(f"<3>reverting: {reason}", flush=True)
+        if self._store.undo() is None:
+            self._store.save_result(Result(self._undo.serial, "failed", reason))
+        revert.finish(self._store, self._system, reason=reason)
+
+    def _parse(self) -> list[_Layer]:
+        known = self._system.addresses()
+        context = Context(socket.gethostname(), known, self._store.live.text("/proc/cmdline"))
+        running = {(layer["group"], layer["digest"]) for layer in self._old.layers}
+        result = []
+        for layer in self._new.layers:
+            data = self._store.text(layer)
+            parsed = layers.parse(data, context, self._fetch)
+            if parsed.errors or parsed.desired is None:
+                # Other messages of the parsers can quote the config.
+                first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
+                how = first.text if rules.DISKS in first.text else "`strakectl config check` says why"
+                raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
+            decoded = userdata.decode(data)
+            for name in () if parsed.desired.first_boot_only else addresses.NAMES:
+                if any(f"${name}" in part.text for part in (decoded, *decoded.parts)):
+                    self._new.addresses[name] = known.get(name, "")
+            is_new = (layer["group"], layer["digest"]) not in running
+            result.append(_Layer(layer["group"], parsed.desired, is_new))
+            self._new.notes += (each.text for each in rules.remarks(parsed.desired) if is_new)
+        unknown = (name for name, address in self._new.addresses.items() if not address)
+        self._new.notes += (f"${name} is unknown on this machine, so it is empty" for name in unknown)
+        return result
+
+    def _read_templates(self, desired: DesiredState) -> list[Resource]:
+        templates, notices = resources.read(desired.files)
+        for notice in notices:
+            if notice.level is Level.ERROR:
+                raise ConfigError(notice.text)
+        self._new.watched = sorted({key for template in templates for key in template.keys})
+        return templates
+
+    def _due_scripts(self, parsed: Sequence[_Layer]) -> list[Script]:
+        """Return the scripts whose commands differ from those of the config in effect."""
+        instance = Instance(addresses=tuple(filter(None, self._new.addresses.values())))
+        due = []
+        for layer in parsed:
+            for script in layer.desired.scripts:
+                texts = (layer.group, script.name, *(command.text for command in script.commands))
+                self._new.scripts.append(once.fingerprint(texts, instance))
+                if self._new.scripts[-1] not in self._old.scripts:
+                    due.append(script)
+                if script.early:
+                    self._new.bootcmd.append([asdict(command) for command in script.commands])
+                else:
+                    self._new.keeps_edits = True
+        return due
+
+    def _begin(self) -> health.Baseline:
+        """Examine the machine, and start the undo record."""
+        before = health.Baseline(health.failing_checks(self._system))
+        self._watch((*health.ESSENTIAL_UNITS, *self._old.running), before)
+        self._undo.firewall = kernel.firewall(self._system)
+        self._store.save_undo(self._undo)
+        self._store.reserve(_MIN_RESERVE)
+        return before
+
+    def _watch(self, names: Iterable[str], before: health.Baseline) -> None:
+        """Add units to the baseline."""
+        states = self._system.units(name for name in names if name not in before.units)
+        before.units.update(states)
+        before.failing_units.update(health.failing_units(states, self._system.now()))
+        self._undo.running += (name for name, state in states.items() if units.is_running(state))
+
+    def _run_scripts(self, scripts: Iterable[Script]) -> None:
+        for script in scripts:
+            for failure in self._system.run_script(script):
+                raise ConfigError(failure)
+
+    def _download(self, desired: DesiredState) -> DesiredState:
+        users, problems = [], []
+        for user in desired.users:
+            user, failures = with_imported_keys(user, self._fetch, self._base, draft.KEYS)
+            users.append(user)
+            problems += failures
+        desired = replace(desired, users=tuple(users))
+        fetched = downloads.resolve(desired, self._fetch, self._base, downloads.memory_limit())
+        for problem in (*problems, *fetched.problems):
+            raise ConfigError(problem)
+        self._new.notes += fetched.notes
+        return fetched.desired
+
+    def _change_accounts(self, parsed: Sequence[_Layer], desired: DesiredState) -> list[str]:
+        """Change the accounts. Return the users that exist only because of the configs."""
+
+        def run(step: Run) -> None:
+            if failure := self._system.run(step.argv, stdin=step.stdin).failure:
+                raise ConfigError(f"{step.argv[0]} {failure}: see `journalctl -u strake-cluster-config`")
+
+        states, machine = [layer.desired for layer in parsed], self._system.machine
+        record = accounts.Record(**self._old.accounts)
+        if accounts.fingerprints(states) != record.fingerprints:
+            self._undo.homes = accounts.new_homes(desired, machine)
+            self._back_up(accounts.FILES)
+            record = accounts.converge(states, record, machine, run)
+        self._new.accounts = asdict(record)
+        return record.users
+
+    def _stage(self, wanted: Draft, templates: Sequence[Resource]) -> dict[str, Shelf]:
+        """Fill the shelves. Return each path that has to change, with its source."""
+        store, previous = self._store, self._store.wanted(self._old)
+        self._new.held, self._new.templates = sorted(wanted.held), list(map(asdict, templates))
+        self._new.notes += wanted.notes
+        wanted.save(self._wanted)
+        for path in wanted.held.difference(self._old.held):
+            shelves.copy(store.live.slot(path), store.originals.slot(path))
+        for path in {each["dest"] for each in self._old.templates} & {t.dest for t in templates}:
+            if previous.slot(path).exists():
+                shelves.copy(previous.slot(path), self._wanted.slot(path))
+        sources = dict.fromkeys(self._old.held, store.originals)
+        for path in wanted.held:
+            sources[path] = self._wanted
+            slot = self._wanted.slot(path)
+            is_settled = path in self._old.held and shelves.same(previous.slot(path), slot)
+            if is_settled and shelves.may_differ(slot, store.live.slot(path), self._new.keeps_edits):
+                del sources[path]
+        return {p: s for p, s in sources.items() if not shelves.same(s.slot(p), store.live.slot(p))}
+
+    def _plan_units(
+        self,
+        parsed: Sequence[_Layer],
+        desired: DesiredState,
+        wanted: Draft,
+        changes: Collection[str],
+        before: health.Baseline,
+    ) -> tuple[units.Actions, list[str]]:
+        """Return what to do with units, and which of them to watch afterwards."""
+        old, new, files = self._old, self._new, UnitFiles(wanted)
+        wishes = units.wishes(desired, wanted, self._system)
+        edited = {path for path in changes if not shelves.is_directory(self._wanted.slot(path))}
+        changed = units.affected(edited, wishes.running, wanted, self._store.live, self._system)
+        named = (*wishes.running, *wishes.stopped)
+        self._watch((*named, *wishes.commands, *changed, *old.original_units), before)
+        triggered = (state.get("Triggers", "").split() for state in list(before.units.values()))
+        self._watch([name for names in triggered for name in names], before)
+        gone = [name for name in changed if not files.exists(name) or files.is_masked(name)]
+        fresh = (unit for layer in parsed if layer.is_new for unit in layer.desired.units)
+        commanded = {files.real_name(unit.name) for unit in fresh if unit.command}
+        actions = units.actions(old, wishes, changed, gone, commanded, before.units)
+        new.running, new.stopped = wishes.running, wishes.stopped
+        new.commands = [[verb, name] for name, verb in wishes.commands.items()]
+        new.original_units = {
+            name: old.original_units.get(name, units.is_running(before.units[name]))
+            for name in named
+        }
+        new.notes += (*wishes.notes, *actions.notes)
+        self._undo.touched = [*dict.fromkeys((*actions.stop, *actions.started))]
+        watched = (*health.ESSENTIAL_UNITS, *wishes.running, *actions.started)
+        return actions, [name for name in watched if name not in actions.stop]
+
+    def _record(
+        self, changes: Collection[str], templates: Sequence[Resource], *, includes_all: bool
+    ) -> None:
+        """Complete the undo record. `includes_all` is for scripts, which may edit any file."""
+        names = list(kernel.parameters(self._new.held, self._wanted))
+        self._undo.kernel = kernel.read((*names, *self._old.original_kernel), self._store.live)
+        known = self._undo.kernel | self._old.original_kernel
+        self._new.original_kernel = {name: known[name] for name in names if name in known}
+        others = self._new.held if includes_all else [each.dest for each in templates]
+        self._back_up((*changes, *others))
+
+    def _back_up(self, paths: Iterable[str]) -> None:
+        store = self._store
+        for path in sorted(set(paths).difference(self._undo.paths)):
+            shelves.copy(store.live.slot(path), store.before.slot(path))
+            self._undo.paths.append(path)
+        sizes = (slot.lstat().st_size for slot in store.before.directory.glob("*"))
+        store.reserve(_MIN_RESERVE + sum(sizes) + len(json.dumps(asdict(self._new))))
+        store.save_undo(self._undo)
+
+    def _restore_kernel_parameters(self) -> None:
+        originals, kept = self._old.original_kernel, self._new.original_kernel
+        released = {name: value for name, value in originals.items() if name not in kept}
+        self._new.notes += kernel.write(released, self._store.live)
+
+    def _render(self, templates: Sequence[Resource]) -> None:
+        """Render the templates. Only a new one that fails its check counts against the config."""
+        if templates and self._in_cluster:
+            self._renderer.render(templates, health.contact(self._system, self._new.watched).keys)
+        problems = self._renderer.problems
+        for template in templates:
+            if template.dest in problems.rejected and asdict(template) not in self._old.templates:
+                raise ConfigError(problems.messages[template.dest])
+
+    def _reload(self, changes: Collection[str]) -> None:
+        for command in units.reload_commands(changes):
+            if failure := self._system.run(command).failure:
+                self._new.notes.append(f"`{' '.join(command)}` {failure}")
+
+    def _command_units(self, command: Sequence[str], before: health.Baseline) -> None:
+        """Run a systemctl command. Units that were failing before may fail again."""
+        verb, *names = command
+        if not names:
+            return
+        self._system.run(("systemctl", "reset-failed", "--", *names), quiet=True)
+        failure = self._system.run(("systemctl", verb, "--", *names), LONG_TIMEOUT_S).failure
+        if not failure or verb == "stop":
+            return
+        states = self._system.units(names)
+        suspects = [name for name in names if states[name]["ActiveState"] != "active"] or names
+        problems = health.failing_units(states, self._system.now())
+        for name in sorted(suspects, key=lambda name: name not in problems):
+            if name not in before.failing_units:
+                if states[name]["LoadState"] == "not-found":
+                    raise ConfigError(f"{name} does not exist")
+                problem = problems.get(name, f"cannot {verb} {name}: systemctl {failure}")
+                raise ConfigError(f"{problem}: see `journalctl -u {name}`")

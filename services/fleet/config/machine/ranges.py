@@ -1,0 +1,65 @@
+"""Reads and watches a key together with the keys below it, as far as this machine may."""
+
+from __future__ import annotations
+
+from base64 import b64decode, b64encode
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from services.fleet.registry import StoreError
+from services.fleet.registry.gateway_client import GatewayClient, Json, ResponseError
+
+_FORBIDDEN = 403
+
+
+class DeniedError(StoreError):
+    """This machine may read nothing of a key."""
+
+
+def covers(name: str, key: str) -> bool:
+    """Return whether `key` is `name` or is below it."""
+    return key == name or key.startswith(name.rstrip("/") + "/")
+
+
+def single(key: str) -> Json:
+    """Return the range of one key."""
+    return {"key": _encode(key)}
+
+
+def decode(data: str) -> str:
+    """Decode a key or a value. Bytes that are not UTF-8 are preserved."""
+    return b64decode(data).decode(errors="surrogateescape")
+
+
+def _encode(text: str) -> str:
+    return b64encode(text.encode(errors="surrogateescape")).decode()
+
+
+async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Json]:
+    """Return the widest permitted range for `name`, and etcd's response for it.
+
+    A grant of `/app/` does not include `/app` itself. The range may have keys that `covers` rejects.
+
+    Raises:
+        StoreError: etcd cannot be read. It is a DeniedError if no range is permitted.
+    """
+    stem = name.rstrip("/")
+    end = {"range_end": _encode(f"{stem}0")}  # "0" follows "/"
+    for candidate in (single(name) | end, single(f"{stem}/") | end, single(name)):
+        try:
+            return candidate, await etcd.call("kv/range", candidate | options)
+        except ResponseError as error:
+            if error.status != _FORBIDDEN:
+                raise
+    raise DeniedError(f"this machine has no permission to read {name}: grant the prefix {stem}/")
+
+
+async def changes(etcd: GatewayClient, keys: Json, revision: int) -> AsyncGenerator[list[str], None]:
+    """Yield the keys of a range that change after `revision`. It ends only with StoreError."""
+    request = {"create_request": keys | {"start_revision": str(revision + 1)}}
+    async with aclosing(etcd.stream("watch", request)) as responses:
+        async for response in responses:
+            if response.get("canceled"):
+                raise StoreError(f"etcd: {response.get('cancel_reason') or 'the watch has ended'}")
+            if events := response.get("events"):
+                yield [decode(event["kv"]["key"]) for event in events]
