@@ -205,13 +205,15 @@ def cluster_json(store: Store) -> dict[str, Any]:
 
 
 def _cluster_lines(cluster: dict[str, Any]) -> list[str]:
-    layers = ", ".join(f"{each['group']} (revision {each['revision']})" for each in cluster["layers"])
+    layers = ", ".join(
+        f"{each['group']} (revision {each['revision']})" for each in cluster["layers"]
+    )
     last = {
         "applying": "another config is being tried",
         "failed": f"the last config failed and was reverted: {cluster['detail']}",
         "postponed": f"the last config was postponed: {cluster['detail']}",
     }.get(cluster["state"])
-    details = filter(None, (last, *cluster["notes"], *cluster["templates"]))
+    details = [line for line in (last, *cluster["notes"], *cluster["templates"]) if line]
     return [f"cluster: {layers or 'nothing'}", *(f"  {line}" for line in details)]
 
 

@@ -335,7 +335,9 @@ class Provisioner:
             state = State()
         machine = diversion.for_platform(self._machine, store, state)
         held = filter(machine.holds, intent.Intent.of(desired).paths)
-        self._note(f"{path} is set by the cluster's config, which takes precedence" for path in held)
+        self._note(
+            f"{path} is set by the cluster's config, which takes precedence" for path in held
+        )
         return machine, diversion.without_contradictions(desired, state)
 
     def _apply(

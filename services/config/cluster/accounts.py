@@ -139,7 +139,11 @@ class _WithoutMarkers(Simulation):
 def _check_reversible(user: User, machine: Machine, *, is_applied: bool) -> None:
     """Refuse what usermod would do to the user's files."""
     row = _rows(machine, "/etc/passwd", 7).get(user.name)
-    if row and is_applied and (user.uid not in (None, int(row[2])) or user.home not in (None, row[5])):
+    if (
+        row
+        and is_applied
+        and (user.uid not in (None, int(row[2])) or user.home not in (None, row[5]))
+    ):
         raise ConfigError(f"the UID and home of the existing user {user.name} cannot be changed")
 
 

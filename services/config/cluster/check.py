@@ -50,11 +50,15 @@ class Release:
         kind = "directory" if member.isdir() else "link" if member.issym() else "file"
         stream = archive.extractfile(member) if member.isreg() else None
         node = Node(kind, member.mode & 0o7777, member.uid, member.gid)
-        self._listed.add(path, node, target=member.linkname, content=stream and stream.read())
+        self._listed.add(
+            path, node, target=member.linkname, content=stream.read() if stream else None
+        )
 
     def _layer(self, path: str) -> LowerLayer:
         is_state = any(writable_paths.within(path, top) for top in ("/etc", *_UNKNOWN_TREES))
-        return self._listed if is_state else self._machine
+        if is_state:
+            return self._listed
+        return self._machine
 
     def node(self, path: str) -> Node | None:
         return self._layer(path).node(path)

@@ -61,7 +61,13 @@ def failing_units(states: Mapping[str, UnitState], now: float) -> dict[str, str]
     return {name: f"{name} {problem}" for name, problem in problems.items() if problem}
 
 
-def contact(system: System, names: Sequence[str] = (), *, as_member: bool = False, timeout_s: int = CONTACT_S) -> Answer:
+def contact(
+    system: System,
+    names: Sequence[str] = (),
+    *,
+    as_member: bool = False,
+    timeout_s: int = CONTACT_S,
+) -> Answer:
     """Wait until fleetd reaches etcd. Raises ConfigError."""
     deadline = system.now() + timeout_s
     while True:
@@ -99,9 +105,9 @@ class Watch:
             restarts = int(state.get("NRestarts") or 0)
             if restarts > int(self._start[name].get("NRestarts") or 0):
                 problems.setdefault(name, f"{name} has ended and was restarted")
-            if name in ESSENTIAL_UNITS and is_running(self._before.units[name]):
-                if not is_running(state):
-                    problems.setdefault(name, f"{name} has stopped")
+            must_run = name in ESSENTIAL_UNITS and is_running(self._before.units[name])
+            if must_run and not is_running(state):
+                problems.setdefault(name, f"{name} has stopped")
         for name, problem in problems.items():
             if name not in self._before.failing_units:
                 raise ConfigError(f"{problem}: see `journalctl -u {name}`")

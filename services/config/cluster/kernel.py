@@ -52,7 +52,9 @@ def firewall(system: System) -> list[str] | None:
     """Return an nft command that cancels each table, rule and dropping policy, or None."""
     listed = system.run(("nft", "--json", "list", "ruleset"))
     try:
-        objects = json.loads(listed.output[listed.output.find("{") :].partition("\n")[0])["nftables"]
+        objects = json.loads(listed.output[listed.output.find("{") :].partition("\n")[0])[
+            "nftables"
+        ]
     except (ValueError, LookupError):
         return None
     commands = []

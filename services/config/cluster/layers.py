@@ -12,6 +12,7 @@ from services.config.cluster.templates import resources
 from services.config.desired import (
     Context,
     DesiredState,
+    Directory,
     DropIn,
     File,
     Finding,
@@ -99,14 +100,18 @@ def merge(states: Sequence[DesiredState]) -> DesiredState:
     merged = merge_states(states)
     kinds: dict[str, type] = {}
     for state in states:
-        kinds |= {item.path: type(item) for item in (*state.directories, *state.files, *state.links)}
-    directories = {each.path: each for each in merged.directories if kinds[each.path] is type(each)}
+        kinds |= {each.path: Directory for each in state.directories}
+        kinds |= {each.path: File for each in state.files}
+        kinds |= {each.path: Link for each in state.links}
+    directories = {each.path: each for each in merged.directories if kinds[each.path] is Directory}
     return replace(
         merged,
         first_boot_only=False,
         directories=tuple(directories[path] for path in sorted(directories)),
         files=tuple(file for file in merged.files if kinds[file.path] is File),
-        links=tuple({each.path: each for each in merged.links if kinds[each.path] is Link}.values()),
+        links=tuple(
+            {each.path: each for each in merged.links if kinds[each.path] is Link}.values()
+        ),
         units=_folded(merged.units),
     )
 

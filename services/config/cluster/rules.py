@@ -52,8 +52,8 @@ def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator
             lines.setdefault(f"storage.{name}", 1)
     for name, line in lines.items():
         text = (
-            f"{name} {DISKS}: set up disks in the machine's own config, and mount them with a mount "
-            "unit"
+            f"{name} {DISKS}: set up disks in the machine's own config, and mount them with a "
+            "mount unit"
         )
         yield Finding(Level.ERROR, line, text)
 
@@ -105,9 +105,11 @@ def remarks(desired: DesiredState) -> Iterator[Notice]:
             yield Notice(text, (unit.name,))
     for name in dict.fromkeys(script.name for script in desired.scripts if script.commands):
         yield Notice(f"the effects of {name} cannot be undone", (name,), Level.INFO)
-    for account in (*desired.users, *desired.groups):
-        if not account.exists:
-            text = f"{account.name} is deleted, and does not come back with an earlier revision"
-            yield Notice(text, (account.name,), Level.INFO)
+    deleted = [user.name for user in desired.users if not user.exists]
+    for name in deleted + [group.name for group in desired.groups if not group.exists]:
+        text = f"{name} is deleted, and does not come back with an earlier revision"
+        yield Notice(text, (name,), Level.INFO)
     if desired.hostname:
-        yield Notice(f"every machine of the group gets the hostname {desired.hostname}", ("hostname",))
+        yield Notice(
+            f"every machine of the group gets the hostname {desired.hostname}", ("hostname",)
+        )

@@ -103,12 +103,10 @@ def copy(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     temporary = target.with_name(f".{target.name[:200]}.copy")
     if stat.S_ISREG(status.st_mode):
-        with source.open("rb") as content:
-            with files.atomic_writer(target, mode=0o600, temporary=temporary) as file:
-                shutil.copyfileobj(content, file)
-                file.flush()
-                os.fchown(file.fileno(), status.st_uid, status.st_gid)
-                os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
+        with files.atomic_writer(target, mode=0o600, temporary=temporary) as file:
+            shutil.copyfile(source, temporary)
+            os.fchown(file.fileno(), status.st_uid, status.st_gid)
+            os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
         return
     if stat.S_ISLNK(status.st_mode):
         temporary.unlink(missing_ok=True)

@@ -135,7 +135,7 @@ class Store:
             yield
 
     def text(self, layer: Json) -> bytes:
-        return (self.directory / "texts" / layer["digest"]).read_bytes()
+        return (self.directory / "texts" / str(layer["digest"])).read_bytes()
 
     def request(self) -> Request | None:
         return _load(Request, self.runtime / "request.json")
@@ -197,7 +197,9 @@ def _load(kind: type[_Record], path: Path) -> _Record | None:
     """Read a record. Fields that a later release has added are ignored."""
     try:
         stored = json.loads(path.read_bytes())
-        return kind(**{each.name: stored[each.name] for each in fields(kind) if each.name in stored})
+        return kind(
+            **{each.name: stored[each.name] for each in fields(kind) if each.name in stored}
+        )
     except FileNotFoundError:
         return None
     except (ValueError, TypeError) as error:

@@ -59,7 +59,14 @@ class System:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def run(self, argv: Sequence[str], timeout_s: float = TIMEOUT_S, stdin: str = "", *, quiet: bool = False) -> Outcome:
+    def run(
+        self,
+        argv: Sequence[str],
+        timeout_s: float = TIMEOUT_S,
+        stdin: str = "",
+        *,
+        quiet: bool = False,
+    ) -> Outcome:
         """Run a command. The output of one that fails goes to the journal, unless `quiet`."""
         # A file, because a pipe would stay open in a process that the command leaves behind.
         with tempfile.TemporaryFile(dir=RUNTIME_DIRECTORY) as output:

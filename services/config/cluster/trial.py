@@ -141,7 +141,9 @@ class _Trial:
         else:
             traceback.print_exc()
             reason = f"unexpected {type(error).__name__}: see `journalctl -u strake-cluster-config`"
-        reason = redact("; ".join(dict.fromkeys((reason, *self._renderer.problems.messages.values()))))
+        reason = redact(
+            "; ".join(dict.fromkeys((reason, *self._renderer.problems.messages.values())))
+        )
         print(f"<3>reverting: {reason}", flush=True)
         if self._store.undo() is None:
             self._store.save_result(Result(self._undo.serial, "failed", reason))
@@ -158,7 +160,9 @@ class _Trial:
             if parsed.errors or parsed.desired is None:
                 # Other messages of the parsers can quote the config.
                 first = min(parsed.errors, key=lambda finding: rules.DISKS not in finding.text)
-                how = first.text if rules.DISKS in first.text else "`strakectl config check` says why"
+                how = (
+                    first.text if rules.DISKS in first.text else "`strakectl config check` says why"
+                )
                 raise ConfigError(f"{layer['group']} is refused at line {first.line}: {how}")
             decoded = userdata.decode(data)
             for name in () if parsed.desired.first_boot_only else addresses.NAMES:
@@ -168,7 +172,9 @@ class _Trial:
             result.append(_Layer(layer["group"], parsed.desired, is_new))
             self._new.notes += (each.text for each in rules.remarks(parsed.desired) if is_new)
         unknown = (name for name, address in self._new.addresses.items() if not address)
-        self._new.notes += (f"${name} is unknown on this machine, so it is empty" for name in unknown)
+        self._new.notes += (
+            f"${name} is unknown on this machine, so it is empty" for name in unknown
+        )
         return result
 
     def _read_templates(self, desired: DesiredState) -> list[Resource]:
@@ -234,7 +240,9 @@ class _Trial:
 
         def run(step: Run) -> None:
             if failure := self._system.run(step.argv, stdin=step.stdin).failure:
-                raise ConfigError(f"{step.argv[0]} {failure}: see `journalctl -u strake-cluster-config`")
+                raise ConfigError(
+                    f"{step.argv[0]} {failure}: see `journalctl -u strake-cluster-config`"
+                )
 
         states, machine = [layer.desired for layer in parsed], self._system.machine
         record = accounts.Record(**self._old.accounts)
@@ -261,7 +269,9 @@ class _Trial:
             sources[path] = self._wanted
             slot = self._wanted.slot(path)
             is_settled = path in self._old.held and shelves.same(previous.slot(path), slot)
-            if is_settled and shelves.may_differ(slot, store.live.slot(path), self._new.keeps_edits):
+            if is_settled and shelves.may_differ(
+                slot, store.live.slot(path), self._new.keeps_edits
+            ):
                 del sources[path]
         return {p: s for p, s in sources.items() if not shelves.same(s.slot(p), store.live.slot(p))}
 

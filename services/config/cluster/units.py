@@ -22,7 +22,9 @@ _DEPENDENCY = re.compile(r"/(?:etc|run)/systemd/system/([^/]+)\.(?:wants|require
 _QUADLET_DROP_IN = re.compile(r"\.d/[^/]+\.conf$")
 _PATH = re.compile(r"/[\w@%+./-]+")
 _STARTING = ("start", "restart", "reload-or-restart")
-_ONLY_AT_BOOT = re.compile(r"(dbus|dbus-broker|user@.*|strake-.*)\.(service|socket)|(var|etc)\.mount")
+_ONLY_AT_BOOT = re.compile(
+    r"(dbus|dbus-broker|user@.*|strake-.*)\.(service|socket)|(var|etc)\.mount"
+)
 """Units that a running machine does not survive restarting, or that belong to its boot."""
 _PASSIVE = (".target", ".slice", ".device", ".scope")
 """Reloading systemd updates these. Restarting one would restart every unit in it."""
@@ -105,7 +107,9 @@ def _dependencies(draft: Draft, enabled: Collection[str]) -> Iterator[tuple[str,
         text = draft.text(path)
         for entry in unit_file.entries(text):
             if entry.section == "Install" and entry.key in ("WantedBy", "RequiredBy"):
-                yield from ((owner, quadlets.unit_name(path, text)) for owner in entry.value.split())
+                yield from (
+                    (owner, quadlets.unit_name(path, text)) for owner in entry.value.split()
+                )
 
 
 def affected(
@@ -155,7 +159,9 @@ def actions(
         commanded: the units that have a command in a config that is new to the machine.
     """
     result = Actions()
-    released = {n: ran for n, ran in old.original_units.items() if n not in (*new.running, *new.stopped)}
+    released = {
+        n: ran for n, ran in old.original_units.items() if n not in (*new.running, *new.stopped)
+    }
     unwanted = [*new.stopped, *gone, *(name for name, ran in released.items() if not ran)]
     result.stop = [n for n in dict.fromkeys(unwanted) if states[n]["ActiveState"] != "inactive"]
     verbs: dict[str, str] = {}
@@ -174,7 +180,9 @@ def actions(
             has_run = state.get("Type") == "oneshot" and state["ActiveState"] == "inactive"
             if not (has_run and name in old.running and name not in changed):
                 verbs[name] = "start"
-    result.commands = [(verbs.pop(name), *_with_service(name, states)) for name in new.commands if name in verbs]
+    result.commands = [
+        (verbs.pop(name), *_with_service(name, states)) for name in new.commands if name in verbs
+    ]
     for verb in ("restart", "start"):
         if names := [name for name in verbs if verbs[name] == verb]:
             together = (each for name in names for each in _with_service(name, states))

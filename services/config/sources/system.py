@@ -27,7 +27,7 @@ _SHARED = {
     "9p": ("/sys/bus/virtio/drivers/9pnet_virtio", "mount_tag"),
 }
 """Filesystem types for host-shared directories, with the sysfs location of their tags."""
-_MOUNT_POINT = "/run/strake/config/drive"
+_MOUNT_POINT = "/run/strake/config/private/drive"
 _READ_ONLY = 0xF  # MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC
 _DETACH = 2
 _GET_ADDRESS = 0x8915  # SIOCGIFADDR
@@ -70,7 +70,9 @@ def mounted(drive: Drive) -> Iterator[str]:
     import ctypes  # imported lazily: it is large, and most machines have no config drive
 
     libc = ctypes.CDLL(None, use_errno=True)
-    os.makedirs(_MOUNT_POINT, mode=0o700, exist_ok=True)
+    # The drive's own permissions replace those of the mount point, so its parent keeps others out.
+    os.makedirs(os.path.dirname(_MOUNT_POINT), mode=0o700, exist_ok=True)
+    os.makedirs(_MOUNT_POINT, exist_ok=True)
     mount_point = _MOUNT_POINT.encode()
     options = _OPTIONS.get(drive.kind)
     if libc.mount(drive.device.encode(), mount_point, drive.kind.encode(), _READ_ONLY, options):

@@ -4,6 +4,7 @@ python_sources(
     overrides={
         "features.py": {
             "dependencies": [
+                "services/fleet/config/machine/feature.py",
                 "services/fleet/authority/feature.py",
                 "services/fleet/flannel/feature.py",
             ],

@@ -192,7 +192,7 @@ def _index(value: object, *indexes: object) -> object:
     for index in indexes:
         if isinstance(value, dict) and isinstance(index, str):
             value = value.get(index)
-        elif not (isinstance(value, list) and type(index) is int):
+        elif not (isinstance(value, list) and isinstance(index, int)):
             raise TemplateError(
                 f"cannot index {type_name(type(value))} with {type_name(type(index))}"
             )

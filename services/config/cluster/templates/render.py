@@ -132,7 +132,7 @@ def _filled(command: str, path: Path) -> str:
 
 def _visible(resource: Resource, keys: Keys) -> Mapping[str, str]:
     """Return the keys of a resource, without its prefix."""
-    visible = {}
+    visible: dict[str, str] = {}
     for name in resource.keys:
         found = keys[name]
         if isinstance(found, str):

@@ -55,7 +55,7 @@ def read(files: Sequence[File]) -> tuple[list[Resource], list[Notice]]:
     """Return the valid resources among the files of a config, and the problems."""
     by_path = {file.path: file for file in files}
     found: dict[str, Resource] = {}
-    notices = []
+    notices: list[Notice] = []
     for path in sorted(p for p in by_path if p.startswith(RESOURCES) and p.endswith(".toml")):
         try:
             resource = _resource(path, by_path)

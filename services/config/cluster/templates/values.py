@@ -14,6 +14,7 @@ from services.lib import gotext
 MAX_TEXT = 16 << 20
 """The limit on a rendered file, and on each string along the way."""
 
+_NUMERIC_VERBS: dict[type, str] = {int: "dxXof", float: "f"}
 _VERB = re.compile(r"%([-+0 ]*)(\d{0,3})(\.\d{1,3})?(.?)", re.DOTALL)
 
 
@@ -104,7 +105,7 @@ def printf(template: str, *values: object) -> str:
         if verb == "%":
             return "%"
         value = next(operands)
-        if (type(value) is int and verb in "dxXof") or (type(value) is float and verb == "f"):
+        if verb in _NUMERIC_VERBS.get(type(value), ""):
             return match[0] % value
         if verb in "sv" or (verb == "t" and isinstance(value, bool)):
             text = text_of(value)

@@ -1,4 +1,4 @@
-"""Carries out the leader's targets and reports the machine's status, as `config.model` lays down."""
+"""Carries out the leader's targets and reports the machine's status; see `config.model`."""
 
 from __future__ import annotations
 
@@ -81,7 +81,9 @@ class Follower:
 
     async def _announce(self, lease: int, is_live: bool) -> int:
         """Write what the registry lacks. Return the revision from which to watch the target."""
-        _, response = await ranges.read(self._host.etcd, self._full_target_key, {"count_only": True})
+        _, response = await ranges.read(
+            self._host.etcd, self._full_target_key, {"count_only": True}
+        )
         async with self._writing:
             found = await self._store.get([self._status_key, self._live_key])
             self._published = item.value if (item := found.get(self._status_key)) else None

@@ -38,7 +38,7 @@ def _encode(text: str) -> str:
 async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Json]:
     """Return the widest permitted range for `name`, and etcd's response for it.
 
-    A grant of `/app/` does not include `/app` itself. The range may have keys that `covers` rejects.
+    A grant of `/app/` does not include `/app` itself. A range may also have `/app-2`.
 
     Raises:
         StoreError: etcd cannot be read. It is a DeniedError if no range is permitted.
@@ -54,7 +54,9 @@ async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Jso
     raise DeniedError(f"this machine has no permission to read {name}: grant the prefix {stem}/")
 
 
-async def changes(etcd: GatewayClient, keys: Json, revision: int) -> AsyncGenerator[list[str], None]:
+async def changes(
+    etcd: GatewayClient, keys: Json, revision: int
+) -> AsyncGenerator[list[str], None]:
     """Yield the keys of a range that change after `revision`. It ends only with StoreError."""
     request = {"create_request": keys | {"start_revision": str(revision + 1)}}
     async with aclosing(etcd.stream("watch", request)) as responses:
