@@ -143,7 +143,7 @@ def start(lab: Lab, count: int, config: bytes | None, log: Callable[[str], objec
     if config is not None:
         return Cluster(lab.start_all(names(count), config=config, ready=up))
     systems = lab.start_all(names(count), config=fleet_config(count), ready=up)
-    _share_ssh_key(systems)
+    share_ssh_key(systems)
     for system in systems:
         system.run("cat >/run/hello@.service", stdin=_HELLO)
     wait_for_fleet(systems)
@@ -158,7 +158,7 @@ def wait_for_fleet(systems: Sequence[System]) -> None:
     systems[0].run(f"until {joined}; do sleep 0.2; done")
 
 
-def _share_ssh_key(systems: Sequence[System]) -> None:
+def share_ssh_key(systems: Sequence[System]) -> None:
     """Let root on each system log in to every system as `core`, which `fleetctl ssh` needs."""
     prepare = "set -e; umask 077; mkdir -p /root/.ssh"
     key = systems[0].run(f"{prepare}; ssh-keygen -q -t ed25519 -N '' -f {_KEY}; cat {_KEY}").stdout

@@ -8,5 +8,5 @@ steps to that layer, with models of the shadow tools (`shadow`) and of `systemct
 `review` then examines the result for settings that are accepted but do not work: `logins`, `keys`,
 `sshd`, `sudoers`, `units`, `commands`, `mounts`, `files`, `placeholders` and `settings`. It needs
 only the names that the config mentions (`intent`), so `status` runs the same review on the real
-machine after provisioning.
+machine after provisioning. `open_cluster` is left out there, because etcd itself knows better.
 """

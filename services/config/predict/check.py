@@ -12,7 +12,7 @@ from services.config.apply.plan import plan
 from services.config.apply.steps import Run
 from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
 from services.config.errors import ConfigError
-from services.config.predict import commands, shadow
+from services.config.predict import commands, open_cluster, shadow
 from services.config.predict.execute import Failure, execute
 from services.config.predict.intent import Intent
 from services.config.predict.inventory import UNKNOWN, Inventory
@@ -53,6 +53,7 @@ def predict(desired: DesiredState, base: LowerLayer) -> Prediction:
     setup = ProvisionedMachine(machine, Intent.of(desired), _scripts(desired))
     notices = [failure.notice for failure in failures[:MAX_PER_CHECK]]
     notices += (*lost, *review(setup), *_disks(desired, setup, isinstance(base, Inventory)))
+    notices += open_cluster.check(setup)
     if reason := commands.interpreter_problem(desired.script or "", setup):
         notices.append(Notice(f"the script cannot run: {reason}"))
     if machine.denied.intersection(map(machine.resolve, setup.intent.paths)):

@@ -140,20 +140,20 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     for unit, prefix in (("etcd.service", "ETCD_"), ("fleet.service", "FLEET_")):
         if not setup.units.path(unit).startswith("/usr/"):
             continue  # the config's own unit can run any program
-        values = {k: v for k, v in _environment(unit, setup).items() if k.startswith(prefix) and v}
+        values = {k: v for k, v in environment(unit, setup).items() if k.startswith(prefix) and v}
         starts = setup.units.values(unit, "Service", "ExecStart")
         if any(not re.match(r"\S*(?:etcd|fleet)", command) for command in starts):
             continue
         has_flags = any(" -" in command for command in starts)
         for name, reason in problems(values, has_flags=has_flags):
-            yield Notice(f"{unit} does not start: {reason}", _clues(name))
+            yield Notice(f"{unit} does not start: {reason}", clues(name))
         for name, text in _ignored(values):
-            yield Notice(text, _clues(name))
+            yield Notice(text, clues(name))
         for name, value in values.items():
             is_file = re.search("(?:CA|CERT|KEY)_?FILE$", name) and value.startswith("/")
             if is_file and setup.lacks(value):
                 text = f"{unit} needs {value}, which this config does not write"
-                yield Notice(text, _clues(name))
+                yield Notice(text, clues(name))
             elif (
                 is_file and prefix == "ETCD_" and (user := setup.machine.accounts.users.get("etcd"))
             ):
@@ -161,11 +161,11 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                 obstacle = setup.machine.stat(value) and setup.machine.obstacle(user, value, 4)
                 if obstacle and runs_as in ([], ["etcd"]) and not setup.may_create("chown"):
                     text = f"{unit} does not start: the user etcd may not read {obstacle}"
-                    yield Notice(text, _clues(name))
+                    yield Notice(text, clues(name))
         address = _example(values.get("FLEET_PUBLIC_IP", ""))
         if address and not _UNEXPANDED.search(address) and not _is_host(address):
             text = f"FLEET_PUBLIC_IP={address} is not an IP address, so `fleetctl ssh` fails"
-            yield Notice(text, _clues("FLEET_PUBLIC_IP"))
+            yield Notice(text, clues("FLEET_PUBLIC_IP"))
 
 
 def problems(values: Values, *, has_flags: bool = False) -> Iterator[tuple[str, str]]:
@@ -236,12 +236,13 @@ def _is_host(text: str) -> bool:
     return _is_ip(text) or re.fullmatch(r"(?:[\w-]+\.)+[A-Za-z][\w-]*", text) is not None
 
 
-def _clues(variable: str) -> tuple[str, ...]:
+def clues(variable: str) -> tuple[str, ...]:
+    """Return the ways in which a config may spell a variable."""
     key = variable.partition("_")[2].lower()
     return variable, key, key.replace("_", "-")
 
 
-def _environment(unit: str, setup: ProvisionedMachine) -> dict[str, str]:
+def environment(unit: str, setup: ProvisionedMachine) -> dict[str, str]:
     """Return the settings that the config gives to a unit, as variables."""
     values: dict[str, str] = {}
     if unit == "fleet.service":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import os
 import platform
 import signal
 import time
@@ -17,7 +18,14 @@ from services.etcd.api.state_machine import StateMachine
 from services.etcd.auth.tokens import create_token_provider
 from services.etcd.mvcc.lessor import Lessor
 from services.etcd.mvcc.store import Store
-from services.etcd.server import bootstrap, certificates, discovery_protocol, force_new_cluster, tls
+from services.etcd.server import (
+    bootstrap,
+    certificates,
+    discovery_protocol,
+    exposure,
+    force_new_cluster,
+    tls,
+)
 from services.etcd.server.client_ports import ClientPorts
 from services.etcd.server.config import Config
 from services.etcd.server.errors import ClusterFullError, OptionError
@@ -125,6 +133,7 @@ async def _serve_member(
     joining = asyncio.create_task(node.joined())
     await asyncio.wait((*ends, joining), return_when=asyncio.FIRST_COMPLETED)
     if joining.done():
+        exposure.report(config, machine, os.environ.get("RUNTIME_DIRECTORY", ""))
         await ports.open_clients()
         if joining.result():
             _report_ready(node)

@@ -6,6 +6,7 @@ python_sources(
             "dependencies": [
                 "services/fleet/config/machine/feature.py",
                 "services/fleet/authority/feature.py",
+                "services/fleet/closing/feature.py",
                 "services/fleet/flannel/feature.py",
             ],
         },

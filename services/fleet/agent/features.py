@@ -17,6 +17,7 @@ PACKAGES: tuple[str, ...] = (
     "authority",
     "dns",
     "flannel",
+    "closing",
 )
 # fmt: on
 """The packages below `services.fleet` that have a module `feature`."""

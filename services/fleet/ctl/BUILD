@@ -16,6 +16,7 @@ python_sources(
                 "./maintenance.py",
                 "./remote.py",
                 "./rotation.py",
+                "./secure.py",
                 "./tokens.py",
                 "./users.py",
             ],

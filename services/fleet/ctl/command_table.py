@@ -287,6 +287,21 @@ COMMANDS = (
     _group("user", "Manage the people who may use a secure cluster", "users:COMMANDS"),
     _group("grant", "Manage the etcd keys that workers may use", "grants:COMMANDS"),
     _group("member", "Add members to a secure cluster", "tokens:MEMBER_COMMANDS"),
+    Command(
+        "secure",
+        "DIRECTORY",
+        "Close an open cluster while it runs, with the directory from `cluster init`",
+        "secure:secure",
+        (
+            Flag("workers", "", "Comma-separated SSH addresses of the machines without etcd"),
+            Flag("dry-run", False, "Only check the cluster, and list the keys that need a grant"),
+            Flag("keep-open", False, "Stop when all machines use TLS, but others still get in"),
+            Flag("allow-outage", False, "Go on with fewer than three members"),
+            SSH_PORT,
+        ),
+        needs_api=False,
+        exact=True,
+    ),
     Command("uncordon", "MACHINE...", "Mark machines schedulable again", "maintenance:uncordon"),
     Command(
         "unload",

@@ -25,6 +25,7 @@ _V3_VARIABLES = {
     "key-file": "ETCDCTL_KEY",
     "username": "ETCDCTL_USER",
 }
+_TLS_VARIABLES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 
 
 def connect(invocation: Invocation, *, sync: bool = True) -> Cluster:
@@ -100,8 +101,9 @@ def _setting(invocation: Invocation, name: str) -> str:
 
 
 def _v3_variable(invocation: Invocation, variable: str) -> str:
-    """Without `ETCDCTL_API`, the commands of both APIs share the settings of v3."""
-    return "" if invocation.env.get(API_VARIABLE) else invocation.env.get(variable, "")
+    """The commands of both APIs share v3's TLS files, and without `ETCDCTL_API` its user too."""
+    is_shared = variable in _TLS_VARIABLES or not invocation.env.get(API_VARIABLE)
+    return invocation.env.get(variable, "") if is_shared else ""
 
 
 def _insecure_discovery(invocation: Invocation) -> bool:

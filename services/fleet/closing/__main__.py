@@ -1,0 +1,85 @@
+"""Run one step of `fleetctl secure` on this machine.
+
+The arguments come as JSON on standard input, because some are secret. The result, or `{"error"}`,
+goes to standard output.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing
+from typing import Any
+
+from services.fleet.closing import local, machine
+from services.fleet.closing.audit import audit
+from services.fleet.closing.cluster_steps import ClusterSteps
+from services.fleet.cluster import system
+from services.fleet.cluster.identity import PATHS, load_bootstrap
+from services.fleet.registry.gateway_client import GatewayClient
+from services.lib.errors import StrakeError
+
+_Step = Callable[..., Awaitable[Mapping[str, Any] | None]]
+_ETCD_PATIENCE_S = 30.0
+
+
+def _in_etcd(step: _Step) -> _Step:
+    """Return a step that calls `step` with a client and the registry's prefix, until it works."""
+
+    async def run(**arguments: Any) -> Mapping[str, Any] | None:
+        prefix = local.fleet_settings().etcd_key_prefix
+        with closing(local.etcd()) as etcd:
+            return await local.patiently(lambda: step(etcd, prefix, **arguments), _ETCD_PATIENCE_S)
+
+    return run
+
+
+def _cluster_step(method: _Step) -> _Step:
+    return _in_etcd(lambda etcd, prefix, **given: method(ClusterSteps(etcd, prefix), **given))
+
+
+async def _audit(etcd: GatewayClient, prefix: str, **machines: list[str]) -> Mapping[str, Any]:
+    return await audit(etcd, prefix, load_bootstrap(), PATHS.origin.read_text(), **machines)
+
+
+STEPS: Mapping[str, _Step] = {
+    "describe-machine": machine.describe,
+    "describe-cluster": _cluster_step(ClusterSteps.describe),
+    "await-etcd": machine.await_etcd,
+    "clear-reserved": _cluster_step(ClusterSteps.clear_reserved),
+    "add-tls": machine.add_tls,
+    "store-token": _cluster_step(ClusterSteps.store_token),
+    "join": machine.join,
+    "delete-token": _cluster_step(ClusterSteps.delete_token),
+    "move-peer-url": machine.move_peer_url,
+    "enable-auth": _cluster_step(ClusterSteps.enable_auth),
+    "require-tls": machine.require_tls,
+    "finish": machine.finish,
+    "audit": _in_etcd(_audit),
+}
+
+
+async def _run(step: _Step, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    return await step(**arguments) or {}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("fleet-closing", description=__doc__)
+    parser.add_argument("step", choices=STEPS)
+    step, arguments = STEPS[parser.parse_args().step], json.load(sys.stdin)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # Finish the step even if the connection is lost.
+    try:
+        with system.exclusive():
+            result = asyncio.run(_run(step, arguments))
+    except (StrakeError, OSError) as error:
+        result = {"error": system.describe(error)}
+    print(json.dumps(result))
+    return 1 if "error" in result else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,42 @@
+"""What the machines report before the procedure changes anything. Both records travel as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from services.lib.errors import StrakeError
+
+
+class ClosingError(StrakeError):
+    """The cluster cannot be closed, or a step has failed."""
+
+
+@dataclass(frozen=True, slots=True)
+class MachineFacts:
+    machine_id: str
+    origin: str = ""
+    """The fingerprint of the CA with which the machine became part of a secure cluster, or ""."""
+    runs_fleet: bool = True
+    runs_engine: bool = True
+    obstacle: str = ""
+    """Why this machine's etcd cannot be given a member's settings, or ""."""
+    is_closed: bool = False
+    """Whether its etcd runs with the final settings."""
+    etcd_id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterFacts:
+    members: Mapping[str, str]
+    """The host in each etcd member's peer URL, by member ID."""
+    machines: Mapping[str, str]
+    """The address of each machine that fleet lists, by machine ID."""
+    has_auth: bool = False
+    learners: Sequence[str] = ()
+    absent: Sequence[str] = ()
+    """The IDs of the machines that were once in the cluster, but are not now."""
+    held: Mapping[str, str] = field(default_factory=dict)
+    """For each of those that still holds units, one of the units."""
+    prefixes: Sequence[str] = ()
+    """The prefixes of the keys that belong to applications."""

@@ -1,0 +1,84 @@
+"""The settings with which a member's etcd overrides those of the open cluster's config.
+
+That config is applied again at every boot. An `EnvironmentFile=` takes precedence over every
+`Environment=`, and the one in the last drop-in over all others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from services.fleet.cluster.addresses import CLIENT_PORT, PEER_PORT, url
+from services.lib import files
+
+DIRECTORY = Path("/var/lib/fleet/closing")
+ENVIRONMENT = DIRECTORY / "etcd.env"
+DROP_IN = Path("/etc/systemd/system/etcd.service.d/zz-closed.conf")
+DEFERRED = "ETCD_STRICT_CERT_AUTH_DEFERRED"
+
+MEMBER = f"[Service]\nEnvironmentFile={ENVIRONMENT}\n"
+NO_PROXY = "[Unit]\nConditionPathExists=/var/lib/fleet/cluster/peer.crt\n"
+"""The drop-in of a worker that ran an etcd proxy, which cannot pass certificates on."""
+
+_LISTENERS = {"ETCD_LISTEN_CLIENT_URLS": CLIENT_PORT, "ETCD_LISTEN_PEER_URLS": PEER_PORT}
+_PLAIN_HTTP = "ETCD_LISTEN_CLIENT_HTTP_URLS"
+
+
+def final(secure: Mapping[str, str]) -> dict[str, str]:
+    """Return the overrides of a closed cluster. `secure` are the settings of a new member."""
+    own = {
+        name: value
+        for name, value in secure.items()
+        if name != "ETCD_NAME" and not name.startswith("ETCD_INITIAL_CLUSTER")
+    }
+    return own | {DEFERRED: "false", _PLAIN_HTTP: ""}
+
+
+def transitional(
+    secure: Mapping[str, str], running: Mapping[str, str], addresses: Iterable[str]
+) -> dict[str, str]:
+    """Return the overrides with which etcd serves both its old clients and those with TLS.
+
+    It keeps the URLs in `running`, and is not reachable without TLS anywhere else. `addresses` are
+    the IP addresses at which the other machines reach it.
+    """
+    variables = final(secure) | {DEFERRED: "true"}
+    # Clients that discover the members must not get URLs for which they have no certificate yet.
+    del variables["ETCD_ADVERTISE_CLIENT_URLS"], variables[_PLAIN_HTTP]
+    needed = ("127.0.0.1", *addresses)
+    for name, port in _LISTENERS.items():
+        given = (running.get(name) or f"http://localhost:{port}").split(",")
+        plain = [each.strip() for each in given if not each.strip().startswith("https:")]
+        shared = [each for each in map(urlsplit, plain) if each.port == port]
+        hosts = {each.hostname or "" for each in shared}
+        tls = [f"https://{each.netloc}" for each in shared]
+        tls += [url(host, port) for host in dict.fromkeys(needed) if not _covers(hosts, host)]
+        variables[name] = ",".join((*plain, *tls))
+    return variables
+
+
+def _covers(hosts: set[str], address: str) -> bool:
+    local = {"localhost"} if address in ("127.0.0.1", "::1") else set()
+    return bool(hosts & {address, "", "::" if ":" in address else "0.0.0.0", *local})
+
+
+def write(variables: Mapping[str, str]) -> None:
+    """Store the overrides, which take effect when etcd restarts. Raises OSError."""
+    DIRECTORY.mkdir(parents=True, exist_ok=True)
+    lines = (f"{name}={value}\n" for name, value in variables.items())
+    files.write(ENVIRONMENT, "".join(lines).encode(), mode=0o644)
+
+
+def write_drop_in(text: str) -> None:
+    """Write the drop-in. systemd must be reloaded afterwards. Raises OSError."""
+    DROP_IN.parent.mkdir(parents=True, exist_ok=True)
+    note = "# Written by `fleetctl secure`. It overrides the config of the open cluster.\n"
+    files.write(DROP_IN, (note + text).encode(), mode=0o644)
+
+
+def refresh(secure: Mapping[str, str]) -> None:
+    """Make the overrides, if there are any, follow a member's new settings. Raises OSError."""
+    if ENVIRONMENT.exists():
+        write(final(secure))

@@ -1,0 +1,135 @@
+"""`fleetctl secure`: close an open cluster while it runs."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import textwrap
+from argparse import Namespace
+from collections.abc import Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from services.fleet.closing.facts import ClosingError, ClusterFacts
+from services.fleet.closing.procedure import Procedure
+from services.fleet.cluster import addresses
+from services.fleet.cluster.seed import MemberSeed
+from services.fleet.ctl import ssh
+from services.fleet.ctl.errors import CommandError, UsageError
+from services.lib import textfile
+from services.lib.errors import StrakeError
+
+_MODULE = "services.fleet.closing"
+_REMOTE = f"sudo -n /usr/lib/strake/configure {_MODULE}"
+_SSH_OPTIONS = ("-T", "-o", "ServerAliveInterval=10")
+_SEED = re.compile(r"^( +)\{\n.*?^\1\}$", re.MULTILINE | re.DOTALL)
+"""A JSON object in a YAML block scalar. fleetctl may be installed without a YAML parser."""
+
+
+def secure(flags: Namespace) -> int:
+    if len(flags.args) != 1:
+        raise UsageError("The directory that `cluster init` has written must be provided")
+    directory, resume = Path(flags.args[0]), ""
+    try:
+        seed = read_seed(directory)
+        workers = [addresses.parse(host) for host in flags.workers.replace(",", " ").split()]
+        procedure = Procedure(seed, workers, partial(_call, flags), _say)
+        survey = procedure.survey(flags.allow_outage)
+        for line in notes(survey.cluster, seed):
+            _say(line)
+        if flags.dry_run:
+            _say("The cluster can be closed. Nothing was changed.")
+            return 0
+        resume = "remove the cause, and run the same command again to continue"
+        procedure.prepare(survey)
+        if flags.keep_open and not survey.cluster.has_auth:
+            _say(
+                "All machines use TLS. The cluster is open until you run this without --keep-open."
+            )
+            return 0
+        procedure.close(survey)
+        _report(procedure.audit(survey), directory, seed)
+    except StrakeError as error:
+        message = "\n".join(map(_printable, error.message.split("\n")))
+        raise CommandError(f"Unable to close: {message}", error.hint or resume) from error
+    return 0
+
+
+def read_seed(directory: Path) -> MemberSeed:
+    """Return the seed in the members' config. Raises StrakeError."""
+    hint = "create it with `cluster init DIRECTORY --members` and the addresses of etcd's members"
+    configs = (directory / name for name in ("member.yaml", "member.bu"))
+    if (config := next(filter(Path.exists, configs), None)) is None:
+        raise ClosingError(f"{directory} has no member.yaml", hint)
+    blocks = (match[0] for match in _SEED.finditer(textfile.read(config)))
+    seed = MemberSeed.decode(next((block for block in blocks if '"authority"' in block), ""))
+    if not seed.members:
+        raise ClosingError(f"{config} was made with --discovery", hint)
+    return seed
+
+
+def notes(cluster: ClusterFacts, seed: MemberSeed) -> Iterator[str]:
+    """Yield what the owner should know before the cluster is closed."""
+    granted = seed.bootstrap.grants
+    if ungranted := [each for each in cluster.prefixes if not each.startswith(granted)]:
+        yield "Applications on workers will need `fleetctl grant add PREFIX` for these keys:"
+        yield from (f"  {prefix}" for prefix in ungranted)
+    if cluster.absent:
+        yield "These machines have left or are down. They can come back only with `fleetctl join`:"
+        yield from (f"  {machine_id}" for machine_id in cluster.absent)
+
+
+def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -> None:
+    _say(f"The cluster is closed. To use it from here, run: . {directory / 'env'}")
+    if any(found.values()):
+        _say("Anybody could have added the following while it was open. Check that it is yours:")
+    for kind, names in found.items():
+        for name in names:
+            _say(f"  {kind}: {name}")
+    if seed.bootstrap.network:
+        _say("For the container network, run `systemctl enable --now flanneld` on each machine.")
+
+
+def _call(flags: Namespace, host: str, step: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    argv = [*ssh.command(flags, host, flags.ssh_port, _SSH_OPTIONS), f"{_REMOTE} {step}"]
+    try:
+        done = subprocess.run(
+            argv,
+            input=json.dumps(arguments),
+            capture_output=True,
+            text=True,
+            errors="replace",
+            env={**os.environ, **ssh.askpass_environment()},
+            check=False,
+        )
+    except OSError as error:
+        raise ClosingError(f"cannot run ssh: {error.strerror}") from error
+    return result_of(host, done)
+
+
+def result_of(host: str, done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
+    """Return the result of a step. Login scripts may print lines before it. Raises ClosingError."""
+    last = done.stdout.strip().rpartition("\n")[2]
+    try:
+        result = dict(json.loads(last))
+    except (ValueError, TypeError):
+        reason = done.stderr.strip().rpartition("\n")[2] or f"exit status {done.returncode}"
+        if f"No module named {_MODULE}" in reason or "configure: command not found" in reason:
+            raise ClosingError(f"{host} runs a release that is too old: update it") from None
+        verb = "cannot be reached with SSH" if done.returncode in ssh.CONNECT_FAILURES else "failed"
+        raise ClosingError(f"{host} {verb}: {textwrap.shorten(reason, 300)}") from None
+    if "error" in result:
+        raise ClosingError(f"{host}: {result['error']}")
+    return result
+
+
+def _say(line: str) -> None:
+    print(f"{_printable(line)}\n", end="", flush=True)
+
+
+def _printable(text: str) -> str:
+    """Escape control characters, because the names in an open etcd may be anybody's."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
