@@ -4,9 +4,9 @@ python_sources(
     overrides={
         "features.py": {
             "dependencies": [
-                "services/fleet/config/machine/feature.py",
                 "services/fleet/authority/feature.py",
                 "services/fleet/closing/feature.py",
+                "services/fleet/dns/feature.py",
                 "services/fleet/flannel/feature.py",
             ],
         },

@@ -5,9 +5,9 @@ python_sources(
         "__main__.py": {
             "dependencies": [
                 "./containers.py",
+                "./discovery.py",
                 "./eviction.py",
                 "./grants.py",
-                "./discovery.py",
                 "./help.py",
                 "./inspection.py",
                 "./join.py",

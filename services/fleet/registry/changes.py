@@ -308,20 +308,22 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> Machine:
 def decode_state(machine: str, name: str, value: bytes) -> UnitState:
     """Decode a unit state. Raises DECODE_ERRORS."""
     fields = load(value)
-    used = fields.get("used", {})
-    details = used.get("details", {})
-    digest, loaded = fields["hash"], fields.get("load", "")
+    digest, loaded, since = fields["hash"], fields.get("load", ""), fields.get("since", 0.0)
     active, sub = fields.get("active", ""), fields.get("sub", "")
-    since, restarts = fields.get("since", 0.0), details.get("restarts", 0)
     if "/" in name or not (name and (name + digest + loaded + active + sub).isprintable()):
         raise ValueError("a name has invalid characters")
-    if not (0 <= since < _MAX_TIME and 0 <= restarts < _MAX_AMOUNT):
-        raise ValueError("a number is out of range")
+    if not 0 <= since < _MAX_TIME:
+        raise ValueError("the start time is out of range")
+    used = fields.get("used")
+    resources = decode_resources(used) if used else _NOTHING
+    if not (details := used and used.get("details")):
+        return UnitState(name, machine, digest, loaded, active, sub, since, resources)
+    if not 0 <= (restarts := details.get("restarts", 0)) < _MAX_AMOUNT:
+        raise ValueError("the number of restarts is out of range")
     return UnitState(
-        *(name, machine, digest, loaded, active, sub, since),
-        used=decode_resources(used) if used else _NOTHING,
+        *(name, machine, digest, loaded, active, sub, since, resources),
         outcome=_OUTCOMES.get(details.get("outcome"), Outcome.NONE),
-        cause=_text(details["cause"]) if "cause" in details else "",
+        cause=_text(details.get("cause", "")),
         restarts=restarts,
         health=_HEALTHS.get(details.get("health"), Health.OK),
         address=_text(details.get("address", "")),
