@@ -10,6 +10,7 @@ tools/formats/table_test.py checks that the two lists match.
 IMAGE_SERVICES = (
     "services/config",
     "services/config/cloud",
+    "services/config/cluster",
     "services/etcd/ctl",
     "services/etcd/entry_point.py:package",
     "services/etcd/server",
