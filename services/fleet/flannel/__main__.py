@@ -22,6 +22,8 @@ from services.lib.errors import StrakeError
 from services.lib.systemd.notify import sd_notify
 
 _PROGRAM = "/usr/bin/flanneld"
+_MAX_SAID = 50
+"""It keeps the request within fleetd's limit for a line."""
 
 
 def _say(message: str) -> None:
@@ -30,8 +32,11 @@ def _say(message: str) -> None:
         sd_notify(f"STATUS={message}")
 
 
-async def _run(given: Options) -> socket.socket:
-    """Run the network until it is ready and fleetd listens. Return the connection to fleetd."""
+async def _run(given: Options) -> tuple[socket.socket, list[str]]:
+    """Run the network until it is ready and fleetd listens.
+
+    Return the connection to fleetd, and the messages that it need not repeat.
+    """
     loop = asyncio.get_running_loop()
     if task := asyncio.current_task():
         loop.add_signal_handler(signal.SIGTERM, task.cancel)
@@ -52,7 +57,7 @@ async def _run(given: Options) -> socket.socket:
             )
             connection = await await_fleetd(knocks)
             work.cancel()
-    return connection
+    return connection, sorted(started.result().notes)[:_MAX_SAID]
 
 
 def _start(argv: Sequence[str]) -> None:
@@ -71,9 +76,9 @@ def _start(argv: Sequence[str]) -> None:
         for note in notes:
             _say(f"warning: {note}")
     with suppress(asyncio.CancelledError, KeyboardInterrupt):
-        connection = asyncio.run(_run(given))
+        connection, said = asyncio.run(_run(given))
         sd_notify("STATUS=fleetd follows the leases")
-        handover.wait(connection, given.to_json(), lock, [_PROGRAM, *argv])
+        handover.wait(connection, {"options": given.to_json(), "said": said}, lock, [_PROGRAM, *argv])
 
 
 def main(argv: Sequence[str] | None = None) -> int:

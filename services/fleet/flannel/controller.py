@@ -61,7 +61,8 @@ class Controller:
         self._renewed = 0
         """The etcd lease that `_renew_at` refers to."""
         self._peers: set[Lease] | None = None
-        self._notes: set[str] = set()
+        self.notes: set[str] = set()
+        """The messages that have been said and still hold."""
 
     def wake(self) -> None:
         """Have everything compared again."""
@@ -114,7 +115,8 @@ class Controller:
                     raise
                 notes.append(f"warning: {describe(error)}")
                 succeeded = False
-            self._report(notes)
+            if self._snapshot or self._etcd_error or not succeeded:
+                self._report(notes)
             deadlines = [at for at in (self._renew_at, self._keep_peers_until) if at > loop.time()]
             deadline = min(deadlines, default=math.inf) if succeeded else loop.time() + delay
             delay = _MIN_RETRY_S if succeeded else min(2 * delay, _MAX_RETRY_S)
@@ -275,9 +277,9 @@ class Controller:
     def _report(self, notes: Sequence[str]) -> None:
         """Say each note once, for as long as it holds."""
         for note in dict.fromkeys(notes):
-            if note not in self._notes:
+            if note not in self.notes:
                 self._say(note)
-        self._notes = set(notes)
+        self.notes = set(notes)
 
 
 def _values(snapshot: Snapshot) -> tuple[tuple[str, bytes], ...]:

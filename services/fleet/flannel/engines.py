@@ -62,7 +62,7 @@ def halves(subnet: IPv4Network) -> tuple[IPv4Network, IPv4Network]:
     return lower, upper
 
 
-def podman_network(subnet: IPv4Network, mtu: int, dns: bool) -> dict[str, Any]:
+def podman_network(subnet: IPv4Network, mtu: int) -> dict[str, Any]:
     """Return the definition of podman's default network."""
     return {
         "name": _NETWORK,
@@ -70,7 +70,7 @@ def podman_network(subnet: IPv4Network, mtu: int, dns: bool) -> dict[str, Any]:
         "driver": "bridge",
         "network_interface": PODMAN_BRIDGE,
         "subnets": [{"subnet": str(subnet), "gateway": str(gateway(subnet).ip)}],
-        "dns_enabled": dns,
+        "dns_enabled": False,
         "options": {"mtu": str(mtu)},
         "ipam_options": {"driver": "host-local"},
     }
@@ -122,7 +122,7 @@ class Engines:
             for other in host.interfaces
             if other.name != PODMAN_BRIDGE
         )
-        wanted = podman_network(halves(subnet)[1] if shared else subnet, mtu, self._has_dns_stub())
+        wanted = podman_network(halves(subnet)[1] if shared else subnet, mtu)
         present = _read_json(link, {})
         try:
             if present != wanted:
@@ -132,11 +132,6 @@ class Engines:
         finally:
             moved = self._reconnect()
         return moved
-
-    def _has_dns_stub(self) -> bool:
-        """Return whether the host uses resolved's stub. If not, port 53 may be another server's."""
-        path = self.paths.root / "etc/resolv.conf"
-        return not path.exists() or b"nameserver 127.0.0.53" in path.read_bytes()
 
     def _redefine(self, link: Path, target: Path, network: dict[str, Any], in_place: bool) -> None:
         """Change the definition while no container uses it, since podman needs it for teardown."""

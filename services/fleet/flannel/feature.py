@@ -68,7 +68,7 @@ class Flannel:
         from services.fleet.flannel import session
         from services.fleet.flannel.options import Options
 
-        host, loop = self._host, asyncio.get_running_loop()
+        host, loop, request = self._host, asyncio.get_running_loop(), json.loads(line)
 
         def write(message: str) -> None:
             if not writer.is_closing():
@@ -79,10 +79,11 @@ class Flannel:
 
         def started(controller: Controller) -> None:
             controller.ready.set()  # flanneld has seen to that, so no error is fatal any more.
+            controller.notes = set(request["said"])
             self._handed_over.set()
             moves.announce()
 
-        options = Options.from_json(json.loads(line))
+        options = Options.from_json(request["options"])
         work = session.run(host.machine_id, options, host.identity, say, started, host.etcd)
         async with asyncio.TaskGroup() as group:
             task = group.create_task(work)

@@ -67,11 +67,11 @@ def connect(path: Path = FLEETD_SOCKET) -> socket.socket | None:
 
 
 def wait(
-    sock: socket.socket, options: Mapping[str, object], lock: int, argv: Sequence[str]
+    sock: socket.socket, request: Mapping[str, object], lock: int, argv: Sequence[str]
 ) -> NoReturn:
-    """Send the options, and become the shell. It keeps `lock`, and runs `argv` afterwards."""
+    """Send the request, and become the shell. It keeps `lock`, and runs `argv` afterwards."""
     with suppress(OSError):  # If fleetd has just ended, the shell notices.
-        sock.sendall(json.dumps(options).encode() + b"\n")
+        sock.sendall(json.dumps(request).encode() + b"\n")
     copies = [fcntl.fcntl(source, fcntl.F_DUPFD_CLOEXEC, 10) for source in (sock.fileno(), lock)]
     for target, source in enumerate(copies, 3):
         os.dup2(source, target)
