@@ -33,28 +33,6 @@ def check(config: Record, desired: DesiredState, text: str, report: Report) -> N
             )
 
 
-def _check_units(config: Record, desired: DesiredState, report: Report) -> None:
-    """Warn about units that no release ships, unless the config brings them."""
-    missing = set(MISSING) - {unit.name for unit in desired.units if unit.content}
-    missing -= {file.path.rpartition("/")[2] for file in desired.files if "/systemd/" in file.path}
-    for name, line in _required_units(config.record("coreos")):
-        if name in missing:
-            missing.remove(name)
-            report.remark(line, f"this release has no {name}: its settings have no effect")
-
-
-def _required_units(coreos: Record) -> Iterator[tuple[str, int]]:
-    """Yield the name and config line of each unit that the config requires."""
-    for section, name in SERVICES.items():
-        if coreos.record(section).values:
-            yield name, coreos.line_of(section)
-    for unit in coreos.records("units"):
-        name = unit.text("name")
-        idle = unit.flag("mask") or unit.text("command") == "stop"
-        if not idle:
-            yield name, unit.line_of("name")
-
-
 def _check_etcd(coreos: Record, report: Report) -> None:
     """Warn about a common error: configuring etcd but starting etcd2, or the reverse."""
     started = {unit.text("name") for unit in coreos.records("units")}

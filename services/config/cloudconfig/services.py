@@ -34,9 +34,6 @@ SERVICES = {
 }
 """The unit that each section configures."""
 
-MISSING = frozenset({"flanneld.service"})
-"""Units that no release ships."""
-
 _DROP_INS = {"etcd": keys.ETCD, "etcd2": keys.ETCD2, "fleet": keys.FLEET}
 
 

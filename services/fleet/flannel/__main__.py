@@ -73,6 +73,7 @@ def _start(argv: Sequence[str]) -> None:
     Path("/proc/self/comm").write_text("flanneld")
     if handover.RESUMED not in os.environ:
         PATHS.settled.unlink(missing_ok=True)
+        PATHS.stopped.unlink(missing_ok=True)
         for note in notes:
             _say(f"warning: {note}")
     with suppress(asyncio.CancelledError, KeyboardInterrupt):

@@ -1,4 +1,4 @@
-"""Applies the saved state at boot, while flanneld may still be waiting for etcd to start."""
+"""Applies the saved state at boot, so that traffic waits neither for etcd nor for flanneld."""
 
 from __future__ import annotations
 

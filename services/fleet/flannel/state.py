@@ -39,6 +39,11 @@ class Paths:
         return self.saved / "state.json"
 
     @property
+    def stopped(self) -> Path:
+        """Written by flanneld.service when it is stopped, so that a boot restores nothing."""
+        return self.saved / "stopped"
+
+    @property
     def settled(self) -> Path:
         """Exists once flanneld has compared its subnet with the config since it was started."""
         return self.run / "settled"
