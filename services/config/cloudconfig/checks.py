@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator
 
-from services.config.cloudconfig.services import MISSING, SERVICES
+from services.config.cloudconfig.services import SERVICES
 from services.config.cloudconfig.values import Record, Report
 from services.config.desired import DesiredState, Level
 
@@ -16,7 +15,6 @@ _PATH = re.compile(r"/etc/[^\s\"',;)}\\]+")
 
 def check(config: Record, desired: DesiredState, text: str, report: Report) -> None:
     """Report units and settings that will have no effect."""
-    _check_units(config, desired, report)
     _check_etcd(config.record("coreos"), report)
     needed = [
         (unit.text("name"), part.line_of("content"), path)

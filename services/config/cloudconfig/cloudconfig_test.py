@@ -6,7 +6,6 @@ from textwrap import dedent
 import pytest
 
 from services.config.cloudconfig import read
-from services.config.cloudconfig.services import MISSING
 from services.config.desired import Context, DropIn, EnvFile, File, Level, Unit, User
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHlcOKy4JcJ5Fr0yHFuEDWF84T3jUHsmIcPR8c2wF0mi me"
@@ -265,7 +264,6 @@ def test_unambiguous_errors_are_corrected_with_a_warning(text, expected):
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        ("coreos: {flannel: {interface: eth0}}", "this release has no flanneld.service"),
         ("coreos: {units: [{command: start}]}", "a unit without a name is skipped"),
         ("coreos: {units: [{name: ../x.service}]}", "not a valid unit name"),
         ("coreos: {update: {group: __CHANNEL__}}", "__CHANNEL__ was not filled in"),
@@ -300,14 +298,13 @@ def test_invalid_values_do_not_fall_back_to_permissive_defaults():
     assert state.files == ()
 
 
-def test_services_that_no_release_has():
-    assert messages("coreos: {flannel: {interface: eth0}}", Context()) == [
-        "line 1: warning: this release has no flanneld.service: its settings have no effect"
-    ]
-    assert messages("coreos: {units: [{name: own.service, command: start}]}", Context()) == []
-    units = Path(__file__).parents[3] / "os/rootfs/overlay/usr/lib/systemd/system"
-    assert (units / "update-engine.service").exists()
-    assert [name for name in MISSING if (units / name).exists()] == []
+def test_flannel_settings_are_accepted():
+    assert messages("coreos: {flannel: {interface: eth0, ip_masq: false}}", Context()) == []
+
+
+def test_flannel_password_is_readable_only_by_root():
+    (file,) = desired("coreos: {flannel: {etcd_username: a, etcd_password: b}}").files
+    assert file.mode == 0o600
 
 
 def test_warns_if_the_configured_etcd_is_not_started():
