@@ -1,6 +1,3 @@
 python_sources(sources=["*.py", "!*_test.py"])
 
-python_tests(
-    name="tests",
-    overrides={"cloudconfig_test.py": {"dependencies": ["os/rootfs:overlay"]}},
-)
+python_tests(name="tests")

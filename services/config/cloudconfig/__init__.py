@@ -75,7 +75,7 @@ def _read(text: str, context: Context, report: Report) -> ParseResult:
         desired = _desired(config, core_keys, context, report)
     except files.ContentError:
         return ParseResult(None, keys=core_keys)
-    checks.check(config, desired, text, report)
+    checks.check(config, text, report)
     return ParseResult(desired, keys=core_keys)
 
 

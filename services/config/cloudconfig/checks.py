@@ -1,4 +1,4 @@
-"""Warnings about units and files that a config refers to but nothing provides."""
+"""Warnings about settings that no unit reads, and files that nothing provides."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from collections import Counter
 
 from services.config.cloudconfig.services import SERVICES
 from services.config.cloudconfig.values import Record, Report
-from services.config.desired import DesiredState, Level
+from services.config.desired import Level
 
 _ENVIRONMENT_FILE = re.compile(r"^EnvironmentFile=(/etc/\S+)", re.MULTILINE)
 _PATH = re.compile(r"/etc/[^\s\"',;)}\\]+")
 
 
-def check(config: Record, desired: DesiredState, text: str, report: Report) -> None:
+def check(config: Record, text: str, report: Report) -> None:
     """Report units and settings that will have no effect."""
     _check_etcd(config.record("coreos"), report)
     needed = [

@@ -1,6 +1,5 @@
 import base64
 import gzip
-from pathlib import Path
 from textwrap import dedent
 
 import pytest

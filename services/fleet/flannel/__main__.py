@@ -79,7 +79,9 @@ def _start(argv: Sequence[str]) -> None:
     with suppress(asyncio.CancelledError, KeyboardInterrupt):
         connection, said = asyncio.run(_run(given))
         sd_notify("STATUS=fleetd follows the leases")
-        handover.wait(connection, {"options": given.to_json(), "said": said}, lock, [_PROGRAM, *argv])
+        handover.wait(
+            connection, {"options": given.to_json(), "said": said}, lock, [_PROGRAM, *argv]
+        )
 
 
 def main(argv: Sequence[str] | None = None) -> int:
