@@ -626,7 +626,7 @@ def test_run_container(transcript):
         NotifyAccess=all
         Delegate=yes
         KillMode=mixed
-TasksMax=2048
+        TasksMax=2048
         Restart=always
         TimeoutStartSec=15min
         ExecStart=/usr/bin/podman run --name=%N --rm --replace --sdnotify=conmon --cgroups=split --pids-limit=0 --detach "--env=A=b c" quay.io/x/app:1 serve --all "100%%"
