@@ -112,8 +112,8 @@ def _start_workload(systems: Sequence[System]) -> None:
 def _interrupted(command: str, line: str) -> str:
     """Return a command line that kills `command` and its ssh soon after it has printed `line`."""
     return (
-        f"setsid {command} >/run/log 2>&1 & until grep -q '{line}' /run/log; do"
-        " kill -0 $! || { cat /run/log >&2; exit 1; }; sleep 0.2; done; sleep 2; kill -9 -$!"
+        f"setsid {command} >/run/secure.log 2>&1 & until grep -q '{line}' /run/secure.log; do"
+        " kill -0 $! || { cat /run/secure.log >&2; exit 1; }; sleep 0.2; done; sleep 2; kill -9 -$!"
     )
 
 

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
 from services.etcd.api.errors import ErrorCode, EtcdError
+from services.etcd.api.lease_ids import granted_by_other, new_lease_id
 from services.etcd.api.proposal_checks import leases_used
 from services.etcd.api.state_machine import StateMachine
-from services.etcd.auth.lease_ids import granted_by_other, new_lease_id
 from services.etcd.auth.model import READ, ROOT, WRITE, AuthInfo
 from services.lib.transport.peer import Peer
 

@@ -105,6 +105,21 @@ def test_rejected_change_leaves_the_store_unchanged(
     assert store.dump() == before
 
 
+def test_a_change_concerns_only_the_holders_of_its_role() -> None:
+    auth, restricted = AuthStore(), []
+    for name in ("ann", "bob"):
+        auth.add_user(rpc_pb2.AuthUserAddRequest(name=name))
+        auth.add_role(name)
+        auth.grant_role(name, name)
+    auth.on_restricted = restricted.extend
+    of_ann, of_bob = (auth.keys((name,), READ) for name in ("ann", "bob"))
+    auth.grant_permission(rpc_pb2.AuthRoleGrantPermissionRequest(name="ann", perm={"key": b"a"}))
+    assert auth.keys(("ann",), READ).covers(b"a") and not of_ann.covers(b"a")
+    assert auth.keys(("bob",), READ) is of_bob and restricted == []
+    auth.revoke_permission("ann", b"a", b"")
+    assert not auth.keys(("ann",), READ).covers(b"a") and restricted == ["ann"]
+
+
 def test_enable_needs_root() -> None:
     store = AuthStore()
     assert refusal(store.enable) is ErrorCode.ROOT_USER_NOT_EXIST

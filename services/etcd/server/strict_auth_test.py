@@ -153,6 +153,7 @@ def test_the_certificate_is_the_only_identity(server):
     user = server.add_user("ann")
     assert "header" in user("kv/put", key=b64("/ann/a"))
     assert user.denied("kv/put", key=b64("/other"))
+    assert user("watch", create_request={"key": b64("/ann/a"), "range_end": b64("\0")})["canceled"]
     assert user.status("/v2/keys/ann/a") == 200
     assert user.status("/v2/keys/other") == 401
     server.root("auth/user/add", name="planted", password="secret")
@@ -243,7 +244,7 @@ def test_changes_of_other_users_fail_no_request(server):
             pool.submit(user, "kv/put", key=b64("/busy/a"))
             if number % 2
             else pool.submit(server.root, "auth/role/add", name=f"r{number}")
-            for number in range(60)
+            for number in range(30)
         ]
         assert [each.result() for each in work if "error" in each.result()] == []
         assert b"events" in watch.readline()

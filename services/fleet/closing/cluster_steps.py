@@ -65,7 +65,7 @@ class ClusterSteps:
         own = permissions.under("WRITE", self._prefix + records.PREFIX)
         deleted = await self._etcd.call("kv/deleterange", _range(own.key, own.range_end))
         if "deleted" in deleted:
-            removed.append(f"{deleted['deleted']} keys under {own.key.decode()}")
+            removed.append(f"the keys under {own.key.decode()}")
         return {"removed": removed}
 
     async def store_token(self, token_id: str, digest: str, limit: int) -> None:

@@ -1,0 +1,50 @@
+from subprocess import CompletedProcess
+
+import pytest
+
+from services.fleet.closing.facts import ClosingError, ClusterFacts
+from services.fleet.cluster import creation, pki
+from services.fleet.ctl import secure
+from services.fleet.ctl.__main__ import main
+
+NOW = 1_800_000_000
+
+
+def create(tmp_path, **options):
+    plan = creation.Plan(tmp_path / "prod", **{"members": ("10.0.0.1",), **options})
+    creation.write(plan.directory, creation.render(plan, pki.new_authority("prod", NOW), NOW)[0])
+    return plan
+
+
+@pytest.mark.parametrize("butane", [False, True])
+def test_the_seed_is_read_from_either_format(tmp_path, butane):
+    plan = create(tmp_path, butane=butane, grants=("/app/",))
+    config = plan.directory / plan.member_file
+    config.write_bytes(b"\xef\xbb\xbf" + config.read_bytes().replace(b"\n", b"\r\n"))
+    seed = secure.read_seed(plan.directory)
+    assert seed.members == plan.members
+    facts = ClusterFacts({}, {}, absent=["gone"], prefixes=["/app/", "/other/"])
+    listed = [line for line in secure.notes(facts, seed) if line.startswith(" ")]
+    assert listed == ["  /other/", "  gone"]
+
+
+def test_a_wrong_directory_is_explained(tmp_path, capsys):
+    assert main(["secure", str(tmp_path)]) == 1
+    assert "has no member.yaml" in capsys.readouterr().err
+    plan = create(tmp_path, members=(), discovery="http://127.0.0.1/token")
+    assert main(["secure", str(plan.directory)]) == 1
+    assert "made with --discovery" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("status", "stdout", "stderr", "message"),
+    [
+        (1, "", "/usr/bin/python3: No module named services.fleet.closing\n", "too old"),
+        (255, "", "ssh: connect to host: No route to host\n", "cannot be reached with SSH"),
+        (1, "", "sudo: a password is required\n", "failed: sudo: a password"),
+        (1, 'Welcome\n{"error": "etcd is unhealthy"}\n', "", "one: etcd is unhealthy"),
+    ],
+)
+def test_a_failed_step_is_explained(status, stdout, stderr, message):
+    with pytest.raises(ClosingError, match=message):
+        secure.result_of("one", CompletedProcess([], status, stdout, stderr))
