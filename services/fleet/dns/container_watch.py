@@ -170,7 +170,8 @@ class ContainerWatch:
         for container in self.running.values():
             if container.health_file:
                 try:
-                    health = inspection.health(json.loads(_read(container.health_file)))
+                    stored = json.loads(_read(container.health_file))
+                    health = inspection.health(stored, container.retries)
                 except (OSError, *_JSON_ERRORS):  # podman rewrites the file in place.
                     health = before.get(container.id, Health.STARTING)
                 self.health[container.id] = health

@@ -21,6 +21,7 @@ from services.fleet.dns.pages import PagedStore
 from services.fleet.dns.zone import Zone
 from services.fleet.flannel import moves
 from services.fleet.registry import StoreError
+from services.lib.errors import StrakeError
 
 _PUBLISHER_TTL_S = 5
 _RETRY_DELAY_S = 0.5
@@ -48,6 +49,9 @@ class ServiceDiscovery:
         self._zone = Zone(self._settings.dns_domain)
         self._mirror = Mirror(self._store, self._zone, STATE_DIR / "dns-records")
         self._sockets: list[socket.socket] = []
+        if not self._settings.disable_dns:
+            with suppress(StrakeError):  # `_serve` tries again, and reports it.
+                self._sockets = server.open_sockets()
         self._resolves = asyncio.Event()
         self.routes = routes.create(self._zone)
         self._units = LocalUnits(
@@ -89,8 +93,7 @@ class ServiceDiscovery:
             if self._settings.disable_dns:
                 await resolver.undo()
             else:
-                await resolver.route_domain(self._zone.domain)
-                await resolver.redirect_containers(self._resolves)
+                await resolver.maintain(self._zone.domain, self._resolves)
         finally:
             self._resolves.set()
 

@@ -33,6 +33,8 @@ class Container:
     """A port inside the container, with an address and a port of the host."""
     health_file: str = ""
     """The file in which the engine stores the result of the container's health check, if any."""
+    retries: int = 0
+    """The number of failed checks in a row that make it unhealthy."""
 
 
 def parse(row: Mapping[str, Any]) -> Container | None:
@@ -53,6 +55,7 @@ def parse(row: Mapping[str, Any]) -> Container | None:
         tuple({**(config.get("ExposedPorts") or {}), **ports}),
         tuple(_published(ports)),
         _health_file(row),
+        (config.get("Healthcheck") or {}).get("Retries", 0),
     )
 
 
@@ -62,10 +65,13 @@ def restore(fields: Mapping[str, Any]) -> Container:
     return Container(**{**fields, **lists})
 
 
-def health(stored: Mapping[str, Any]) -> Health:
+def health(stored: Mapping[str, Any], retries: int) -> Health:
     """Interpret a container's `health_file`: podman's log, or Docker Engine's state."""
     fields = (stored["State"].get("Health") or {}) if "State" in stored else stored
-    return _HEALTH.get(fields.get("Status") or "starting", Health.OK)
+    found = _HEALTH.get(fields.get("Status") or "starting", Health.OK)
+    # Unlike Docker Engine, podman ignores failures for the whole start period, even after a pass.
+    failures = sum(bool(entry["ExitCode"]) for entry in (fields.get("Log") or [])[-retries:])
+    return Health.UNHEALTHY if found is Health.OK and failures == retries > 0 else found
 
 
 def _tuple(value: Any) -> Any:

@@ -28,12 +28,25 @@ _ENGINE_DEFAULTS = ("8.8.8.8", "8.8.4.4")
 """The servers that podman and Docker Engine give to a container if the host has none."""
 _STUB = "127.0.0.53"
 _NAMESERVER = re.compile(r"^nameserver[ \t]+(\d+\.\d+\.\d+\.\d+)\s*$", re.MULTILINE | re.ASCII)
+_SEARCH = re.compile(r"^search[ \t]+(.*)", re.MULTILINE)
+_MAX_NAME_CHARS = 253
 _HOST_CONF, _UPSTREAM_CONF = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
 _STUB_CONF = _UPSTREAM_CONF.with_name("stub-resolv.conf")
 _DROP_IN = Path(f"/run/systemd/resolved.conf.d/{NAME}.conf")
 _INTERFACE = Path("/sys/class/net", NAME)
 _ACCEPT = "INPUT", "--destination", ADDRESS, "--jump", "ACCEPT"
 _TIMEOUT_S = 60.0
+
+
+def routed_domains(domain: str, upstream_conf: str) -> list[str]:
+    """Return the routing domains for resolved.
+
+    A client that gets no address tries again with each search domain appended, so those names are
+    routed too. That is not safe for a single label: `prod.example.com` may well exist.
+    """
+    searched = " ".join(_SEARCH.findall(upstream_conf)).split() if "." in domain else []
+    appended = (f"{domain}.{suffix}" for suffix in searched if suffix != ".")
+    return [f"~{name}" for name in (domain, *appended) if len(name) <= _MAX_NAME_CHARS]
 
 
 def upstream_servers(host_conf: str, upstream_conf: str) -> list[str]:
@@ -69,37 +82,21 @@ table ip {NAME} {{
 """
 
 
-async def route_domain(domain: str) -> None:
-    """Make resolved send the queries for `domain` to fleetd only. Raises StrakeError."""
-    if not _INTERFACE.exists():
-        # An ifb device drops all packets, like a dummy, but more kernels have it.
-        await _run("ip", "link", "add", NAME, "type", "ifb")
-        await _run("ip", "link", "set", NAME, "addrgenmode", "none", check=False)
-    # resolved ignores an interface whose addresses all have link scope.
-    await _run("ip", "address", "replace", f"{ADDRESS}/32", "dev", NAME, "scope", "site")
-    await _run("ip", "link", "set", NAME, "up")
-    for setting, value in (
-        ("default-route", "no"),
-        ("dnssec", "no"),
-        ("dnsovertls", "no"),
-        ("domain", f"~{domain}"),
-        ("dns", f"{server.ADDRESS}:{server.PORT}"),
-    ):
-        await _run("resolvectl", setting, NAME, value)
-
-
-async def redirect_containers(applied: asyncio.Event) -> None:
-    """Keep the redirection equal to the upstream servers until cancelled. Raises StrakeError."""
-    changed, current = asyncio.Event(), None
+async def maintain(domain: str, applied: asyncio.Event) -> None:
+    """Set everything up, and follow the host's settings until cancelled. Raises StrakeError."""
+    changed, routed, redirected = asyncio.Event(), None, None
+    await _add_interface()
+    await _listen_for_containers()
     with closing(Watcher(changed)) as watcher:
         while True:
             changed.clear()
             watcher.watch((_HOST_CONF, _STUB_CONF, _UPSTREAM_CONF))
-            if (servers := upstream_servers(_read(_HOST_CONF), _read(_UPSTREAM_CONF))) != current:
-                if current is None:
-                    await _listen_for_containers()
+            host_conf, upstream_conf = _read(_HOST_CONF), _read(_UPSTREAM_CONF)
+            if (domains := routed_domains(domain, upstream_conf)) != routed:
+                await _run("resolvectl", "domain", NAME, *domains)
+            if (servers := upstream_servers(host_conf, upstream_conf)) != redirected:
                 await _run("nft", "--file", "-", stdin=rules(servers))
-                current = servers
+            routed, redirected = domains, servers
             applied.set()
             await changed.wait()
 
@@ -112,6 +109,19 @@ async def undo() -> None:
         _DROP_IN.unlink(missing_ok=True)
         await _run("systemctl", "try-reload-or-restart", "systemd-resolved.service")
         await _run("ip", "link", "delete", NAME)
+
+
+async def _add_interface() -> None:
+    if not _INTERFACE.exists():
+        # An ifb device drops all packets, like a dummy, but more kernels have it.
+        await _run("ip", "link", "add", NAME, "type", "ifb")
+        await _run("ip", "link", "set", NAME, "addrgenmode", "none", check=False)
+    # resolved ignores an interface whose addresses all have link scope.
+    await _run("ip", "address", "replace", f"{ADDRESS}/32", "dev", NAME, "scope", "site")
+    await _run("ip", "link", "set", NAME, "up")
+    for setting in ("default-route", "dnssec", "dnsovertls"):
+        await _run("resolvectl", setting, NAME, "no")
+    await _run("resolvectl", "dns", NAME, f"{server.ADDRESS}:{server.PORT}")
 
 
 async def _listen_for_containers() -> None:

@@ -63,7 +63,9 @@ class Zone:
     def look_up(self, name: Name, type_: int) -> Answer:
         """Answer a question."""
         if name[-len(self._origin) :] != self._origin:
-            return Answer(Code.REFUSED)
+            # A client may append a search domain to one of these names; see `resolver`.
+            is_ours = any(name[at:][: len(self._origin)] == self._origin for at in range(len(name)))
+            return Answer(Code.NXDOMAIN if is_ours else Code.REFUSED)
         labels = [label.decode("latin-1") for label in name[: -len(self._origin)]]
         if not labels:
             apex = self._soa, ResourceRecord(name, Type.NS, self._server)
