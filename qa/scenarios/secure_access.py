@@ -30,7 +30,7 @@ _CURL = "curl -sS --fail-with-body --max-time 60"
 _RANGE = """--data '{"key": "AA==", "range_end": "AA=="}'"""
 _MACHINE_TLS = f"--cacert {PATHS.ca} --cert {PATHS.certificate} --key {PATHS.key}"
 _ETCDCTL = "etcdctl --dial-timeout=60s --command-timeout=60s"
-_NO_CERTIFICATE = r"certificate required|reset by peer|Broken pipe|error: 40[13]"
+_NO_CERTIFICATE = r"certificate required|unexpected eof|reset by peer|Broken pipe|error: 40[13]"
 _DENIED = r"(?i)permission denied|error: 40[13]"
 _SERIAL = f"openssl x509 -noout -serial -in {PATHS.certificate}"
 _SECRET = re.compile(r"fleet1\.\S+\.([0-9a-f]{32})|PRIVATE KEY-----(?:\\n|\s)+([\w+/=]{64})")
@@ -75,7 +75,7 @@ def local_user(cluster: SecureCluster) -> None:
             (f"cat {PATHS.key}", _DENIED),
         ):
             _refused(machine, f"runuser -u guest -- {script}", reason)
-        search = "grep -rlsE -D skip 'fleet1[.][0-9a-f]{12}|PRIVATE KEY-' /etc /run /var"
+        search = "grep -rlsE -D skip 'fleet1[.][0-9a-f]{12}|PRIVATE KEY[-]' /etc /run /var"
         if readable := succeed(machine, f"runuser -u guest -- {search} || true"):
             raise ScenarioError(f"on {machine.name}, any user can read a secret:\n{readable}")
 

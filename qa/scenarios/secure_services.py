@@ -58,7 +58,8 @@ def containers(cluster: SecureCluster) -> System:
     server = "/usr/bin/python3 -m http.server --directory /usr/share 80"
     cluster.admin(f"{_RUN} --name web --metadata role=web -- {server}")
     client = cluster.members[0]
-    succeed(client, "podman run -d --name client -v /usr:/usr:ro localhost/host sleep infinity")
+    idle = "podman run --replace --name client -v /usr:/usr:ro localhost/host sleep infinity"
+    succeed(client, f"systemd-run --unit client {idle}")
     wait(client, _FETCH)
     return client
 
