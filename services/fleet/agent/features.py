@@ -13,6 +13,7 @@ log = logging.getLogger("strake.fleet")
 
 # fmt: off
 PACKAGES: tuple[str, ...] = (
+    "config",
     "config.machine",
     "authority",
     "dns",

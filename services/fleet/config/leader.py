@@ -79,7 +79,9 @@ class Leader:
         with suppress(TimeoutError):
             async with asyncio.timeout(_CONFLICT_S):
                 for change in changes:
-                    while change.guards == self._snapshot.unchanged(*(g.key for g in change.guards)):
+                    while change.guards == self._snapshot.unchanged(
+                        *(g.key for g in change.guards)
+                    ):
                         self._changed.clear()
                         await self._changed.wait()
 
@@ -90,5 +92,9 @@ def _log_outcomes(before: History, after: History) -> None:
             failed = revision.outcome is Outcome.FAILED
             cause = f" on {revision.machine}: {revision.reason!r}" if failed else ""
             log.info(
-                "config %s, revision %d: %s%s", after.group, revision.number, revision.outcome, cause
+                "config %s, revision %d: %s%s",
+                after.group,
+                revision.number,
+                revision.outcome,
+                cause,
             )

@@ -37,8 +37,7 @@ async def registry():
 
 async def next_value(memory, key, after):
     async with asyncio.timeout(10):
-        async for items in memory.watch(key, after + 1):
-            return items[0].value
+        return (await anext(memory.watch(key, after + 1)))[0].value
 
 
 def test_a_new_leader_finishes_the_rollout_of_the_last_one(caplog):

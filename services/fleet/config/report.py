@@ -102,7 +102,9 @@ def _describe(
     """Return a machine's state with regard to one group, and the reason for it."""
     own, status = node.layer(stored.group), node.status
     last = stored.revisions[-1] if stored.revisions else None
-    blame = f"revision {last.number} failed: {last.reason}" if last and last.machine == node.id else ""
+    blame = (
+        f"revision {last.number} failed: {last.reason}" if last and last.machine == node.id else ""
+    )
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
     if not node.live:

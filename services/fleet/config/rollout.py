@@ -13,11 +13,12 @@ again.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from services.fleet.config import groups, history, keys
-from services.fleet.config.history import History, Outcome
+from services.fleet.config.history import History, Outcome, Revision
 from services.fleet.config.model import Layer, State, Target, Turn
 from services.fleet.config.snapshot import OVERRIDES, Node, Snapshot, awaits, in_order
 from services.fleet.config.timers import Timers
@@ -40,6 +41,28 @@ PATIENCE = 3
 _MAX_REASON = 500
 
 
+class _Order(NamedTuple):
+    node: Node
+    layers: tuple[Layer, ...]
+    trial: History | None = None
+    """The group whose pending revision is among the layers for the first time."""
+
+
+@dataclass
+class _Survey:
+    """What one step has found out about the machines."""
+
+    nodes: list[Node]
+    expected: list[Node] = field(default_factory=list)
+    """Those without which a rollout does not end."""
+    ready: list[Node] = field(default_factory=list)
+    """Those that can take a target now, in the order in which they get the turn."""
+    behind: list[_Order] = field(default_factory=list)
+    """The orders that wait for the turn, apart from trials."""
+    prompt: dict[str, _Order] = field(default_factory=dict)
+    """The orders that need no turn, by machine."""
+
+
 class Rollout:
     """One leader's term. After `step`, call it again on a change, or at `timers.deadline`."""
 
@@ -54,31 +77,34 @@ class Rollout:
         self.timers.begin_step(now)
         snapshot, nodes = self._snapshot, self._snapshot.nodes()
         changes = [self._forget(m) for m in snapshot.statuses if m not in nodes]
-        ready, behind = list[Node](), list[tuple[Node, tuple[Layer, ...]]]()
-        expected = [node for node in nodes.values() if self._is_expected(node)]
+        survey = _Survey(list(nodes.values()))
         for node in nodes.values():
+            if self._is_expected(node):
+                survey.expected.append(node)
             if not node.live and self.timers.expired(FORGET_S, "down", node.id):
                 changes.append(self._forget(node.id))
             elif node.ordered:
                 changes += self._withdraw_if_ignored(node)
             elif self._is_ready(node):
-                ready.append(node)
-        ready.sort(key=self._position)
-        prompt = {}
-        for node in ready:
-            if snapshot.has_given_up(node):
-                continue
-            wanted = snapshot.wanted(node)
-            if self._needs_no_turn(node, wanted):
-                prompt[node.id] = wanted
-            elif wanted != node.status.layers:
-                behind.append((node, wanted))
+                survey.ready.append(node)
+        survey.ready.sort(key=self._position)
+        for node in survey.ready:
+            if not snapshot.has_given_up(node):
+                order = _Order(node, snapshot.wanted(node))
+                if self._needs_no_turn(node, order.layers):
+                    survey.prompt[node.id] = order
+                elif order.layers != node.status.layers:
+                    survey.behind.append(order)
         if snapshot.turn:
             changes += self._follow(snapshot.turn, nodes.get(snapshot.turn.machine))
-            prompt.pop(snapshot.turn.machine, None)
-        else:
-            changes += self._advance(list(nodes.values()), expected, ready, behind, prompt)
-        return changes + [self._order(nodes[m], wanted) for m, wanted in prompt.items()]
+            survey.prompt.pop(snapshot.turn.machine, None)
+        elif finished := list(self._finish(survey)):
+            changes += finished
+        elif queue := [*survey.behind, *self._trials(survey)]:
+            order = min(queue, key=lambda each: each.node.passed_over)
+            changes.append(self._give(order, turn=True))
+            survey.prompt.pop(order.node.id, None)
+        return changes + [self._give(order, turn=False) for order in survey.prompt.values()]
 
     # Machines
 
@@ -86,7 +112,7 @@ class Rollout:
         """Return whether a machine can be given a target now."""
         if not node.live or node.busy or node.status.state is State.UNSUPPORTED:
             return False
-        if not (node.postponed or node.unresponsive):
+        if not node.passed_over:
             self._retries.pop(node.id, None)
             return True
         target, live = (self._snapshot.revision(p + node.id) for p in (keys.TARGETS, keys.LIVE))
@@ -117,7 +143,7 @@ class Rollout:
         """Return the sort key for turns. The machines that the cluster depends on come last."""
         outcomes = set(map(self._snapshot.outcome, node.status.layers))
         return (
-            node.postponed or node.unresponsive,
+            node.passed_over,
             Outcome.FAILED not in outcomes,
             Outcome.SUPERSEDED not in outcomes,
             node.is_member,
@@ -135,11 +161,10 @@ class Rollout:
                 return True
         return any(not groups.selects(group, node.metadata) for group in own - new)
 
-    def _order(
-        self, node: Node, layers: tuple[Layer, ...], trial: History | None = None, turn: bool = False
-    ) -> Change:
+    def _give(self, order: _Order, *, turn: bool) -> Change:
         """Build the transaction that gives a machine a target, and possibly the turn."""
-        if node.postponed or node.unresponsive:
+        node, layers, trial = order
+        if node.passed_over:
             registration = self._snapshot.revision(keys.LIVE + node.id)
             self._retries[node.id] = registration, self._retried(node) + 1
         serial = max(node.status.serial, node.target.serial if node.target else 0) + 1
@@ -211,40 +236,37 @@ class Rollout:
             return "the machine lost contact with the cluster while it applied the config"
         return ""
 
-    def _advance(
-        self,
-        nodes: Sequence[Node],
-        expected: Sequence[Node],
-        ready: Sequence[Node],
-        behind: Sequence[tuple[Node, tuple[Layer, ...]]],
-        prompt: dict[str, tuple[Layer, ...]],
-    ) -> Iterator[Change]:
-        """End a rollout, or give a machine the turn. A machine on trial leaves `prompt`."""
-        options = [(node, wanted, None) for node, wanted in behind]
-        trials: list[tuple[Node, tuple[Layer, ...], History | None]] = []
-        pending = [(h.pending, h) for h in self._snapshot.histories.values() if h.pending]
-        for revision, stored in sorted(pending, key=lambda p: (p[0].time, p[1].group)):
-            layer = stored.layer(revision)
-            proven = layer is None or any(layer in node.status.layers for node in nodes)
-            waiting = {node.id for node in expected if awaits(node, stored)}
-            if proven and not waiting:
+    def _finish(self, survey: _Survey) -> Iterator[Change]:
+        """Mark the pending revisions as applied that have no machine left to wait for."""
+        for revision, stored in self._pending():
+            if _is_proven(stored, survey) and not any(awaits(n, stored) for n in survey.expected):
                 done = replace(stored, lost={}).update(replace(revision, outcome=Outcome.APPLIED))
                 key = keys.GROUPS + stored.group
-                yield Change(self._snapshot.unchanged(key, keys.TURN), ((key, history.encode(done)),))
-                return
-            candidates = [node for node in ready if node.id in waiting and node.id not in prompt]
-            if not (candidates or proven):
+                guards = self._snapshot.unchanged(key, keys.TURN)
+                yield Change(guards, ((key, history.encode(done)),))
+
+    def _trials(self, survey: _Survey) -> Iterator[_Order]:
+        """Yield the next trial of each pending revision."""
+        for revision, stored in self._pending():
+            expected = {node.id for node in survey.expected if awaits(node, stored)}
+            ready = [node for node in survey.ready if awaits(node, stored)]
+            regular = [node for node in ready if node.id in expected]
+            candidates = [node for node in regular if node.id not in survey.prompt]
+            if not candidates and not _is_proven(stored, survey):
                 # Somebody has to be first, even a new machine or one that has failed before.
-                candidates = [
-                    node
-                    for node in ready
-                    if awaits(node, stored) and (node.id in waiting or not waiting)
-                ]
+                candidates = regular if expected else ready
             for node in candidates[:1]:
                 base = node.status.layers if node.stuck else self._snapshot.wanted(node)
-                others = [each for each in base if each.group != stored.group]
-                trials.append((node, in_order((*others, layer)), stored))
-        if choices := [*options, *trials]:
-            node, layers, trial = min(choices, key=lambda c: c[0].postponed or c[0].unresponsive)
-            prompt.pop(node.id, None)
-            yield self._order(node, layers, trial, turn=True)
+                others = [layer for layer in base if layer.group != stored.group]
+                yield _Order(node, in_order((*others, stored.layer(revision))), stored)
+
+    def _pending(self) -> list[tuple[Revision, History]]:
+        """Return the pending revisions, oldest first."""
+        found = [(each.pending, each) for each in self._snapshot.histories.values() if each.pending]
+        return sorted(found, key=lambda pair: (pair[0].time, pair[1].group))
+
+
+def _is_proven(stored: History, survey: _Survey) -> bool:
+    """Return whether a machine has applied a pending revision. A removal needs no proof."""
+    layer = stored.layer(stored.pending)
+    return layer is None or any(layer in node.status.layers for node in survey.nodes)

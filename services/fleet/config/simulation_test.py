@@ -83,7 +83,9 @@ def test_invariants_hold_and_the_cluster_converges(seed):
     assert any(world.is_quiet(65) for _ in range(10))
     assert world.snapshot.turn is None
     for node in world.snapshot.nodes().values():
-        histories = [h for h in world.snapshot.histories.values() if groups.selects(h.group, node.metadata)]
+        histories = [
+            h for h in world.snapshot.histories.values() if groups.selects(h.group, node.metadata)
+        ]
         if not world.snapshot.has_given_up(node):
             assert not any(each.pending for each in histories)
             assert node.status.state is not State.APPLYING

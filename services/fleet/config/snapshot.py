@@ -62,6 +62,10 @@ class Node:
         return declined and self.status.layers != self.target.layers
 
     @property
+    def passed_over(self) -> bool:
+        return self.postponed or self.unresponsive
+
+    @property
     def stuck(self) -> bool:
         """Whether it has failed with layers that are good elsewhere.
 

@@ -66,7 +66,9 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     )
 
 
-async def set_configs(store: Store, configs: Mapping[str, bytes], author: str, now: float) -> list[Edit]:
+async def set_configs(
+    store: Store, configs: Mapping[str, bytes], author: str, now: float
+) -> list[Edit]:
     """Store a config for each of some groups, all or none."""
     digests = {group: digest_of(data) for group, data in configs.items()}
 
@@ -148,7 +150,7 @@ async def _retry(store: Store, snapshot: Snapshot, stored: History) -> int:
     targets = [
         keys.TARGETS + node.id
         for node in snapshot.nodes().values()
-        if node.stuck or node.postponed or node.unresponsive
+        if node.stuck or node.passed_over
         if node.layer(stored.group) not in (wanted := snapshot.wanted(node))
         if node.layer(stored.group) or stored.layer(stored.good) in wanted
     ]

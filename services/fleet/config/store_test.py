@@ -28,7 +28,8 @@ def test_a_group_has_one_spelling(text, name):
 
 
 @pytest.mark.parametrize(
-    "text", ["", "web", "role=", "=web", "a=b,", "a=b,a=c", "a!=b", "a==b", "a=\n", "a=" + "b" * 300]
+    "text",
+    ["", "web", "role=", "=web", "a=b,", "a=b,a=c", "a!=b", "a==b", "a=\n", "a=" + "b" * 300],
 )
 def test_malformed_groups_are_refused(text):
     with pytest.raises(groups.GroupError):

@@ -93,7 +93,9 @@ class World:
     def backup(self) -> dict[str, bytes]:
         """Return the keys that have no lease."""
         items = self.store.keys.read("")
-        return {i.key: i.value or b"" for i in items if not i.key.startswith((keys.LIVE, "machines/"))}
+        return {
+            i.key: i.value or b"" for i in items if not i.key.startswith((keys.LIVE, "machines/"))
+        }
 
     def put(self, key: str, value: bytes) -> None:
         self.store.keys.apply(Change(puts=((key, value),)))
@@ -171,7 +173,9 @@ class World:
             return
         machine.target, machine.cut_off = None, False
         if self._words(target) & {"bad", f"bad@{machine.id}", "cut"}:
-            machine.status = replace(machine.status, state=State.FAILED, detail="web.service failed")
+            machine.status = replace(
+                machine.status, state=State.FAILED, detail="web.service failed"
+            )
         else:
             machine.status = replace(machine.status, state=State.APPLIED, layers=target.layers)
 

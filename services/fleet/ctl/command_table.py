@@ -53,6 +53,7 @@ def _fields(default: str) -> Flag:
 
 COMMANDS = (
     Command("cat", "UNIT", "Print the contents of a submitted unit", "inspection:cat"),
+    _group("config", "Store configs for groups of machines, and roll them out", "config:COMMANDS"),
     Command("cordon", "MACHINE...", "Mark machines unschedulable", "maintenance:cordon"),
     Command(
         "destroy",

@@ -1,0 +1,33 @@
+"""Configuration from etcd as a feature of fleetd."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from services.fleet.agent.hosting import Host
+from services.fleet.api.routes import Route
+from services.fleet.registry import Guard
+
+
+class Configs:
+    """The API for configs, and their rollout while this machine's engine leads."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.routes: Sequence[Route] = ()
+        if host.identity is None or host.identity.is_member:
+            from services.fleet.config.routes import ConfigApi
+
+            self.routes = ConfigApi(host.registry, host.identity is not None).routes
+
+    async def run(self) -> None:
+        await self._host.leadership.run(self._lead)
+
+    async def _lead(self, guard: Guard) -> None:
+        from services.fleet.config.leader import Leader
+
+        await Leader(self._host.registry.store, self._host.machine_id, guard).run()
+
+
+def create(host: Host) -> Configs:
+    return Configs(host)

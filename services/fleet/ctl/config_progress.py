@@ -1,0 +1,218 @@
+"""Waiting for the rollouts that a `config` command has started, and describing their state."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
+from urllib.parse import urlencode
+
+from services.fleet.ctl.client import Client, Json
+from services.fleet.ctl.columns import machine_label
+from services.fleet.ctl.errors import ApiError, CommandError
+
+POLL_S = 0.25
+OUTAGE_S = 180.0
+"""How long the API or the leader may be away. A config can restart or cut off their machines."""
+POSTPONED_S = 60.0
+"""How long to wait if every machine that could try a revision has postponed it."""
+_MAX_LOAD = 0.1
+"""The share of the server's time that polling may take, however large the cluster is."""
+_REQUEST_S = 15.0
+_ACTIVE = ("rolling out", "catching up", "reverting")
+_SKIPPED = ("down", "postponed", "unsupported")
+
+
+def call(
+    client: Client, method: str, path: str, body: Json | None = None, wait: float = _REQUEST_S
+) -> Json:
+    """Send a request to the config API. Raises CommandError."""
+    try:
+        return client.call(method, path, body, wait)
+    except ApiError as error:
+        if error.code != 404 or error.hint:
+            raise
+        hint = "update its machine, or choose another one with --endpoint"
+        raise CommandError("this fleet server does not store configs", hint) from error
+
+
+def read_status(client: Client, groups: Sequence[str]) -> Json:
+    """Return the status of some groups, or of all."""
+    return call(client, "GET", f"config?{urlencode({'group': groups}, doseq=True)}")
+
+
+def follow(client: Client, edits: Sequence[Json], flags: Namespace) -> int:
+    """Report what a request has changed, wait for the machines, and return the exit status."""
+    rollouts = [_Rollout(edit, quiet=flags.json) for edit in edits]
+    try:
+        for status in _poll(client, [edit["group"] for edit in edits]):
+            by_name = {group["group"]: group for group in status["groups"]}
+            for rollout in rollouts:
+                if not rollout.ended:
+                    rollout.update(by_name[rollout.group], not flags.no_block)
+            if all(rollout.ended for rollout in rollouts):
+                break
+    except KeyboardInterrupt:
+        print("\nThe rollout goes on. To follow it: fleetctl config status", file=sys.stderr)
+        raise
+    if flags.json:
+        print(json.dumps([rollout.result for rollout in rollouts], indent=2))
+    if errors := [rollout.error for rollout in rollouts if rollout.error]:
+        raise CommandError("\n".join(errors), "see each machine's state: fleetctl config status")
+    return 0
+
+
+def _poll(client: Client, groups: Sequence[str]) -> Iterator[Json]:
+    """Yield the status again and again. Raises CommandError after a long outage."""
+    last_progress, reported = time.monotonic(), ""
+    while True:
+        started = time.monotonic()
+        try:
+            status = read_status(client, groups)
+        except ApiError as error:
+            if 0 < error.code < 500:
+                raise
+            problem, pause = error.message, 4 * POLL_S
+        else:
+            problem, pause = status["stalled"], (time.monotonic() - started) / _MAX_LOAD
+            yield status
+        if not problem:
+            last_progress, reported = time.monotonic(), ""
+        elif time.monotonic() - last_progress > OUTAGE_S:
+            raise CommandError(
+                f"the change is stored, but its outcome is unknown: {problem}",
+                "check it later: fleetctl config status",
+            )
+        elif not reported:
+            reported = problem
+            print(f"waiting: {problem}", file=sys.stderr)
+        time.sleep(min(max(POLL_S, pause), 5.0))
+
+
+class _Rollout:
+    """The progress of one group. `edit` is the API's response to the change."""
+
+    def __init__(self, edit: Json, quiet: bool) -> None:
+        self.group, self._number = edit["group"], edit["revision"]
+        self.result, self.ended, self.error = edit, False, ""
+        self._edit, self._quiet = edit, quiet
+        self._shown: dict[str, str] = {}
+        self._deadline = time.monotonic() + POSTPONED_S
+        if edit["changed"]:
+            self._say(f"stored revision {self._number}")
+        elif edit["retried"]:
+            self._say(f"unchanged; trying again on {_count(edit['retried'])}")
+        else:
+            self._say(f"unchanged at revision {self._number}" if self._number else "has no config")
+
+    def update(self, group: Json, wait: bool) -> None:
+        """Print what has changed, and decide whether the rollout has ended."""
+        revisions, machines = group["revisions"], group["machines"]
+        own: Json = next((r for r in revisions if r["revision"] == self._number), {})
+        outcome = own.get("outcome", "superseded" if self._number else "applied")
+        self.result = self._edit | {"outcome": outcome, "machines": machines}
+        if not wait:
+            self.ended = True
+            if not machines and not own.get("removal"):
+                self._say(_why_waiting(machines))
+            return
+        overtaken = any(r["outcome"] == "pending" and r is not own for r in revisions)
+        if not overtaken:
+            for machine in sorted(machines, key=lambda m: m["state"] in ("applying", "reverting")):
+                self._show(machine, outcome == "failed", bool(own.get("removal")))
+            postponed = any(machine["state"] == "postponed" for machine in machines)
+            patient = (
+                group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
+            )
+            if group["state"] in _ACTIVE or patient:
+                return
+        self.ended = True
+        failed = [_label(machine) for machine in machines if machine["state"] == "failed"]
+        if outcome == "failed":
+            self.error = f"{self.group}: {_failure(own)}"
+        elif outcome == "superseded":
+            self.error = f"{self.group}: a newer revision has replaced revision {self._number}"
+        elif failed:
+            self.error = (
+                f"{self.group}: revision {self._number} could not be applied on "
+                + ", ".join(failed)
+            )
+        elif outcome == "pending":
+            self._say(_why_waiting(machines))
+        elif self._number:
+            self._say(_success(own, machines))
+
+    def _show(self, machine: Json, failed: bool, removal: bool) -> None:
+        state, detail = machine["state"], machine["detail"]
+        has = f"revision {machine['revision']}" if machine["revision"] else "no config"
+        is_involved, notes = machine["id"] in self._shown, "; ".join(machine["notes"])
+        if state in _SKIPPED:
+            text = f"{state}, skipped"
+        elif state not in ("current", "reverted"):
+            text = state
+        elif failed and (is_involved or state == "reverted"):
+            text, detail = f"reverted to {has}", "; ".join(filter(None, (detail, notes)))
+        elif not failed and (is_involved or self._edit["changed"]):
+            text, detail = "removed" if removal else "applied", notes
+        else:
+            return
+        if state != "queued" and self._shown.get(machine["id"]) != text:
+            self._shown[machine["id"]] = text
+            self._say(f"{_label(machine)}: {text}" + (f" ({detail})" if detail else ""))
+
+    def _say(self, text: str) -> None:
+        if not self._quiet:
+            print(f"{self.group}: {printable(text)}", flush=True)
+
+
+def summary(group: Json) -> str:
+    """Describe the state of a group in one line."""
+    state, machines = group["state"], group["machines"]
+    if not group["revisions"]:
+        return f"{group['group']}: the registry has lost this config; its machines keep it"
+    last = group["revisions"][-1]
+    if last["outcome"] == "failed":
+        verb = "reverting" if state == "reverting" else "reverted"
+        text = f"{_failure(last)}; {verb}"
+    elif state == "waiting":
+        text = f"revision {last['revision']} is waiting: {_why_waiting(machines)}"
+    elif last["outcome"] == "pending":
+        done = sum(machine["state"] == "current" for machine in machines)
+        text = f"revision {last['revision']} is rolling out: {done} of {_count(len(machines))} done"
+    else:
+        text = _success(last, machines)
+    return f"{group['group']}: {text}"
+
+
+def _success(revision: Json, machines: Sequence[Json]) -> str:
+    done = sum(machine["state"] in ("current", "reverted") for machine in machines)
+    if revision.get("removal"):
+        keeping = sum(bool(machine["revision"]) for machine in machines)
+        return "the config is removed" + (f", except on {_count(keeping)}" if keeping else "")
+    return f"revision {revision['revision']} is applied on {done} of {_count(len(machines))}"
+
+
+def _failure(revision: Json) -> str:
+    machine = machine_label(revision["machineID"], revision.get("primaryIP", ""))
+    return printable(f"revision {revision['revision']} failed on {machine}: {revision['reason']}")
+
+
+def _why_waiting(machines: Sequence[Json]) -> str:
+    if not machines:
+        return "no machine matches; the first one that does will try the config"
+    return "no machine has applied it yet; the first one that is ready will try it"
+
+
+def _label(machine: Json) -> str:
+    return printable(machine_label(machine["id"], machine["primaryIP"]))
+
+
+def _count(machines: int) -> str:
+    return f"{machines} machine" + ("" if machines == 1 else "s")
+
+
+def printable(text: str) -> str:
+    """Replace the control characters in text that comes from a machine."""
+    return "".join(character if character.isprintable() else " " for character in text)
