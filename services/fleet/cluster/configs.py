@@ -44,7 +44,9 @@ def member_config(
 ) -> str:
     """Return the config for all members. `network` is whether it starts flanneld."""
     note = "Keep this file secret: it contains the key of the cluster's CA."
-    return _config(note, MEMBER_FILE, seed.encode(), ("etcd", "fleet"), ssh_keys, network, butane)
+    # etcd2.service is an alias, which goes with the section `coreos.etcd2` that owners may add.
+    services = ("etcd" if butane else "etcd2", "fleet")
+    return _config(note, MEMBER_FILE, seed.encode(), services, ssh_keys, network, butane)
 
 
 def worker_config(
