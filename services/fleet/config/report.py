@@ -65,14 +65,15 @@ def status_json(
 def _group_json(stored: History, machines: list[Json]) -> Json:
     states = {machine["state"] for machine in machines}
     busy = not states.isdisjoint(_BUSY)
+    is_held = any(machine["revision"] for machine in machines)
     if not stored.revisions:
-        state = "kept" if machines else "absent"
+        state = "kept" if is_held else "absent"
     elif stored.pending:
         started = "current" in states or not stored.pending.digest
         state = "rolling out" if busy or started else "waiting"
     elif stored.revisions[-1].outcome is Outcome.FAILED:
         state = "reverting" if busy else "failed"
-    elif not stored.revisions[-1].digest and not any(each["revision"] for each in machines):
+    elif not stored.revisions[-1].digest and not is_held:
         state = "removed"
     else:
         state = "catching up" if busy else "applied"

@@ -50,5 +50,3 @@ def parse_number(text: str) -> int:
     if not text.isdecimal():
         raise UsageError(f'"{text}" is neither a group, such as role=web, nor a revision number')
     return int(text)
-
-

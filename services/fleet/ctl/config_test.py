@@ -230,6 +230,7 @@ def test_nothing_is_stored_if_one_config_is_invalid(check, server):
         ("get 7", 1, "all has no revision 7"),
         ("get all 1 2", 2, "unexpected argument: 2"),
         ("status role=db", 1, "no config is stored"),
+        ("status role=web", 1, "no config is stored"),
         ("history role=db", 1, "no config is stored"),
         ("rollback", 1, "no earlier revision"),
         ("rollback 0", 1, "no revision 0"),
