@@ -6,6 +6,8 @@ python_sources(
             "dependencies": [
                 "services/fleet/authority/feature.py",
                 "services/fleet/closing/feature.py",
+                "services/fleet/config/feature.py",
+                "services/fleet/config/machine/feature.py",
                 "services/fleet/dns/feature.py",
                 "services/fleet/flannel/feature.py",
             ],

@@ -11,6 +11,7 @@ import asyncio
 import faulthandler
 import logging
 import sys
+from asyncio import sslproto
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -35,6 +36,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     logging.basicConfig(format="%(message)s", level=logging.INFO)
     faulthandler.enable()  # Log a traceback when the watchdog aborts a hung process.
     Path("/proc/self/comm").write_text("fleetd")  # The process name in pgrep, top and the journal.
+    # Each TLS connection gets a buffer of this size, 256 KiB by default, and each watch has one.
+    sslproto.SSLProtocol.max_size = 32 << 10
     failure = ""
     try:
         asyncio.run(Daemon(args.config).run())

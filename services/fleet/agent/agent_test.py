@@ -15,8 +15,9 @@ from services.fleet.agent.agent import Agent
 from services.fleet.agent.testkit import ME, LeaseRecord, LocalUnits
 from services.fleet.agent.unit_files import now
 from services.fleet.api.registry_cluster import RegistryCluster
+from services.fleet.engine.leader import Engine
 from services.fleet.model import Assignment, JobState, Placement
-from services.fleet.registry import Change, MemoryStore, Registry, StoreError
+from services.fleet.registry import Change, MemoryStore, Registry, StoreError, changes
 
 TTL_S = 1.0
 
@@ -233,6 +234,27 @@ def test_empty_registry_stops_nothing_until_the_operator_decides():
             await RegistryCluster(Registry(store)).recover(["web.service"], discard=True)
             await local_units.wait_for("load", "start", "stop", "unload")
             await wait_for_keys(store, "states/", lambda items: not items)
+
+    run(test)
+
+
+def test_unit_that_the_backup_was_moving_can_be_kept():
+    async def test(store, local_units):
+        registry, web = Registry(store), unit()
+        await assign(store, web)
+        async with running_agent(store, local_units):
+            await local_units.wait_for("load", "start")
+            moving = changes.encode_assignment(Assignment(JobState.INACTIVE), "")
+            keys = {key: value for key, value in backup(store).items() if "seen/" not in key}
+            await restore(store, {})
+            await kept(store, web.name)
+            await restore(store, keys | {f"placed/{ME.id}/{web.name}": moving})
+            await kept(store, web.name)
+            engine = asyncio.create_task(Engine(registry, ME.id).run())
+            await RegistryCluster(registry).recover([web.name], discard=False)
+            await kept(store)
+            engine.cancel()
+        assert local_units.done == ["load", "start"]
 
     run(test)
 

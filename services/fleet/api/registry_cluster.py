@@ -265,6 +265,11 @@ class RegistryCluster:
         """Submit a kept unit. The engine places it on the machine that keeps it."""
         known = await self.unit(unit.name)
         await self._registry.put(unit)
+        key = f"placed/{machine}/{unit.name}"
+        item = (await self._registry.get(key)).get(key)
+        if item and changes.decode_assignment(item.value or b"").desired is JobState.INACTIVE:
+            # The engine waits for a release, which a machine never makes of a unit that it keeps.
+            await self._registry.store.commit(changes.release(unit.name, machine, item.revision))
         if known and known.machine not in ("", machine):
             alive = await self._registry.get(f"machines/{known.machine}")
             reason = f"it runs on {machine[:8]}"

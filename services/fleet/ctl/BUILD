@@ -4,6 +4,7 @@ python_sources(
     overrides={
         "__main__.py": {
             "dependencies": [
+                "./config.py",
                 "./containers.py",
                 "./discovery.py",
                 "./eviction.py",

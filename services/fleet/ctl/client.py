@@ -171,6 +171,8 @@ class Client:
         if not 200 <= status < 300:
             error = _object(data).get("error", {})
             message = error.get("message") or f"the server returned status {status}"
+            if data and headers.get("content-type", "text/plain").startswith("text/plain"):
+                message += f": {data.decode(errors='replace').strip()[:200]!r}"
             raise ApiError(message, status, error.get("hint", ""))
         return headers, data
 

@@ -93,7 +93,7 @@ def destroy(client: Client, flags: Namespace) -> int:
         if error is None:
             destroyed.append(name)
         elif error.code != 404:  # 404 means that the unit was already destroyed.
-            print(f"Error destroying units: {error.message}", file=sys.stderr)
+            print(f"Error destroying units: {error.render()}", file=sys.stderr)
             status = 1
     if destroyed and not flags.no_block:
         client.cache.subscribe()
