@@ -45,6 +45,12 @@ def etcd_config(options: Options, identity: Identity | None) -> EtcdConfig:
     return config
 
 
+def is_left_from_open_cluster(options: Options) -> bool:
+    """Return whether all endpoints are plain HTTP, as in the old config of a closed cluster."""
+    urls = options.etcd_endpoints
+    return bool(urls) and all(url.startswith("http://") for url in urls)
+
+
 def _has_credentials(options: Options) -> bool:
     return bool(options.etcd_certfile or options.etcd_username)
 
@@ -72,10 +78,13 @@ async def run(
         started: is given the controller before it runs.
         shared: fleetd's client in a secure cluster, which follows changes of the members.
     """
+    if identity and is_left_from_open_cluster(options):
+        say("warning: ignoring --etcd-endpoints: this machine is in a secure cluster, with HTTPS")
+        options = replace(options, etcd_endpoints=(), etcd_username="", etcd_password="")
     config = etcd_config(options, identity)
-    secure = identity if not _has_credentials(options) else None
-    if secure and options.etcd_prefix.rstrip("/") != PREFIX:
-        raise OptionError(f"a secure cluster has its network at {PREFIX}", "remove --etcd-prefix")
+    # With other credentials or another prefix, the owner has granted the permissions.
+    is_own = _has_credentials(options) or options.etcd_prefix.rstrip("/") != PREFIX
+    secure = None if is_own else identity
     async with AsyncExitStack() as stack:
         while (lock := try_lock(PATHS.owner_lock)) is None:
             await asyncio.sleep(_LOCK_RETRY_S)
