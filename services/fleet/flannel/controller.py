@@ -10,7 +10,6 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import replace
-from http import HTTPStatus
 from typing import TypeVar
 
 from services.fleet.flannel import leases, moves, network_config, state
@@ -22,7 +21,6 @@ from services.fleet.flannel.options import Options
 from services.fleet.flannel.state import Paths, State, StateError
 from services.fleet.flannel.subnets import Acquired, Subnets
 from services.fleet.flannel.uplink import UplinkError
-from services.fleet.registry.gateway_client import ResponseError
 from services.fleet.registry.store import StoreError
 from services.lib.errors import StrakeError
 
@@ -53,6 +51,8 @@ class Controller:
         self._subnets, self._acquire, self._local = subnets, acquire, local
         self.ready, self._changed = asyncio.Event(), asyncio.Event()
         self.state: State | None = None
+        self.must_claim = False
+        """Whether to acquire even a current lease, because a member has yet to grant its key."""
         self._snapshot: Snapshot | None = None
         self._etcd_error = ""
         self._written_at = 0
@@ -184,19 +184,20 @@ class Controller:
         held = self._holds_lease(snapshot)
         previous = self.state.subnet if self.state else None
         own = snapshot.entries[SUBNETS + leases.name_of(previous)] if held and previous else None
-        renewed = own is None or await self._renew(own.lease)
+        if own:
+            await self._renew(own.lease)
         config = self._config(snapshot, held, notes)
         if config is None:
-            return renewed
+            return True
         endpoint = await _in_thread(self._local.endpoint, config.backend, survey.uplink)
         is_current = own is not None and own.value == endpoint.encode()
-        if self.state and is_current and renewed and self._paths.settled.exists():
+        if self.state and is_current and not self.must_claim and self._paths.settled.exists():
             self.state = replace(self.state, config=config)
             return True
         now = asyncio.get_running_loop().time()
         if now < self._next_claim:  # Another writer of the key must not cause a storm.
             return False
-        self._next_claim = now + _MIN_RETRY_S
+        self._next_claim, self.must_claim = now + _MIN_RETRY_S, True
         avoid = survey.host.attached(config.network, survey.uplink, previous)
         acquired = await self._acquire(Claim(self._machine_id, endpoint, previous, avoid))
         if not config.admits(acquired.subnet):
@@ -208,9 +209,9 @@ class Controller:
         known = self.state.leases if self.state else _values(snapshot)
         known = tuple(item for item in known if not held or leases.subnet_of(item[0]) != previous)
         self.state = State(self._options, config, acquired.subnet, known)
-        self._written_at = acquired.revision
+        self._written_at, self.must_claim = acquired.revision, False
         self._paths.settled.touch()
-        return renewed
+        return True
 
     def _holds_lease(self, snapshot: Snapshot) -> bool:
         name = leases.name_of(self.state.subnet) if self.state else ""
@@ -259,20 +260,13 @@ class Controller:
             where = self._subnets.prefix + CONFIG
             raise ConfigError(f"{where} is invalid: {error.message}", error.hint) from None
 
-    async def _renew(self, lease: int) -> bool:
-        """Renew an etcd lease if it is due. Return False if this machine may not write its key."""
+    async def _renew(self, lease: int) -> None:
         now = asyncio.get_running_loop().time()
         if lease and (lease != self._renewed or now >= self._renew_at):
-            try:
-                ttl = await self._subnets.renew(lease)
-            except ResponseError as error:
-                if error.status != HTTPStatus.FORBIDDEN:
-                    raise
-                return False
+            ttl = await self._subnets.renew(lease)
             margin = 60 * self._options.subnet_lease_renew_margin
             self._renewed = lease
             self._renew_at = now + max(_MIN_RETRY_S, ttl - margin if ttl > margin else ttl / 2)
-        return True
 
     def _report(self, notes: Sequence[str]) -> None:
         """Say each note once, for as long as it holds."""

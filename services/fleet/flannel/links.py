@@ -11,6 +11,7 @@ reconfigures an interface.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Interface, IPv4Network
@@ -19,9 +20,14 @@ from services.fleet.flannel.leases import Lease
 from services.fleet.flannel.network_config import Backend, NetworkConfig
 from services.fleet.flannel.uplink import TIMEOUT_S, HostNetwork, Route, Uplink, ip_json, route_to
 from services.lib import proc
+from services.lib.errors import StrakeError
 
 _MARK = "flanneld: "
 """The start of a device's alias. The rest records the parameters that cannot be changed."""
+
+
+class LinkError(StrakeError):
+    """The kernel has refused a change."""
 
 
 @dataclass(slots=True)
@@ -129,7 +135,7 @@ def route_commands(
 
 
 def apply_vxlan_entries(device: str, wanted: Tables) -> None:
-    """Correct the neighbours and the forwarding entries. Raises ProgramError."""
+    """Correct the neighbours and the forwarding entries. Raises LinkError or ProgramError."""
     entries = ip_json("bridge", "fdb", "show", "dev", device)
     present = {e["mac"]: e["dst"] for e in entries if e.get("state") == "permanent" and "dst" in e}
     commands = [
@@ -153,8 +159,16 @@ def run_batch(program: str, commands: Sequence[str]) -> None:
     """Run commands of `ip` or `bridge`. One that fails does not stop the others.
 
     Raises:
-        ProgramError: a command has failed.
+        LinkError: a command has failed. The message names the first one.
     """
-    if commands:
-        script = "".join(f"{command}\n" for command in commands).encode()
-        proc.run([program, "-force", "-batch", "-"], stdin=script, timeout=TIMEOUT_S)
+    if not commands:
+        return
+    argv, script = [program, "-force", "-batch", "-"], "\n".join((*commands, "")).encode()
+    result = proc.run(argv, stdin=script, check=False, timeout=TIMEOUT_S)
+    if result.returncode:
+        output = result.stderr.decode(errors="replace")
+        found = re.search(r"Command failed -:(\d+)", output)
+        command = commands[int(found[1]) - 1] if found else "-batch"
+        reason = " ".join(output[: found.start() if found else None].split())
+        hint = "this kernel does not support the backend" if "Unknown device type" in reason else ""
+        raise LinkError(f"`{program} {command}` failed: {reason.rstrip('.')}", hint)

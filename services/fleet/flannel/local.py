@@ -120,14 +120,7 @@ class Local:
         settings = self._paths.root / "proc/sys/net"
         (settings / "ipv4/ip_forward").write_text("1")
         if commands := links.device_commands(backend, own, survey.uplink, host):
-            try:
-                links.run_batch("ip", commands)
-            except ProgramError as error:
-                if "Unknown device type" not in str(error):
-                    raise
-                raise UplinkError(
-                    f"this kernel has no {backend.type}", "use another backend"
-                ) from None
+            links.run_batch("ip", commands)
             with suppress(FileNotFoundError):  # Accept no router advertisements from peers.
                 (settings / "ipv6/conf" / backend.device / "disable_ipv6").write_text("1")
             host = uplink.read()
@@ -142,10 +135,8 @@ class Local:
         routes = links.route_commands(tables.routes, host, backend.device, [*self._networks])
         try:
             links.run_batch("ip", list(routes))
-        except (
-            ProgramError
-        ) as error:  # One peer's address must not keep this machine from starting.
-            tables.notes.append(f"cannot set all routes: {describe(error)}")
+        except links.LinkError as error:  # One bad lease must not keep this machine from starting.
+            tables.notes.append(describe(error))
         return tables.notes
 
 

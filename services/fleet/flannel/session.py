@@ -100,6 +100,7 @@ async def run(
         if secure and not is_member:
             acquire = partial(_ask_member, MemberClient(secure.paths, etcd))
         controller = Controller(machine_id, options, subnets, acquire, local, PATHS, say)
+        controller.must_claim = bool(secure) and not (is_member or PATHS.granted.exists())
         stack.enter_context(monitor.watching(controller.wake))
         if options.healthz_port:
             stack.callback((await serve_health(options.healthz_ip, options.healthz_port)).close)
@@ -114,6 +115,7 @@ async def _ask_member(members: MemberClient, claim: Claim) -> Acquired:
         if error.status == NO_SUBNET:
             raise ExhaustedError(error.message) from error
         raise
+    PATHS.granted.touch()
     return Acquired(IPv4Network(response["subnet"]), response["revision"])
 
 

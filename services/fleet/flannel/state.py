@@ -49,6 +49,11 @@ class Paths:
         return self.run / "settled"
 
     @property
+    def granted(self) -> Path:
+        """Exists once a member has granted this worker the key of its lease, in this boot."""
+        return self.run / "granted"
+
+    @property
     def owner_lock(self) -> Path:
         """Held by the one process that may change the network."""
         return self.run / "owner.lock"

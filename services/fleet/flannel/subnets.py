@@ -43,6 +43,7 @@ class Subnets:
         self, etcd: GatewayClient, prefix: str = PREFIX, permissions: Permissions | None = None
     ) -> None:
         self._etcd, self._permissions = etcd, permissions
+        self._secure = permissions is not None
         self.prefix = f"{prefix.rstrip('/')}/"
         self._range = {"key": self._key(""), "range_end": _base64(f"{self.prefix[:-1]}0".encode())}
 
@@ -79,13 +80,13 @@ class Subnets:
             if CONFIG not in snapshot.entries:
                 raise StoreError(f"{self.prefix}{CONFIG} does not exist")
             config = network_config.parse(snapshot.entries[CONFIG].value)
-            choice = allocation.choose(snapshot, config, claim, secure=bool(self._permissions))
+            choice = allocation.choose(snapshot, config, claim, secure=self._secure)
             name = leases.name_of(choice.subnet)
             for lost in (name, *choice.dropped):
                 if (owner := snapshot.last_owner(lost)) and (lost, owner) != (name, claim.machine):
                     await self._revoke(owner, lost)
             if revision := await self._write(snapshot, claim, name, choice.dropped):
-                if self._permissions:
+                if self._permissions is not None:
                     await self._permissions.grant_key(claim.machine, self.prefix + SUBNETS + name)
                 return Acquired(choice.subnet, revision)
         raise StoreError(f"other machines were faster in {_ATTEMPTS} attempts to lease a subnet")
@@ -101,12 +102,12 @@ class Subnets:
         for name, owner in snapshot.under(OWNERS).items():
             if snapshot.last_owner(name) == machine:
                 await self._revoke(machine, name)
-                held = allocation.holds(snapshot, name, machine, secure=bool(self._permissions))
+                held = allocation.holds(snapshot, name, machine, secure=self._secure)
                 keys = (OWNERS + name, SUBNETS + name) if held else (OWNERS + name,)
                 await self._transact({OWNERS + name: owner.modified}, [], keys)
 
     async def _revoke(self, machine: str, name: str) -> None:
-        if self._permissions:
+        if self._permissions is not None:
             await self._permissions.revoke_key(machine, self.prefix + SUBNETS + name)
 
     async def _write(
@@ -120,7 +121,7 @@ class Subnets:
         deletes = [OWNERS + other for other in dropped] + [
             SUBNETS + other
             for other in dropped
-            if allocation.holds(snapshot, other, claim.machine, secure=bool(self._permissions))
+            if allocation.holds(snapshot, other, claim.machine, secure=self._secure)
             or leases.address_of(entries.get(SUBNETS + other, Entry(b"")).value)
             == claim.endpoint.address
         ]
