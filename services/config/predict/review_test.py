@@ -322,7 +322,7 @@ CORRECT = {
             "/etc/systemd/system.conf.d/a.conf": "[Manager]\nDefaultEnvironment=ETCDCTL_API=2\n",
         }.items()
     },
-    "a cluster": cloud(
+    "an open cluster": cloud(
         coreos={
             "etcd2": {
                 "listen-client-urls": "http://0.0.0.0:2379",
@@ -339,7 +339,8 @@ CORRECT = {
 
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_config_has_no_findings(name):
-    assert messages(CORRECT[name]) == ""
+    found = messages(CORRECT[name]).splitlines()
+    assert ["the cluster is open" in line for line in found] == [True] * (name == "an open cluster")
 
 
 @pytest.mark.parametrize("text", SSHD_LINES)

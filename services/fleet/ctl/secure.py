@@ -22,8 +22,11 @@ from services.fleet.ctl.errors import CommandError, UsageError
 from services.lib import textfile
 from services.lib.errors import StrakeError
 
-_MODULE = "services.fleet.closing"
-_REMOTE = f"sudo -n /usr/lib/strake/configure {_MODULE}"
+_TOO_OLD = 86
+_REMOTE = (
+    f"test -d /usr/lib/strake/python/services/fleet/closing || exit {_TOO_OLD};"
+    " sudo -n /usr/lib/strake/configure services.fleet.closing"
+)
 _SSH_OPTIONS = ("-T", "-o", "ServerAliveInterval=10")
 _SEED = re.compile(r"^( +)\{\n.*?^\1\}$", re.MULTILINE | re.DOTALL)
 """A JSON object in a YAML block scalar. fleetctl may be installed without a YAML parser."""
@@ -117,7 +120,7 @@ def result_of(host: str, done: subprocess.CompletedProcess[str]) -> dict[str, An
         result = dict(json.loads(last))
     except (ValueError, TypeError):
         reason = done.stderr.strip().rpartition("\n")[2] or f"exit status {done.returncode}"
-        if f"No module named {_MODULE}" in reason or "configure: command not found" in reason:
+        if done.returncode == _TOO_OLD:
             raise ClosingError(f"{host} runs a release that is too old: update it") from None
         verb = "cannot be reached with SSH" if done.returncode in ssh.CONNECT_FAILURES else "failed"
         raise ClosingError(f"{host} {verb}: {textwrap.shorten(reason, 300)}") from None

@@ -39,7 +39,7 @@ def test_a_wrong_directory_is_explained(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("status", "stdout", "stderr", "message"),
     [
-        (1, "", "/usr/bin/python3: No module named services.fleet.closing\n", "too old"),
+        (86, "", "", "too old"),
         (255, "", "ssh: connect to host: No route to host\n", "cannot be reached with SSH"),
         (1, "", "sudo: a password is required\n", "failed: sudo: a password"),
         (1, 'Welcome\n{"error": "etcd is unhealthy"}\n', "", "one: etcd is unhealthy"),
