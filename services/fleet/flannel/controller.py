@@ -88,6 +88,8 @@ class Controller:
         while True:
             try:
                 snapshot = await self._subnets.read()
+                if self._etcd_error:
+                    self._say("connected to etcd")
                 self._snapshot, self._etcd_error, self._written_at = snapshot, "", 0
                 self.wake()
                 async with aclosing(self._subnets.watch(snapshot)) as changes:
