@@ -73,7 +73,7 @@ def report(config: Config, machine: StateMachine, runtime_directory: str) -> Non
 def _write(path: Path, urls: list[str]) -> None:
     try:
         if urls:
-            files.write(path, _NOTICE.format(urls=" and ".join(urls)).encode(), mode=0o644)
+            files.write(path, _NOTICE.format(urls=", ".join(urls)).encode(), mode=0o644)
         else:
             path.unlink(missing_ok=True)
     except OSError as error:

@@ -42,6 +42,10 @@ class ClusterSteps:
         if await self._has_auth() is None:
             return asdict(ClusterFacts(hosts, {}, True, learners))
         live, holders = await self._read("machines/"), await self._read("holder/")
+        # Grants from before the procedure began are not the owner's, and will be removed.
+        has_begun = await self._store.get([records.BOOTSTRAPPED])
+        granted = tuple(await grants.listed(self._auth)) if has_begun else ()
+        prefixes = await self._application_prefixes()
         facts = ClusterFacts(
             members=hosts,
             machines={name: _address(value) for name, value in live.items()},
@@ -49,7 +53,7 @@ class ClusterSteps:
             learners=learners,
             absent=sorted((await self._read("seen/")).keys() - live.keys()),
             held={holder: unit for unit, holder in holders.items() if holder not in live},
-            prefixes=await self._application_prefixes(),
+            prefixes=[each for each in prefixes if not each.startswith(granted)],
         )
         return asdict(facts)
 

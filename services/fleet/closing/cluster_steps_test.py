@@ -50,6 +50,9 @@ def test_the_survey_finds_machines_and_the_keys_of_applications(tmp_path):
         assert facts["machines"] == {"up": "10.0.0.4", "odd": ""}
         assert (facts["absent"], facts["held"]) == (["down"], {"down": "db.service"})
         assert not facts["has_auth"]
+        await EtcdAuth(etcd).ensure_role(grants.ROLE, [permissions.under("READWRITE", "/app")])
+        await put(etcd, {PREFIX + records.BOOTSTRAPPED: b"{}"})
+        assert (await ClusterSteps(etcd, PREFIX).describe())["prefixes"] == facts["prefixes"][2:]
 
     with_etcd(tmp_path, test)
 

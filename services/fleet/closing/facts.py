@@ -39,4 +39,4 @@ class ClusterFacts:
     held: Mapping[str, str] = field(default_factory=dict)
     """For each of those that still holds units, one of the units."""
     prefixes: Sequence[str] = ()
-    """The prefixes of the keys that belong to applications."""
+    """The prefixes of the keys that belong to applications, and have no grant yet."""

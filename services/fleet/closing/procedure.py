@@ -61,10 +61,13 @@ class Procedure:
             self._await_members()
             self.say(f"Member {host}: adding TLS to etcd and fleetd")
             self.call(host, "add-tls", {"seed": self.seed.encode(), "address": host})
-        if workers := self._workers():
+        workers = self._workers()
+        if survey.cluster.has_auth:  # Until then, a worker with a certificate may not use it yet.
+            workers = [host for host in workers if not survey.machines[host].origin]
+        if workers:
             secret = replace(token.generate(self.seed.ca_fingerprint, members), id=TOKEN_ID)
             self._in_etcd("store-token", token_id=TOKEN_ID, digest=secret.hash, limit=len(workers))
-            self._on_workers("join", "joined", token=secret.encode())
+            self._on_workers(workers, "join", "joined", token=secret.encode())
         self._in_etcd("delete-token", token_id=TOKEN_ID)
         for host in () if survey.cluster.has_auth else members:
             self._await_members()
@@ -82,7 +85,7 @@ class Procedure:
             self.say(f"Member {host}: closing the ports without TLS")
             self.call(host, "require-tls", {})
             self._await_members()
-        self._on_workers("finish", "done")
+        self._on_workers(self._workers(), "finish", "done")
 
     def audit(self, survey: Survey) -> dict[str, list[str]]:
         """Return what the cluster contains that the procedure has not put there, by kind."""
@@ -104,14 +107,13 @@ class Procedure:
         with ThreadPoolExecutor(len(self.seed.members)) as pool:
             list(pool.map(lambda host: self.call(host, "await-etcd", {}), self.seed.members))
 
-    def _on_workers(self, step: str, outcome: str, **arguments: Any) -> None:
-        """Run a step on all workers. The first goes alone, and none starts after a failure."""
+    def _on_workers(self, workers: list[str], step: str, outcome: str, **arguments: Any) -> None:
+        """Run a step on workers. The first goes alone, and none starts after a failure."""
 
         def run(host: str) -> None:
             self.call(host, step, arguments)
             self.say(f"Worker {host}: {outcome}")
 
-        workers = self._workers()
         for host in workers[:1]:
             run(host)
         with ThreadPoolExecutor(_PARALLEL_WORKERS) as pool:

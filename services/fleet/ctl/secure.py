@@ -93,7 +93,7 @@ def _report(found: Mapping[str, list[str]], directory: Path, seed: MemberSeed) -
         for name in names:
             _say(f"  {kind}: {name}")
     if seed.bootstrap.network:
-        _say("For the container network, run `systemctl enable --now flanneld` on each machine.")
+        _say("To put a machine on the container network, run `systemctl enable --now flanneld`.")
 
 
 def _call(flags: Namespace, host: str, step: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
