@@ -16,6 +16,7 @@ IMAGE_SERVICES = (
     "services/etcd/server",
     "services/etcmerge",
     "services/fleet/agent",
+    "services/fleet/closing",
     "services/fleet/cluster",
     "services/fleet/ctl",
     "services/fleet/flannel",
