@@ -7,6 +7,7 @@ for name in (
     "kbuild",
     "mkimage",
     "peers",
+    "plainhost",
     "pybuild",
     "resolve",
     "source",
