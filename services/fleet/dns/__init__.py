@@ -4,7 +4,7 @@ A unit's address takes three steps. `feature` runs them in fleetd.
 
 1. The unit's machine adds the health, the address and the ports to the state that it reports.
    `local_units` does that, by the rules of `endpoints`. It learns about containers from
-   `container_watch` and `inspection`, and runs `HealthCheck=` with `health_check`.
+   `container_watch`, and runs `HealthCheck=` with `health_check`.
 2. One elected machine, the `publisher`, compares the states with the assignments. Its `catalog`
    gives the verified ones their `names`, and it stores them in etcd as `records`.
 3. Every machine keeps a `mirror` of those records. Its `server` answers from that, with `zone` for

@@ -1,7 +1,8 @@
 """The running containers of this machine, found without polling.
 
 An OCI runtime has a directory for each container. When one appears, the engine is asked once about
-that container. Its first process shows when it ends, and a file has the result of its health check.
+that container. Its first process shows when it ends. The results of its health check come from a
+file of podman's, or are announced by `docker_events`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from services.fleet.agent.containers import ContainerError, Containers, Engine
-from services.fleet.dns import inspection
+from services.fleet.dns import docker_events, inspection
 from services.fleet.dns.inotify import Watcher
 from services.fleet.dns.inspection import Container
 from services.fleet.model import Health
@@ -27,9 +28,8 @@ log = logging.getLogger("strake.fleet.dns")
 
 _ID = re.compile(r"[0-9a-f]{64}")
 _INSPECT_TIMEOUT_S = 30.0
-_FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 60.0
+_FIRST_RETRY_S, _LAST_RETRY_S = 0.05, 30.0
 """The delays before an engine is asked again about a container that is not running yet."""
-_JSON_ERRORS = (ValueError, LookupError, TypeError, AttributeError)
 
 
 class ContainerWatch:
@@ -44,15 +44,17 @@ class ContainerWatch:
         self.running: dict[str, Container] = {}
         """The containers, by a key that differs for each run; see `_list`."""
         self.health: dict[str, Health] = {}
-        """The health of the containers that have a check, by ID."""
+        """The health of each running container, by ID."""
         self._engines, self._changed, self._path, self._run = engines, changed, path, run
         self._current: set[str] = set()
         """The keys about which no engine has to be asked."""
         self._retries: dict[str, tuple[float, float]] = {}
         """For other keys, the time of the next attempt and the delay before it."""
         self._process_fds: dict[str, int] = {}
+        self._users = {0}
+        self._events: asyncio.Task[None] | None = None
         self._wakeup, self._complaint = asyncio.Event(), ""
-        with suppress(OSError, *_JSON_ERRORS):
+        with suppress(OSError, *inspection.ERRORS):
             saved, present = json.loads(path.read_bytes()), self._list()
             self.running = {key: inspection.restore(saved[key]) for key in saved if key in present}
         self._read_health()
@@ -62,6 +64,12 @@ class ContainerWatch:
         self._current.clear()
         self._retries.clear()
         self._wakeup.set()
+
+    def include_user(self, uid: int) -> None:
+        """Also follow a user's rootless containers. Other users must not keep fleetd busy."""
+        if uid not in self._users:
+            self._users.add(uid)
+            self._wakeup.set()
 
     async def run(self) -> None:
         """Follow the containers until cancelled. Raises OSError."""
@@ -79,6 +87,7 @@ class ContainerWatch:
                         before = dict(self.running)
                         self._save()
                         self._changed()
+                    self._follow_docker(bool(self._unlogged()))
                     if await self._inspect_due(present):
                         continue
                     due = min((when for when, _ in self._retries.values()), default=None)
@@ -86,6 +95,7 @@ class ContainerWatch:
                         async with asyncio.timeout_at(due):
                             await self._wakeup.wait()
         finally:
+            self._follow_docker(wanted=False)
             self._current.clear()
             for descriptor in self._process_fds.values():
                 loop.remove_reader(descriptor)
@@ -119,32 +129,51 @@ class ContainerWatch:
         due = [
             key
             for key in present.keys() - self._current
-            if self._retries.get(key, (0.0, 0.0))[0] <= loop.time()
+            if present[key].uid in self._users and self._retries.get(key, (0, 0))[0] <= loop.time()
         ]
         self._current.update(due)
         for engine in {present[key] for key in due}:
             keys = {key.partition(" ")[0]: key for key in due if present[key] == engine}
             found = await self._inspect(engine, list(keys))
             for container_id, key in keys.items():
-                if container_id in found:
+                delay = 2 * self._retries.pop(key, (0, _FIRST_RETRY_S / 2))[1]
+                if found and container_id in found:
                     self._add(key, found[container_id])
-                else:
+                elif found is None or delay < _LAST_RETRY_S:  # Otherwise it is a leftover.
                     self._current.discard(key)
-                    delay = 2 * self._retries[key][1] if key in self._retries else _FIRST_RETRY_S
-                    self._retries[key] = loop.time() + delay, min(delay, _LAST_RETRY_S / 2)
+                    self._retries[key] = loop.time() + delay, min(delay, _LAST_RETRY_S)
         return bool(due)
 
-    async def _inspect(self, engine: Engine, ids: list[str]) -> dict[str, Container]:
+    async def _inspect(self, engine: Engine, ids: list[str]) -> dict[str, Container] | None:
+        """Return those of the containers that are running, or None if the engine has failed."""
+        if engine.program == "docker" and not docker_events.is_running(self._run):
+            return None
         try:
             # `inspect` fails if one container has gone, but it still prints the others.
             arguments = "container", "inspect", *ids
             rows = await self._engines.call(engine, _INSPECT_TIMEOUT_S, *arguments, check=False)
-            return {c.id: c for c in map(inspection.parse, json.loads(rows or "[]")) if c}
-        except (ContainerError, *_JSON_ERRORS) as error:
+            found = (inspection.parse(row, engine.uid) for row in json.loads(rows))
+            return {container.id: container for container in found if container}
+        except (ContainerError, *inspection.ERRORS) as error:
             if str(error) != self._complaint:
                 log.warning("cannot inspect the containers of %s: %s", engine.program, error)
             self._complaint = str(error)
-            return {}
+            return None
+
+    def _unlogged(self) -> list[str]:
+        """Return the keys of the containers whose health is in no file."""
+        return [key for key, c in self.running.items() if c.health and not c.health_file]
+
+    def _follow_docker(self, wanted: bool) -> None:
+        if wanted and self._events is None:
+            self._events = asyncio.create_task(docker_events.follow(self._run, self._on_event))
+        elif self._events is not None and not wanted:
+            self._events.cancel()
+            self._events = None
+
+    def _on_event(self) -> None:
+        self._current.difference_update(self._unlogged())
+        self._wakeup.set()
 
     def _add(self, key: str, container: Container) -> None:
         self._forget(key)
@@ -168,13 +197,14 @@ class ContainerWatch:
         """Read the results of the health checks, and return whether any has changed."""
         before, self.health = self.health, {}
         for container in self.running.values():
+            health = inspection.health(container.health)
             if container.health_file:
                 try:
                     stored = json.loads(_read(container.health_file))
-                    health = inspection.health(stored, container.retries)
-                except (OSError, *_JSON_ERRORS):  # podman rewrites the file in place.
-                    health = before.get(container.id, Health.STARTING)
-                self.health[container.id] = health
+                    health = inspection.logged_health(stored, container.retries)
+                except (OSError, *inspection.ERRORS):  # podman rewrites the file in place.
+                    health = before.get(container.id, health)
+            self.health[container.id] = health
         return before != self.health
 
     def _save(self) -> None:

@@ -108,7 +108,11 @@ def _bare(port: Port) -> Port:
 
 
 def _ports(texts: Iterable[str]) -> list[Port]:
-    return sorted(discovery.port(text) for text in texts if text.endswith(("/tcp", "/udp")))
+    found = []
+    for text in texts:
+        with suppress(ValueError):  # An image may expose anything, such as SCTP or a range.
+            found.append(discovery.port(text))
+    return sorted(found)
 
 
 def _published(container: Container) -> list[tuple[Port, str, Port]]:

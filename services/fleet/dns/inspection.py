@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from ipaddress import ip_address
 from pathlib import PurePath
 from typing import Any
 
 from services.fleet.agent.containers import LABEL
 from services.fleet.model import Health
 
+ERRORS = (ValueError, LookupError, TypeError, AttributeError)
+"""The exceptions for JSON that is not as expected."""
 _HEALTH = {"starting": Health.STARTING, "reset": Health.STARTING, "unhealthy": Health.UNHEALTHY}
 _NO_CHECK: tuple[list[str], ...] = ([], [""], ["NONE"])
 
@@ -31,31 +34,40 @@ class Container:
     """The ports inside the container, such as `80/tcp`, including the published ones."""
     published: tuple[tuple[str, str, int], ...] = ()
     """A port inside the container, with an address and a port of the host."""
+    health: str = ""
+    """The engine's word for the result of its health check, or empty if it has none."""
     health_file: str = ""
-    """The file in which the engine stores the result of the container's health check, if any."""
+    """The file in which podman stores later results."""
     retries: int = 0
     """The number of failed checks in a row that make it unhealthy."""
+    uid: int = 0
+    """The user of a rootless container."""
 
 
-def parse(row: Mapping[str, Any]) -> Container | None:
-    """Return a container, or None if it is not running. Raises LookupError or TypeError."""
+def parse(row: Mapping[str, Any], uid: int = 0) -> Container | None:
+    """Return a container, or None if it is not running. Raises one of `ERRORS`."""
     state, config = row["State"], row["Config"]
     if not (state["Running"] and state["Pid"]):
         return None
-    settings = row.get("NetworkSettings") or {}
-    networks, ports = settings.get("Networks") or {}, settings.get("Ports") or {}
+    settings, check = row.get("NetworkSettings") or {}, config.get("Healthcheck") or {}
+    ports = settings.get("Ports") or {}
+    # A rootless container's networks are private, whatever addresses they use.
+    networks = () if uid else (settings.get("Networks") or {}).values()
+    has_check = (check.get("Test") or []) not in _NO_CHECK
     return Container(
         row["Id"],
         row["Name"].removeprefix("/"),
         (config.get("Labels") or {}).get(LABEL, ""),
-        state["Pid"],
-        state["StartedAt"],
-        row["HostConfig"].get("NetworkMode", ""),
-        tuple(network["IPAddress"] for network in networks.values() if network.get("IPAddress")),
+        int(state["Pid"]),
+        str(state["StartedAt"]),
+        str(row["HostConfig"].get("NetworkMode", "")),
+        tuple(str(ip_address(net["IPAddress"])) for net in networks if net.get("IPAddress")),
         tuple({**(config.get("ExposedPorts") or {}), **ports}),
         tuple(_published(ports)),
-        _health_file(row),
-        (config.get("Healthcheck") or {}).get("Retries", 0),
+        ((state.get("Health") or {}).get("Status") or "starting") if has_check else "",
+        _health_file(row) if has_check and "OCIRuntime" in row else "",
+        check.get("Retries", 0),
+        uid,
     )
 
 
@@ -65,12 +77,16 @@ def restore(fields: Mapping[str, Any]) -> Container:
     return Container(**{**fields, **lists})
 
 
-def health(stored: Mapping[str, Any], retries: int) -> Health:
-    """Interpret a container's `health_file`: podman's log, or Docker Engine's state."""
-    fields = (stored["State"].get("Health") or {}) if "State" in stored else stored
-    found = _HEALTH.get(fields.get("Status") or "starting", Health.OK)
+def health(word: str) -> Health:
+    """Interpret an engine's word for the result of a health check."""
+    return _HEALTH.get(word, Health.OK)
+
+
+def logged_health(stored: Mapping[str, Any], retries: int) -> Health:
+    """Interpret the content of a container's `health_file`. Raises one of `ERRORS`."""
+    found = health(stored["Status"] or "starting")
     # Unlike Docker Engine, podman ignores failures for the whole start period, even after a pass.
-    failures = sum(bool(entry["ExitCode"]) for entry in (fields.get("Log") or [])[-retries:])
+    failures = sum(bool(entry["ExitCode"]) for entry in (stored.get("Log") or [])[-retries:])
     return Health.UNHEALTHY if found is Health.OK and failures == retries > 0 else found
 
 
@@ -81,16 +97,12 @@ def _tuple(value: Any) -> Any:
 def _published(ports: Mapping[str, Any]) -> Iterator[tuple[str, str, int]]:
     for inside, bindings in ports.items():
         for binding in bindings or ():
-            yield inside, binding.get("HostIp", ""), int(binding["HostPort"])
+            if number := int(binding["HostPort"] or 0):
+                yield inside, binding.get("HostIp", ""), number
 
 
 def _health_file(row: Mapping[str, Any]) -> str:
-    config = row["Config"]
-    if ((config.get("Healthcheck") or {}).get("Test") or []) in _NO_CHECK:
-        return ""
-    if "OCIRuntime" not in row:
-        return str(PurePath(row["HostnamePath"]).with_name("config.v2.json"))
-    if (destination := config.get("HealthLogDestination") or "").startswith("/"):
+    if (destination := row["Config"].get("HealthLogDestination") or "").startswith("/"):
         return f"{destination}/{row['Id']}-healthcheck.log"
     # podman names its directory for the container's runtime state only as part of other paths.
     for key in ("PidFile", "ConmonPidFile", "HostnamePath"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import pwd
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -42,6 +43,8 @@ class _Run:
     settings: Discovery
     container_names: frozenset[str]
     needs_container: bool
+    uid: int = 0
+    """The unit's `User=`. The rootless containers of others cannot belong to it."""
     wait_until: float = 0.0
     checked: Health = Health.STARTING
     """The result of `HealthCheck=`."""
@@ -108,6 +111,7 @@ class LocalUnits:
             saved = self._saved.get(unit.name)
             self.forget(unit.name)
             run = self._runs[unit.name] = _new_run(unit, identity)
+            self.containers.include_user(run.uid)
             if saved and saved[0] == identity:
                 _, run.checked, run.wait_until = saved
                 self._change_at(run.wait_until)
@@ -117,11 +121,12 @@ class LocalUnits:
     def _containers_of(self, name: str, run: _Run) -> Iterator[Container]:
         running = self.containers.running.values()
         for found in running:
-            if found.unit == name or found.name in run.container_names:
+            is_named = found.unit == name or found.name in run.container_names
+            if is_named and found.uid in (0, run.uid):
                 run.wait_until = 0.0
                 # A container that has joined another's network is reached through that one.
                 joined = found.network.partition("container:")[2]
-                other = next((c for c in running if joined in (c.id, c.name)), found)
+                other = next((c for c in running if joined in (c.id, c.name) and not c.uid), found)
                 yield replace(found, addresses=other.addresses, network=other.network)
 
     def _awaits_container(self, run: _Run) -> bool:
@@ -184,4 +189,11 @@ def _new_run(unit: Unit, identity: str) -> _Run:
         log.warning("%s: ignoring its ports and its health check: %s", unit.name, error.message)
         return _Run(identity, 0, Discovery(), frozenset(), needs_container=False)
     started = frozenset(map(name.expand, service.started_containers(options)))
-    return _Run(identity, 0, settings, started, service.runs_container(options))
+    uid = _uid(name.expand(service.setting(options, "User")))
+    return _Run(identity, 0, settings, started, service.runs_container(options), uid)
+
+
+def _uid(user: str) -> int:
+    with suppress(KeyError, ValueError):
+        return int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid if user else 0
+    return 0

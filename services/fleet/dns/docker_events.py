@@ -1,0 +1,34 @@
+"""Docker Engine's events about health checks. It keeps their results only in memory."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import closing, suppress
+from pathlib import Path
+from urllib.parse import quote
+
+from services.lib.http_client import AsyncConnection, encode_request
+
+_TARGET = "/events?filters=" + quote('{"event":["health_status"]}')
+_RETRY_DELAY_S = 2.0
+
+
+def is_running(run: Path) -> bool:
+    """Return whether Docker Engine runs. Otherwise a request would start it through its socket."""
+    return (run / "docker.pid").exists()
+
+
+async def follow(run: Path, changed: Callable[[], None]) -> None:
+    """Call `changed` whenever the health of a container may have changed, until cancelled."""
+    while True:
+        with suppress(OSError, ValueError):
+            if is_running(run):
+                streams = await asyncio.open_unix_connection(run / "docker.sock")
+                with closing(AsyncConnection(*streams)) as connection:
+                    request = encode_request("GET", _TARGET, {"Host": "docker"})
+                    await connection.send(request, max_body_bytes=None)
+                    changed()
+                    async for _ in connection.body():
+                        changed()
+        await asyncio.sleep(_RETRY_DELAY_S)
