@@ -1,0 +1,132 @@
+"""The links of the containers on this host: installing the hook, changing links, probing them."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from services.containers.links.link import ANNOTATION, HOOK_DIRECTORY, Link, LinkError, compact
+from services.lib import files, proc
+
+STATE = Path("/run/gear-links")
+HOOKS = Path(HOOK_DIRECTORY)
+"""The hook is copied here, so that links still work after a rollback to an OS without gear."""
+_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+_PACKAGES = {"nft": "nftables", "ip": "iproute2", "nsenter": "util-linux"}
+_CONNECT_TIMEOUT_S = 2.0
+_TIMEOUT_S = 120
+
+
+class LinkState(NamedTuple):
+    """A link, the `address:port` that it leads to, and why it is down. Both may be empty."""
+
+    link: Link
+    address: str
+    problem: str
+
+    def __str__(self) -> str:
+        return f"{self.link}: down, {self.problem}" if self.problem else f"{self.link}: up"
+
+    def to_json(self) -> dict[str, object]:
+        """Return the link's fields with `Up`, `Address` and `Reason`."""
+        state = {"Up": not self.problem, "Address": self.address, "Reason": self.problem}
+        return {**self.link.to_json(), **state}
+
+
+def missing_package() -> str:
+    """Return a package that links need and this host lacks, or an empty string."""
+    lacking = (name for tool, name in _PACKAGES.items() if not shutil.which(tool, path=_PATH))
+    return next(lacking, "")
+
+
+def prepare() -> None:
+    """Install the hook, unless it is up to date. Raises LinkError and OSError."""
+    if package := missing_package():
+        raise LinkError(f"links need {package}, which is not installed", "install that package")
+    script = HOOKS / "hook.sh"
+    hook = {
+        "version": "1.0.0",
+        "hook": {"path": "/bin/sh", "args": ["sh", str(script), "create"], "timeout": _TIMEOUT_S},
+        "when": {"annotations": {f"^{ANNOTATION}$": "."}},
+        "stages": ["createRuntime"],
+    }
+    HOOKS.mkdir(parents=True, exist_ok=True)
+    for path, data in (
+        (script, Path(__file__).with_name("hook.sh").read_bytes()),
+        (HOOKS / "gear-links.json", json.dumps(hook).encode()),
+    ):
+        if not path.exists() or path.read_bytes() != data:
+            files.write(path, data, mode=0o644)
+
+
+def attach(container: str, links: Sequence[Link]) -> None:
+    """Replace the links of a podman container, if it is running. Open connections stay."""
+    if running := _running(container):
+        prepare()
+        argv = ["sh", str(HOOKS / "hook.sh"), "attach", *running, compact(links)]
+        try:
+            proc.run(argv, timeout=_TIMEOUT_S)
+        except proc.ProgramFailed as error:
+            reason = error.tail.strip().partition("\n")[0]
+            raise LinkError(f"cannot set the links of {container}: {reason}") from error
+
+
+def probe(container: str, links: Sequence[Link]) -> list[LinkState]:
+    """Connect to each link from inside a podman container's network, and say how that went."""
+    if not links:
+        return []
+    running = _running(container)
+    if not running:
+        return [LinkState(link, "", "the container is not running") for link in links]
+    from concurrent.futures import ThreadPoolExecutor
+
+    identifier, pid = running
+    try:
+        lines = (STATE / identifier).read_text().splitlines()[1:]
+    except FileNotFoundError:
+        lines = []
+    addresses = dict(line.split() for line in lines)
+    # The threads enter the container's namespace, and end with the pool.
+    with ThreadPoolExecutor(min(len(links), 32)) as pool:
+        return list(pool.map(lambda link: _probe(pid, link, addresses.get(link.compact)), links))
+
+
+def _running(container: str) -> tuple[str, str] | None:
+    """Return the ID and the process ID of a container that is running."""
+    argv = ["podman", "container", "inspect", "--format={{.Id}} {{.State.Pid}}", "--", container]
+    words = proc.run(argv, check=False, timeout=_TIMEOUT_S).text.split()
+    return (words[0], words[1]) if len(words) == 2 and words[1] != "0" else None
+
+
+def _probe(pid: str, link: Link, address: str | None) -> LinkState:
+    import socket
+
+    if address is None:
+        return LinkState(link, "", "it is not set in the running container")
+    if address == "-":
+        return LinkState(link, "", f"the name {link.to_host} cannot be resolved")
+    try:
+        _enter_network(pid)
+        with socket.socket() as sock:
+            sock.settimeout(_CONNECT_TIMEOUT_S)
+            sock.connect((link.from_host, link.from_port))
+    except TimeoutError:
+        return LinkState(link, address, f"{address} did not answer in {_CONNECT_TIMEOUT_S:g} s")
+    except ConnectionRefusedError:
+        return LinkState(link, address, f"{address} refused the connection")
+    except OSError as error:
+        return LinkState(link, address, f"cannot reach {address}: {str(error.strerror).lower()}")
+    return LinkState(link, address, "")
+
+
+def _enter_network(pid: str) -> None:
+    """Move the calling thread into a process's network namespace. os.setns needs Python 3.12."""
+    import ctypes
+
+    with open(f"/proc/{pid}/ns/net", "rb") as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
