@@ -11,6 +11,7 @@ IMAGE_SERVICES = (
     "services/config",
     "services/config/cloud",
     "services/config/cluster",
+    "services/containers/cli",
     "services/etcd/ctl",
     "services/etcd/entry_point.py:package",
     "services/etcd/server",

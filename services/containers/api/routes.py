@@ -1,0 +1,83 @@
+"""The route table. A handler's module is imported when its route is first used."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from importlib import import_module
+from urllib.parse import unquote
+
+from services.containers.api.errors import ApiError, NotFound, with_status
+from services.containers.api.messages import Request, Response
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    method: str
+    path: str
+    """`{name}` matches one segment, and a final `{name...}` matches the rest."""
+    module: str
+    """The full name, so that the build finds the module and ships it."""
+    function: str
+    upload: bool = False
+    """Whether the body is a stream of any size, in `Request.upload`."""
+
+    def match(self, path: str) -> dict[str, str] | None:
+        """Return the placeholders' values, or None if the path belongs to another route."""
+        patterns = self.path.split("/")
+        segments = path.split("/", len(patterns) - 1 if self.path.endswith("...}") else -1)
+        if len(segments) != len(patterns):
+            return None
+        params = {}
+        for pattern, segment in zip(patterns, segments, strict=True):
+            if pattern.startswith("{") and segment:
+                params[pattern.strip("{.}")] = unquote(segment)
+            elif pattern != segment:
+                return None
+        return params
+
+    def load(self) -> Callable[[Request], Response]:
+        handler: Callable[[Request], Response] = getattr(import_module(self.module), self.function)
+        return handler
+
+
+ROUTES: Sequence[Route] = (
+    # Containers and environments
+    #
+    # Links and deployments
+    #
+    # Builds, repositories and keys
+    #
+    # Image trust
+    #
+    # Images, volumes and one-off jobs
+)
+
+
+def find(method: str, path: str, routes: Sequence[Route] = ROUTES) -> tuple[Route, dict[str, str]]:
+    """Return the route of a request and its parameters. Raises ApiError (404 or 405)."""
+    matches = [(route, params) for route in routes if (params := route.match(path)) is not None]
+    for route, params in matches:
+        if route.method == method:
+            return route, params
+    if matches:
+        allowed = " or ".join(route.method for route, _ in matches)
+        raise with_status(405, f"{path} does not accept {method}", f"use {allowed}")
+    raise NotFound(
+        f"the API has no route {method} {path}", "check the path, or update gear on that host"
+    )
+
+
+def handle(request: Request, routes: Sequence[Route] = ROUTES) -> Response:
+    """Run the request's handler in this thread."""
+    route, params = find(request.method, request.path, routes)
+    try:
+        return route.load()(replace(request, params=params))
+    except OSError as error:
+        raise from_os_error(error) from error
+
+
+def from_os_error(error: OSError) -> ApiError:
+    """Describe a failure such as a full disk in one line."""
+    where = f"{error.filename}: " if error.filename else ""
+    return ApiError(f"{where}{error.strerror or error}")

@@ -1,0 +1,121 @@
+"""The entry point of `gear`."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+
+from services.containers.api.routes import from_os_error
+from services.containers.cli.command_table import COMMANDS, Command
+from services.containers.cli.parser import Parser, UsageError
+from services.containers.client import Client
+from services.lib.errors import StrakeError
+
+_LEADING_FLAGS_WITH_VALUE = ("--transport", "--tls-dir", "--with")
+_TRANSPORTS = {"ssh": "ssh", "https": "https", "http": "https"}
+"""geard called its TCP transport `http`. Here it always uses TLS."""
+
+
+def _overview() -> str:
+    listed = [command for command in COMMANDS if command.summary]
+    return "\n".join(
+        [
+            "usage: gear COMMAND [ARGUMENT...]\n",
+            "Run container images as systemd services, on this machine or on others.",
+            "Write HOST/NAME in place of NAME to act on another machine.\n",
+            "commands:",
+            *(f"  {command.name:<14}{command.summary}" for command in listed),
+            "\nRun `gear COMMAND --help` for a command's arguments.",
+        ]
+    )
+
+
+def _split(argv: Sequence[str]) -> tuple[str, list[str]]:
+    """Return the command's name and the other words. Flags may come before the name."""
+    index = 0
+    while index < len(argv) and argv[index].startswith("-"):
+        index += 2 if argv[index] in _LEADING_FLAGS_WITH_VALUE else 1
+    if index >= len(argv):
+        return ("version", []) if "--version" in argv else ("", list(argv))
+    return argv[index], [*argv[:index], *argv[index + 1 :]]
+
+
+def _find(name: str) -> Command:
+    for command in COMMANDS:
+        if command.name == name:
+            return command
+    from difflib import get_close_matches
+
+    close = get_close_matches(name, [command.name for command in COMMANDS if command.summary], 1)
+    advice = f"did you mean {close[0]}? List the commands" if close else "list the commands"
+    raise UsageError(f"unknown command {name!r}", advice, command="gear --help")
+
+
+def run(argv: Sequence[str]) -> int:
+    """Run one command line and return its exit status. Raises StrakeError."""
+    name, words = _split(argv)
+    if name == "help":
+        name, words = _split([*words, "--help"])
+    if not name:
+        if set(words) - {"-h", "--help"}:
+            raise UsageError("a command is required", "list the commands", command="gear --help")
+        print(_overview())
+        return 0
+    command = _find(name)
+    module = import_module(command.module)
+    function = getattr(module, command.function)
+    parser = Parser(f"gear {name}", function.__doc__)
+    if declare := getattr(module, f"{command.function}_arguments", None):
+        declare(parser)
+    if command.json:
+        parser.add_argument("--json", action="store_true", help="print the result as JSON")
+    remote = parser.add_argument_group("other hosts")
+    remote.add_argument(
+        "--transport",
+        choices=_TRANSPORTS,
+        metavar="ssh|https",
+        default="ssh",
+        help="how to reach them (default: ssh)",
+    )
+    remote.add_argument(
+        "--tls-dir", metavar="DIR", default="", help="the directory of the certificates for https"
+    )
+    args = parser.parse(words)
+    with Client(_TRANSPORTS[args.transport], args.tls_dir) as client:
+        return function(args, client) or 0
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run gear and return its exit status."""
+    # A lost terminal or a `kill` acts like Ctrl-C, so that an unfinished change is undone.
+    handlers = {
+        number: signal.signal(number, signal.default_int_handler)
+        for number in (signal.SIGHUP, signal.SIGTERM)
+        if signal.getsignal(number) == signal.SIG_DFL
+    }
+    try:
+        status = run(sys.argv[1:] if argv is None else argv)
+        sys.stdout.flush()
+        return status
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 2 if isinstance(error, UsageError) else 1
+    except KeyboardInterrupt:
+        return 130
+    except BrokenPipeError:
+        # Redirect stdout, so that Python's final flush does not report the broken pipe again.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 141
+    except OSError as error:
+        print(from_os_error(error).render(), file=sys.stderr)
+        return 1
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

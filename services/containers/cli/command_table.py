@@ -1,0 +1,33 @@
+"""The commands of `gear`. Only the module of the command that runs is imported."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class Command(NamedTuple):
+    name: str
+    module: str
+    """The full name, so that the build finds the module and ships it."""
+    function: str
+    """`FUNCTION(args, client)` runs the command, and returns None or an exit status. Its docstring
+    is the command's help. `FUNCTION_arguments(parser)`, if it exists, declares the arguments."""
+    summary: str = ""
+    """The line in `gear --help`. Commands that only programs call have none, and are not listed."""
+    json: bool = False
+    """Whether the command accepts `--json`, as `args.json`."""
+
+
+COMMANDS: Sequence[Command] = (
+    # Containers and environments
+    #
+    # Links and deployments
+    #
+    # Builds, repositories and keys
+    #
+    # Image trust
+    #
+    # Copies and the API
+    Command("version", "services.containers.cli.version", "version", "Show gear's version.", True),
+)

@@ -1,0 +1,33 @@
+"""The arguments of commands that act on several containers: `NAME...` and `--with FILE`."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, Namespace
+from collections.abc import Sequence
+from importlib import import_module
+
+from services.containers.cli.parser import UsageError
+from services.containers.client import Locator, parse_locator
+
+
+def add_names(parser: ArgumentParser, metavar: str = "[HOST/]NAME") -> None:
+    """Declare `args.names`, and `--with`."""
+    parser.add_argument("names", nargs="*", metavar=metavar)
+    parser.add_argument(
+        "--with",
+        dest="deployment",
+        metavar="FILE",
+        help="also act on every container in this result file of `gear deploy`",
+    )
+
+
+def locators(
+    args: Namespace, names: Sequence[str] | None = None, kinds: Sequence[str] = ("ctr",)
+) -> list[Locator]:
+    """Return each container once. `names` replaces `args.names` if that also holds other words."""
+    texts = list(args.names if names is None else names)
+    if args.deployment:
+        texts += import_module("services.containers.deploy.result").locators(args.deployment)
+    elif not texts:
+        raise UsageError("no container is named", "add NAME or HOST/NAME")
+    return list(dict.fromkeys(parse_locator(text, kinds) for text in texts))

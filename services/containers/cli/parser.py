@@ -1,0 +1,55 @@
+"""argparse, with the habits of the Go library that geard used."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from typing import NoReturn
+
+from services.lib.errors import StrakeError
+
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
+
+
+class UsageError(StrakeError):
+    """The command line is malformed. The exit status is 2."""
+
+
+class Parser(argparse.ArgumentParser):
+    """Accepts flags between arguments, and `--flag=true` or `--flag=false` for a switch."""
+
+    def __init__(self, prog: str, description: str | None) -> None:
+        super().__init__(prog, description=description, allow_abbrev=False, formatter_class=_Help)
+
+    def error(self, message: str) -> NoReturn:
+        raise UsageError(message, "see the usage", command=f"{self.prog} --help")
+
+    def parse(self, words: Sequence[str]) -> argparse.Namespace:
+        kept, switches = list[str](), {}
+        for index, word in enumerate(words):
+            if word == "--":
+                kept += words[index:]
+                break
+            flag, equals, value = word.partition("=")
+            action = self._option_string_actions.get(flag)
+            if equals and action and action.nargs == 0 and isinstance(action.const, bool):
+                if value.lower() not in _BOOLEANS:
+                    self.error(f"{flag} must be true or false, not {value!r}")
+                switches[action.dest] = action.const == _BOOLEANS[value.lower()]
+            else:
+                kept.append(word)
+        takes_rest = any(action.nargs == argparse.REMAINDER for action in self._actions)
+        args = self.parse_args(kept) if takes_rest else self.parse_intermixed_args(kept)
+        vars(args).update(switches)
+        return args
+
+
+class _Help(argparse.RawDescriptionHelpFormatter):
+    def __init__(self, prog: str) -> None:
+        # With a fixed width, argparse does not import shutil on every start.
+        super().__init__(prog, max_help_position=34, width=100)
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        from inspect import cleandoc
+
+        return super()._fill_text(cleandoc(text), width, indent)
