@@ -1,0 +1,13 @@
+import os
+
+import pytest
+
+from services.config.cluster.testkit import FakeSystem
+
+
+@pytest.fixture
+def system(tmp_path, monkeypatch):
+    if os.geteuid():  # only root can give files away
+        for name in ("lchown", "fchown"):
+            monkeypatch.setattr(os, name, lambda *_: None)
+    return FakeSystem(tmp_path, monkeypatch)

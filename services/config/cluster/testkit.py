@@ -1,0 +1,161 @@
+"""A machine for tests: real files under a directory, with models of systemd, fleetd and time."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+from contextlib import nullcontext
+
+from services.config.apply.machine import LocalMachine
+from services.config.cluster import agent, health, trial
+from services.config.cluster.store import Request, Store
+from services.config.cluster.system import Outcome, System
+from services.config.errors import ConfigError
+from services.config.predict import shadow
+from services.config.predict.accounts import FILES as ACCOUNT_FILES
+from services.config.predict.simulation import Simulation
+
+_FILES = {
+    "etc/passwd": "root:x:0:0::/root:/bin/sh\ncore:x:500:500::/home/core:/bin/bash\n",
+    "etc/shadow": "root:*:1::::::\ncore:*:1::::::\n",
+    "etc/group": "root:x:0:\ncore:x:500:\nsudo:x:27:\n",
+    "etc/gshadow": "root:*::\ncore:*::\nsudo:*::\n",
+    "etc/systemd/system/.keep": "",
+    "run/strake/.keep": "",
+    "proc/sys/vm/swappiness": "60\n",
+    "usr/lib/systemd/system/fleet.service": "[Service]\nExecStart=/usr/bin/fleetd\n",
+    "var/lib/strake/.keep": "",
+}
+
+
+class PowerCut(BaseException):
+    """Ends a job without any clean-up."""
+
+
+class FakeSystem(System):
+    """A unit's file says how it behaves: `# fails`, `# fails later` or `# loops`."""
+
+    def __init__(self, root, monkeypatch):
+        self.root, self.store, self.machine = root, Store(root), LocalMachine(root)
+        for name, text in _FILES.items():
+            self.write(f"/{name}", text)
+        monkeypatch.setattr(os, "fsync", lambda _: None)
+        self.time, self.serial = 0.0, 0
+        self.started = {"fleet.service": 0.0, "multi-user.target": 0.0}
+        self.log = []
+        """The commands that change something."""
+        self.keys, self.known_addresses = {}, {"private_ipv4": "10.0.0.7"}
+        self.on_run = lambda argv: None
+
+    def write(self, path, text):
+        file = self.store.live.slot(path)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+    def read(self, path):
+        file = self.store.live.slot(path)
+        return file.read_text() if file.exists() else None
+
+    def snapshot(self):
+        """Return everything on the machine but the stored state."""
+        return {
+            str(path): (
+                path.lstat().st_mode,
+                os.readlink(path) if path.is_symlink() else path.is_file() and path.read_bytes(),
+            )
+            for path in self.root.rglob("*")
+            if "cluster-config" not in str(path)
+        }
+
+    def apply(self, *texts):
+        """Apply one config for each group, and return the result."""
+        self.serial += 1
+        self.log.clear()
+        layers = []
+        with self.store.locked():
+            (self.store.directory / "texts").mkdir(exist_ok=True)
+            for index, text in enumerate(texts):
+                digest = hashlib.sha256(text.encode()).hexdigest()
+                (self.store.directory / "texts" / digest).write_text(text)
+                layers.append({"group": f"g={index}", "revision": self.serial, "digest": digest})
+            trial.attempt(Request(self.serial, layers), self.store, self)
+        return self.store.result()
+
+    def now(self):
+        return self.time
+
+    def sleep(self, seconds):
+        self.time += seconds
+
+    def run(self, argv, timeout_s=60, stdin="", *, quiet=False):
+        self.on_run(argv)
+        words = [word for word in argv if not word.startswith("--")]
+        if argv == health.CHECKS:
+            checks = (self.root / "etc/strake/health.d").glob("*")
+            failing = [check.name for check in checks if "exit 1" in check.read_text()]
+            lines = (f"<3>UNHEALTHY: /etc/strake/health.d/{n} exited with status 1" for n in failing)
+            return Outcome("exited with status 1" * bool(failing), "\n".join(lines))
+        if argv[0] == "nft" or "sshd" in argv[-1] or words[1:2] in (["reset-failed"], ["kill"]):
+            return Outcome()
+        self.log.append(" ".join(words))
+        if argv[0] == "/bin/sh":
+            return Outcome("exited with status 1" * bool(os.system(argv[-1])))
+        if argv[0] in shadow.PROGRAMS:
+            self._change_accounts(argv, stdin)
+        for name in words[2:] if argv[0] == "systemctl" else ():
+            if words[1] == "stop":
+                self.started.pop(name, None)
+            elif words[1] == "restart" or (words[1] == "start" and name not in self.started):
+                self.started[name] = self.time
+                if "# fails\n" in self._text(name):
+                    return Outcome("exited with status 1")
+        return Outcome()
+
+    def _change_accounts(self, argv, stdin):
+        simulation = Simulation(self.machine)
+        shadow.run(argv, stdin, simulation)
+        for path in ACCOUNT_FILES:
+            self.write(path, simulation.text(path))
+
+    def run_script(self, script):
+        self.log.append(script.name)
+        return [f"{script.name} failed"] * any(each.text == "false" for each in script.commands)
+
+    def _text(self, name):
+        return self.read(f"/etc/systemd/system/{re.sub('@.*[.]', '@.', name)}") or ""
+
+    def units(self, names):
+        return {name: self._state(name) for name in names}
+
+    def _state(self, name):
+        text = self._text(name)
+        kind = "oneshot" if "Type=oneshot" in text else "simple"
+        state = {"LoadState": "loaded", "ActiveState": "inactive", "Type": kind}
+        if name not in self.started or kind == "oneshot":
+            return state
+        age = self.time - self.started[name]
+        if "# fails\n" in text or ("# fails later" in text and age > 2):
+            return state | {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": "3"}
+        return state | {"ActiveState": "active", "NRestarts": str(int(age) * ("# loops" in text))}
+
+    def instances(self, template):
+        return [name for name in self.started if name.startswith(template.partition(".")[0])]
+
+    def is_stopping(self):
+        return False
+
+    def ask(self, names=()):
+        if "fleet.service" not in self.started or self.read("/etc/cut-off") is not None:
+            raise ConfigError("fleetd does not answer")
+        keys = {n: {k: v for k, v in self.keys.items() if k.startswith(n)} for n in names}
+        return agent.Answer(keys, is_member=False)
+
+    def has_addresses(self):
+        return True
+
+    def addresses(self):
+        return self.known_addresses
+
+    def inhibiting_shutdown(self):
+        return nullcontext()
