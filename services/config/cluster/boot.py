@@ -41,10 +41,8 @@ def restore_files(store: Store, system: System) -> None:
     try:
         shelves.install(dict.fromkeys(stale, wanted), live)
     finally:
-        if undo and undo.id != state.id:
-            known = (*undo.running, *state.running)
-            if unproven := [name for name in undo.touched if name not in known]:
-                system.run(("systemctl", "--no-block", "stop", "--", *unproven), quiet=True)
+        if undo and undo.id != state.id and undo.added:
+            system.run(("systemctl", "--no-block", "stop", "--", *undo.added), quiet=True)
         commands = units.reload_commands((*changed, *stale))
         for command in commands:
             system.run(command)

@@ -83,9 +83,9 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
     summary, templates = "", list[resources.Resource]()
     if desired := parsed.desired:
         templates, _ = resources.read(desired.files)
-        summary = describe.summary(replace(desired, first_boot_only=False), parsed.source)
+        summary = describe.summary(desired, parsed.source).partition(": ")[2]
         notices = [*rules.remarks(desired), *_predicted(desired, templates, release)]
-        if summary.endswith(": nothing"):
+        if summary == "nothing":
             notices.append(Notice("the config sets nothing"))
         parsed = parsed.with_notices(notices)
     is_valid = parsed.desired is not None and not parsed.errors
@@ -103,6 +103,8 @@ def _predicted(
 ) -> Iterator[Notice]:
     rendered = tuple(File(template.dest, UNKNOWN) for template in templates)
     for notice in predict(replace(desired, files=(*rendered, *desired.files)), release).notices:
+        if notice.text.startswith(resources.RESOURCES) and "{{" in notice.text:
+            continue  # {{.src}} is not a placeholder that someone forgot to fill in
         if notice.level is Level.ERROR and _DEPENDS_ON_MACHINE.search(notice.text):
             yield replace(notice, level=Level.WARNING)
         else:

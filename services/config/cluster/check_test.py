@@ -11,8 +11,14 @@ from services.config.predict.inventory import Inventory
 IMAGE = Inventory.loads((Path(__file__).parents[3] / "os/inventory/inventory.json").read_text())
 BUTANE = "variant: fcos\nversion: 1.5.0\n"
 WIPING = {"ignition": {"version": "3.4.0"}, "storage": {"disks": [{"device": "/dev/vdb"}]}}
-MERGE = {"version": "3.4.0", "config": {"merge": [{"source": f"data:,{quote(json.dumps(WIPING))}"}]}}
-MIME = 'Content-Type: multipart/mixed; boundary="b"\n\n--b\nContent-Type: text/cloud-config\n\n{}\n--b--\n'
+MERGE = {
+    "version": "3.4.0",
+    "config": {"merge": [{"source": f"data:,{quote(json.dumps(WIPING))}"}]},
+}
+MIME = (
+    'Content-Type: multipart/mixed; boundary="b"\n\n'
+    "--b\nContent-Type: text/cloud-config\n\n{}\n--b--\n"
+)
 
 
 def findings(text, level):
@@ -22,7 +28,9 @@ def findings(text, level):
 
 
 def template(text="", dest="/etc/app.conf", extra=""):
-    resource = f'[template]\nsrc = "a.tmpl"\ndest = "{dest}"\nprefix = "app/"\nkeys = ["/db/"]\n{extra}'
+    resource = (
+        f'[template]\nsrc = "a.tmpl"\ndest = "{dest}"\nprefix = "app/"\nkeys = ["/db/"]\n{extra}'
+    )
     return f"""#cloud-config
 write_files:
   - path: /etc/confd/conf.d/a.toml
@@ -38,7 +46,10 @@ write_files:
     ("text", "expected"),
     [
         (BUTANE + "storage:\n  disks: [{device: /dev/vdb}]", "4: storage.disks is refused"),
-        (BUTANE + "storage:\n  raid: [{name: a, level: raid1, devices: [/dev/a]}]", "storage.raid is"),
+        (
+            BUTANE + "storage:\n  raid: [{name: a, level: raid1, devices: [/dev/a]}]",
+            "storage.raid is",
+        ),
         (BUTANE + "storage:\n  luks: [{name: a, device: /dev/a}]", "storage.luks is refused"),
         (BUTANE + "storage:\n  filesystems: [{device: /dev/vdb}]", "storage.filesystems is"),
         (BUTANE + "boot_device: {mirror: {devices: [/dev/a, /dev/b]}}", "3: boot_device is"),
@@ -47,11 +58,18 @@ write_files:
         ("\ufeff#cloud-config\r\nfs-setup: [{device: /dev/vdb}]\r\n", "2: fs_setup is refused"),
         (MIME.format("disk_setup: {/dev/vdb: {}}"), "disk_setup is refused"),
         ("#!/bin/sh\ntrue", "a script cannot be"),
+        (BUTANE + "storage: {files: [{path: /etc/a, contents: {local: a}}]}", "set the Ignition"),
         ("nonsense", "not recognized"),
         ("#cloud-config\nwrite_files: [{path: /usr/x}]", "read-only"),
         ("#cloud-config\nwrite_files: [{path: /etc/fleet/join-token}]", "managed by fleet"),
-        (BUTANE + "storage: {links: [{path: /etc/a, target: /etc/hosts, hard: true}]}", "hard link"),
-        (template('{{lookupIP "a"}}'), '8: /etc/confd/templates/a.tmpl, line 2: function "lookupIP"'),
+        (
+            BUTANE + "storage: {links: [{path: /etc/a, target: /etc/hosts, hard: true}]}",
+            "hard link",
+        ),
+        (
+            template('{{lookupIP "a"}}'),
+            '8: /etc/confd/templates/a.tmpl, line 2: function "lookupIP"',
+        ),
         (template(dest="/etc/systemd/system/a.service"), "could run commands as root"),
         (template(dest="/home/core/.ssh/authorized_keys"), "could run commands as root"),
         (template(extra='mode = "0755"'), "is an executable file"),
@@ -69,7 +87,11 @@ def test_refused(text, expected):
     [
         ("#cloud-config\nruncmd: [ls]", "info", "2: the effects of runcmd cannot be undone"),
         ("#cloud-config\nwrite_files: [{path: /etc/fstab}]", "info", "at the next boot"),
-        ("#cloud-config\nwrite_files: [{path: /etc/a, owner: app}]", "warning", "user app does not"),
+        (
+            "#cloud-config\nwrite_files: [{path: /etc/a, owner: app}]",
+            "warning",
+            "user app does not",
+        ),
         ("", "warning", "the config sets nothing"),
         (template('{{getv "/web/port"}}'), "warning", "reads /web/port, which `keys`"),
     ],
@@ -79,7 +101,9 @@ def test_named(text, level, expected):
 
 
 def test_a_valid_template_names_its_keys():
-    result = check(template('{{getv "/db/host"}}').encode(), IMAGE, "")
+    result = check(
+        template('{{getv "/db/host"}}', extra='check_cmd = "true {{.src}}"').encode(), IMAGE, ""
+    )
     assert (result["findings"], result["watched"]) == ([], ["/app/db"])
 
 

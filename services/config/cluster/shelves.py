@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import hashlib
 import os
-import shutil
 import stat
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -13,6 +12,10 @@ from pathlib import Path
 
 from services.config.writable_paths import within
 from services.lib import files
+
+_NO_LINK = os.O_RDONLY | os.O_NOFOLLOW
+"""A user who owns a directory can replace its entries with links at any moment."""
+_BLOCK_BYTES = 1 << 20
 
 
 def is_volatile(path: str) -> bool:
@@ -103,8 +106,13 @@ def copy(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     temporary = target.with_name(f".{target.name[:200]}.copy")
     if stat.S_ISREG(status.st_mode):
-        with files.atomic_writer(target, mode=0o600, temporary=temporary) as file:
-            shutil.copyfile(source, temporary)
+        with (
+            open(os.open(source, _NO_LINK), "rb") as content,
+            files.atomic_writer(target, mode=0o600, temporary=temporary) as file,
+        ):
+            while block := content.read(_BLOCK_BYTES):
+                file.write(block)
+            file.flush()
             os.fchown(file.fileno(), status.st_uid, status.st_gid)
             os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
         return
@@ -115,8 +123,12 @@ def copy(source: Path, target: Path) -> None:
         temporary.replace(target)
     elif stat.S_ISDIR(status.st_mode):
         target.mkdir(0o700, exist_ok=True)
-        os.lchown(target, status.st_uid, status.st_gid)
-        target.chmod(stat.S_IMODE(status.st_mode))
+        descriptor = os.open(target, _NO_LINK | os.O_DIRECTORY)
+        try:
+            os.fchown(descriptor, status.st_uid, status.st_gid)
+            os.fchmod(descriptor, stat.S_IMODE(status.st_mode))
+        finally:
+            os.close(descriptor)
     else:
         raise OSError(errno.EINVAL, "it is not a file, a link or a directory", str(source))
     files.sync_directory(target.parent)

@@ -98,8 +98,10 @@ class Undo:
     paths: list[str] = field(default_factory=list)
     homes: list[str] = field(default_factory=list)
     """The home directories that the trial creates."""
+    added: list[str] = field(default_factory=list)
+    """The units that only the new config wants to run."""
     touched: list[str] = field(default_factory=list)
-    """The units that the trial starts, stops or restarts."""
+    """The units that the trial has started, stopped or restarted."""
     running: list[str] = field(default_factory=list)
     """The touched and watched units that ran before."""
     kernel: dict[str, str] = field(default_factory=dict)
@@ -162,6 +164,10 @@ class Store:
         self.trial.mkdir(exist_ok=True)
         _write(self.trial / "undo.json", asdict(undo))
         files.sync_directory(self.directory)
+
+    def free_bytes(self) -> int:
+        status = os.statvfs(self.directory)
+        return status.f_bfree * status.f_frsize
 
     def reserve(self, size: int) -> None:
         """Set disk space aside, so that a revert also works if the trial fills the disk."""

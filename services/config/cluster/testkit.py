@@ -13,7 +13,6 @@ from services.config.cluster.store import Request, Store
 from services.config.cluster.system import Outcome, System
 from services.config.errors import ConfigError
 from services.config.predict import shadow
-from services.config.predict.accounts import FILES as ACCOUNT_FILES
 from services.config.predict.simulation import Simulation
 
 _FILES = {
@@ -25,6 +24,7 @@ _FILES = {
     "run/strake/.keep": "",
     "proc/sys/vm/swappiness": "60\n",
     "usr/lib/systemd/system/fleet.service": "[Service]\nExecStart=/usr/bin/fleetd\n",
+    "var/home/.keep": "",
     "var/lib/strake/.keep": "",
 }
 
@@ -40,6 +40,7 @@ class FakeSystem(System):
         self.root, self.store, self.machine = root, Store(root), LocalMachine(root)
         for name, text in _FILES.items():
             self.write(f"/{name}", text)
+        (root / "home").symlink_to("var/home")
         monkeypatch.setattr(os, "fsync", lambda _: None)
         self.time, self.serial = 0.0, 0
         self.started = {"fleet.service": 0.0, "multi-user.target": 0.0}
@@ -94,7 +95,9 @@ class FakeSystem(System):
         if argv == health.CHECKS:
             checks = (self.root / "etc/strake/health.d").glob("*")
             failing = [check.name for check in checks if "exit 1" in check.read_text()]
-            lines = (f"<3>UNHEALTHY: /etc/strake/health.d/{n} exited with status 1" for n in failing)
+            lines = (
+                f"<3>UNHEALTHY: /etc/strake/health.d/{n} exited with status 1" for n in failing
+            )
             return Outcome("exited with status 1" * bool(failing), "\n".join(lines))
         if argv[0] == "nft" or "sshd" in argv[-1] or words[1:2] in (["reset-failed"], ["kill"]):
             return Outcome()
@@ -115,8 +118,18 @@ class FakeSystem(System):
     def _change_accounts(self, argv, stdin):
         simulation = Simulation(self.machine)
         shadow.run(argv, stdin, simulation)
-        for path in ACCOUNT_FILES:
-            self.write(path, simulation.text(path))
+        accounts = simulation.accounts
+        users, members = accounts.users.values(), accounts.members
+        rows = {
+            "/etc/passwd": [f"{u.name}:x:{u.uid}:{u.gid}::{u.home}:{u.shell}" for u in users],
+            "/etc/shadow": [f"{u.name}:{u.password}:1::::::" for u in users],
+            "/etc/group": [
+                f"{name}:x:{gid}:" + ",".join(sorted(filter(None, members.get(name, ()))))
+                for name, gid in accounts.groups.items()
+            ],
+        }
+        for path, lines in rows.items():
+            self.write(path, "".join(f"{line}\n" for line in lines))
 
     def run_script(self, script):
         self.log.append(script.name)

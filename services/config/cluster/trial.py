@@ -88,6 +88,8 @@ class _Trial:
         """Return why no config can be judged now, or ""."""
         if self._system.is_stopping():
             return "the machine is shutting down"
+        if self._store.free_bytes() < 2 * _MIN_RESERVE:
+            return "the machine's disk is full"
         try:
             self._undo.was_member = self._in_cluster and self._system.ask().is_member
         except ConfigError as error:
@@ -303,7 +305,7 @@ class _Trial:
             for name in named
         }
         new.notes += (*wishes.notes, *actions.notes)
-        self._undo.touched = [*dict.fromkeys((*actions.stop, *actions.started))]
+        self._undo.added = [n for n in new.running if n not in (*old.running, *self._undo.running)]
         watched = (*health.ESSENTIAL_UNITS, *wishes.running, *actions.started)
         return actions, [name for name in watched if name not in actions.stop]
 
@@ -351,6 +353,8 @@ class _Trial:
         verb, *names = command
         if not names:
             return
+        self._undo.touched += names
+        self._store.save_undo(self._undo)
         self._system.run(("systemctl", "reset-failed", "--", *names), quiet=True)
         failure = self._system.run(("systemctl", verb, "--", *names), LONG_TIMEOUT_S).failure
         if not failure or verb == "stop":

@@ -18,7 +18,9 @@ LINK = "/etc/systemd/system/multi-user.target.wants/web.service"
 
 def config(files=(), units=(), **keys):
     entries = [{"path": path, "content": text} for path, text in dict(files).items()]
-    return "#cloud-config\n" + json.dumps({"write_files": entries, "coreos": {"units": units}} | keys)
+    return "#cloud-config\n" + json.dumps(
+        {"write_files": entries, "coreos": {"units": units}} | keys
+    )
 
 
 def butane(**sections):
@@ -51,7 +53,11 @@ def apply_platform(system, text):
 def test_leaving_the_last_group_restores_the_machine(system):
     system.write("/etc/motd", "own\n")
     before = system.snapshot()
-    files = {"/etc/motd": "$private_ipv4", "/etc/a/b/c": "", "/etc/sysctl.d/x.conf": "vm.swappiness=1"}
+    files = {
+        "/etc/motd": "$private_ipv4",
+        "/etc/a/b/c": "",
+        "/etc/sysctl.d/x.conf": "vm.swappiness=1",
+    }
     drop_in = [{"name": "a.conf", "content": "[Unit]"}]
     text = config(files, [web(drop_ins=drop_in)], ssh_authorized_keys=[KEY])
     assert system.apply(text).state == "applied"
@@ -128,7 +134,10 @@ def test_a_unit_for_another_target_is_not_started_and_loses_its_old_link(system)
 
 def test_instances_follow_their_template(system):
     def template(text):
-        return [web(text, name="web@.service", enable=False), {"name": "web@1.service", "enable": True}]
+        return [
+            web(text, name="web@.service", enable=False),
+            {"name": "web@1.service", "enable": True},
+        ]
 
     system.apply(config(units=template("")))
     system.apply(config(units=template("# new\n")))
@@ -166,6 +175,11 @@ def test_what_was_failing_before_is_not_blamed(system):
     result = system.apply(config(units=[{"name": "web.service", "command": "start"}]))
     assert result.state == "applied"
     assert [note.startswith("as before") for note in result.notes] == [True, True]
+
+
+def test_a_full_disk_is_not_the_configs_fault(system, monkeypatch):
+    monkeypatch.setattr(system.store, "free_bytes", lambda: 0)
+    assert system.apply(config({"/etc/a": "1"})).state == "postponed"
 
 
 def test_no_config_is_judged_while_etcd_is_away(system):
@@ -220,7 +234,9 @@ def test_the_platforms_config_writes_beneath_the_clusters(system):
     apply_platform(system, config({"/etc/a": "p1", "/run/a": "p1", "/etc/same": "x"}))
     system.apply(config({"/etc/a": "c", "/run/a": "c", "/etc/same": "x"}))
     reboot(system)
-    report = apply_platform(system, config({"/etc/a": "p2", "/run/a": "p2", "/etc/same": "y"})).report
+    report = apply_platform(
+        system, config({"/etc/a": "p2", "/run/a": "p2", "/etc/same": "y"})
+    ).report
     assert [system.read(path) for path in ("/etc/a", "/run/a", "/etc/same")] == ["c", "c", "x"]
     assert "/etc/a is set by the cluster's config, which takes precedence" in report.notes
     system.apply()
@@ -232,7 +248,9 @@ def test_the_platforms_config_does_not_start_what_the_cluster_has_stopped(system
     system.apply(config(units=[{"name": "web.service", "command": "stop"}]))
     units = [{"name": name, "command": "start"} for name in ("web.service", "fleet.service")]
     provisioner, commands = apply_platform(system, config(units=units)), []
-    monkeypatch.setattr("services.config.apply.perform._run", lambda step: commands.append(step.argv))
+    monkeypatch.setattr(
+        "services.config.apply.perform._run", lambda step: commands.append(step.argv)
+    )
     provisioner.run_commands()
     assert commands == [("systemctl", "start", "fleet.service")]
 
@@ -321,7 +339,8 @@ def test_a_failed_reload_is_repeated(system):
 def test_a_new_template_that_fails_its_check_fails_the_config(system):
     system.keys = {"/app/x": "1"}
     system.apply(templated(system))
-    result = system.apply(templated(system, "bad"))
+    result = system.apply(templated(system, "bad"), config(coreos={"fleet": {"agent_ttl": "9s"}}))
+    assert "systemctl restart fleet.service" not in system.log
     assert result.state == "failed" and "check_cmd" in result.detail
     assert set_key(system, "1") == ("1", 1)
 

@@ -132,6 +132,7 @@ class _Parser:
             elif token.text in ("else", "end"):
                 break
             else:
+                self.line = token.line
                 nodes.append(self._action(token.line))
         del self._variables[known:]
         return tuple(nodes)

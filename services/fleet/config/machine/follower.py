@@ -38,6 +38,7 @@ class Follower:
         )
         stored = record.load(jobs) if jobs.exist else Record(Status(state=State.UNSUPPORTED))
         self._record, self._is_new = stored or Record(), stored is None
+        self._started_new = self._is_new
         self._target, self._target_revision = Target(0), 0
         self._published: bytes | None = None
         self._writing = asyncio.Lock()
@@ -53,7 +54,7 @@ class Follower:
         """Wait, for a limited time, until a new machine has become what its groups are."""
         status = self._record.status
         with suppress(TimeoutError):
-            if self._is_new:
+            if self._started_new:
                 await asyncio.wait_for(self._announced.wait(), _JOIN_WAIT_S)
                 await asyncio.wait_for(self._taken.wait(), _TARGET_WAIT_S)
             elif status.layers or status.state is not State.APPLYING:
@@ -178,7 +179,7 @@ class Follower:
             self._answer(Status(target.serial, State.POSTPONED, status.layers, error.message))
         except OSError as error:
             detail = f"cannot store the config: {(error.strerror or '').lower()}"
-            self._answer(Status(target.serial, State.FAILED, status.layers, detail))
+            self._answer(Status(target.serial, State.POSTPONED, status.layers, detail))
 
     async def _finish(self) -> None:
         result = await self._jobs.apply(self._record.status.serial)

@@ -51,7 +51,8 @@ async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Jso
         except ResponseError as error:
             if error.status != _FORBIDDEN:
                 raise
-    raise DeniedError(f"this machine has no permission to read {name}: grant the prefix {stem}/")
+    grant = f"fleetctl grant add --read-only {stem}/"
+    raise DeniedError(f"this machine has no permission to read {name}: see `{grant}`")
 
 
 async def changes(
