@@ -16,7 +16,7 @@ def version(args: Namespace, client: Client) -> None:
     try:
         number = metadata.version(__name__.partition(".")[0])
     except metadata.PackageNotFoundError:
-        number = freedesktop_os_release().get("IMAGE_VERSION", "unknown")
+        number = freedesktop_os_release().get("VERSION_ID", "unknown")
     if args.json:
         print_json({"Version": number})
     else:
