@@ -1,8 +1,3 @@
-python_sources(
-    sources=["*.py", "!*_test.py"],
-    overrides={"runtime.py": {"dependencies": [":hook"]}},
-)
-
-resource(name="hook", source="hook.sh")
+python_sources(sources=["*.py", "!*_test.py"])
 
 python_tests(name="tests")

@@ -21,6 +21,8 @@ _FIELDS = ("FromHost", "FromPort", "ToHost", "ToPort")
 class LinkError(StrakeError):
     """A link is invalid, or cannot be set."""
 
+    http_status = 400
+
 
 class Link(NamedTuple):
     """TCP connections to `from_host:from_port` in the container go to `to_host:to_port`.

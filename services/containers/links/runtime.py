@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from services.containers.links.hook import SCRIPT
 from services.containers.links.link import ANNOTATION, HOOK_DIRECTORY, Link, LinkError, compact
 from services.lib import files, proc
 
@@ -48,19 +49,16 @@ def prepare() -> None:
     if package := missing_package():
         raise LinkError(f"links need {package}, which is not installed", "install that package")
     script = HOOKS / "hook.sh"
-    hook = {
-        "version": "1.0.0",
-        "hook": {"path": "/bin/sh", "args": ["sh", str(script), "create"], "timeout": _TIMEOUT_S},
-        "when": {"annotations": {f"^{ANNOTATION}$": "."}},
-        "stages": ["createRuntime"],
-    }
+    wanted = {script: SCRIPT}
+    for stage, verb in (("createRuntime", "create"), ("poststart", "started")):
+        hook = {"path": "/bin/sh", "args": ["sh", str(script), verb], "timeout": _TIMEOUT_S}
+        when = {"annotations": {f"^{ANNOTATION}$": "."}}
+        document = {"version": "1.0.0", "hook": hook, "when": when, "stages": [stage]}
+        wanted[HOOKS / f"gear-links-{verb}.json"] = json.dumps(document)
     HOOKS.mkdir(parents=True, exist_ok=True)
-    for path, data in (
-        (script, Path(__file__).with_name("hook.sh").read_bytes()),
-        (HOOKS / "gear-links.json", json.dumps(hook).encode()),
-    ):
-        if not path.exists() or path.read_bytes() != data:
-            files.write(path, data, mode=0o644)
+    for path, text in wanted.items():
+        if not path.exists() or path.read_bytes() != text.encode():
+            files.write(path, text.encode(), mode=0o644)
 
 
 def attach(container: str, links: Sequence[Link]) -> None:

@@ -1,12 +1,14 @@
-#!/bin/sh
+"""The OCI hook that sets a container's links. It is a shell script, so that it starts quickly."""
+
+SCRIPT = r"""#!/bin/sh
 # Maintains the NAT rules for the links of containers. gear installs this file and replaces edits.
 #
-#   hook.sh create               the OCI hook; reads the container's state from standard input
+#   hook.sh create|started       the OCI hooks; they read the container's state from standard input
 #   hook.sh attach ID PID LINKS  sets the links of a running container
 #   hook.sh refresh              resolves all host names again; a timer runs it
 #
-# LINKS is ADDRESS:PORT:HOST:PORT, repeated with "+" in between. For each container, /run/gear-links/ID
-# has a line with its process, its network namespace and LINKS, and then one line for each link with
+# LINKS is ADDRESS:PORT:HOST:PORT, repeated with "+" in between. The file $STATE/ID has a line with
+# the container's process, its network namespace and LINKS. Then it has one line for each link with
 # the address and port that it leads to, or "-" if its host has never been resolved.
 set -euf
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
@@ -17,7 +19,7 @@ TIMER=gear-links
 inside() { nsenter --net=/proc/self/fd/3 "$@"; }
 
 # Prints an address at which the container reaches its host. A container with its own user namespace
-# gets its gateway only after the hook has run.
+# gets its interface and its gateway only after the first hook has run.
 host_address() {
     {
         inside ip -4 route show default | sed -n 's/^default via \([0-9.]*\).*/\1/p'
@@ -69,9 +71,22 @@ table ip gear_links {
     chain unresolved { type filter hook output priority 0; }
 }
 END
-    sed '1d
-        s/^\([^:]*\):\([^:]*\):.* -$/add rule ip gear_links unresolved ip daddr \1 tcp dport \2 ct state new reject with tcp reset/
-        s/^\([0-9.]*\):\([^:]*\):.* \(.*\)/add rule ip gear_links links ip daddr \1 tcp dport \2 dnat to \3/'
+    sed 1d | while IFS=': ' read -r address port _ _ to; do
+        match="ip daddr $address tcp dport $port"
+        case $to in
+        -) echo "add rule ip gear_links unresolved $match ct state new reject with tcp reset" ;;
+        *) echo "add rule ip gear_links links $match dnat to $to" ;;
+        esac
+    done
+}
+
+# Lets the container reach its own published ports. With br_netfilter, the bridge would drop those
+# packets, because they leave through the port on which they arrived.
+hairpin() {
+    for peer in $(inside ip -o link show type veth | sed 's/^[^@]*@if\([0-9]*\):.*/\1/'); do
+        name=$(ip -o link show | sed -n "s/^$peer: \([^@]*\)@.* master .*/\1/p")
+        [ -z "$name" ] || ip link set dev "$name" type bridge_slave hairpin on || true
+    done
 }
 
 # Brings the rules of container $1 up to date. $2 is its process, $3 its namespace, $4 its links.
@@ -86,9 +101,9 @@ update() {
     inside sh -c 'echo 1 >/proc/sys/net/ipv4/conf/all/route_localnet'
     printf '%s\n' "$after" >"$STATE/.$1"
     mv "$STATE/.$1" "$STATE/$1"
-    printf '%s\n' "$after" | sed 1d | grep -vxF "$before" |
-        sed "s/ -\$/ nothing, because its host is unknown/; s/ / leads to /; s/^/$(printf %.12s "$1"): /" |
-        systemd-cat --identifier=gear-links || true
+    printf '%s\n' "$after" | sed 1d | grep -vxF "${before:--}" |
+        sed "s/ -\$/ nothing, because its host is unknown/; s/ / leads to /" |
+        sed "s/^/container $(printf %.12s "$1"): /" | systemd-cat --identifier=gear-links || true
 }
 
 # Succeeds if the target of one of the links can change: it is a name, or the host itself.
@@ -110,17 +125,16 @@ attach() {
     fi
     lock "$1"
     update "$1" "$2" "$namespace" "$3"
-    exec 4>&-
-    # The timer also removes the state of containers that have ended. It stops when no name is left.
-    (
-        lock timer
-        systemctl --quiet is-active $TIMER.timer ||
-            systemd-run --quiet --no-block --collect --unit=$TIMER \
-                --description="Follow the host names of container links" \
-                --on-active=5 --on-unit-inactive=5 --timer-property=AccuracySec=1 \
-                --property=LogLevelMax=notice --service-type=oneshot /bin/sh "$0" refresh ||
-            systemctl --no-block start $TIMER.timer
-    ) || echo "the links of $1 will not follow their host names" >&2
+}
+
+# The timer also removes the state of containers that have ended. It stops when no name is left.
+start_timer() {
+    lock timer
+    systemctl --quiet --no-block start $TIMER.timer 2>/dev/null ||
+        systemd-run --quiet --no-block --collect --unit=$TIMER \
+            --description="Follow the host names of container links" \
+            --on-active=5 --on-unit-inactive=5 --timer-property=AccuracySec=1 \
+            --property=LogLevelMax=notice --service-type=oneshot /bin/sh "$0" refresh
 }
 
 refresh_one() {
@@ -128,7 +142,9 @@ refresh_one() {
     read -r pid namespace links <"$STATE/$1"
     if { command exec 3<"/proc/$pid/ns/net"; } 2>/dev/null &&
         [ "$(readlink /proc/self/fd/3)" = "$namespace" ]; then
-        if has_names "$links"; then update "$1" "$pid" "$namespace" "$links"; fi
+        has_names "$links" || return 0
+        update "$1" "$pid" "$namespace" "$links"
+        [ "$after" = "$before" ] || hairpin
     else
         rm -f "$STATE/$1" "$STATE/.$1.lock"
     fi
@@ -145,12 +161,21 @@ refresh() {
     systemctl stop $TIMER.timer
 }
 
+# Prints the value of key $1 in the container's state, if it matches the pattern $2.
+field() { printf %s "$state" | grep -o "[{,]\"$1\":$2" | sed -n '1{s/^[^:]*://;s/"//g;p}'; }
+
 case $1 in
-create)
+create | started)
     state=$(tr -d ' \t\n')
-    field() { printf %s "$state" | grep -o "[{,]\"$1\":$2" | sed -n '1{s/^[^:]*://;s/"//g;p}'; }
-    attach "$(field id '"[0-9a-f]\{64\}"')" "$(field pid '[0-9][0-9]*')" "$(field gear.links '"[^"]*"')"
+    set -- "$1" "$(field id '"[0-9a-f]*"')" "$(field pid '[0-9]\+')" "$(field gear.links '"[^"]*"')"
+    # A container that has ended already must not make the second hook fail.
+    if [ "$1" = create ]; then attach "$2" "$3" "$4"; else sh "$0" attach "$2" "$3" "$4" || true; fi
     ;;
-attach) attach "$2" "$3" "$4" ;;
+attach)
+    attach "$2" "$3" "$4"
+    hairpin
+    start_timer
+    ;;
 refresh) refresh ;;
 esac
+"""
