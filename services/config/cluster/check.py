@@ -101,7 +101,7 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
 def _predicted(
     desired: DesiredState, templates: list[resources.Resource], release: LowerLayer
 ) -> Iterator[Notice]:
-    rendered = tuple(File(template.dest, UNKNOWN) for template in templates)
+    rendered = tuple(File(t.dest, UNKNOWN, user=t.owner, group=t.group) for t in templates)
     for notice in predict(replace(desired, files=(*rendered, *desired.files)), release).notices:
         if notice.text.startswith(resources.RESOURCES) and "{{" in notice.text:
             continue  # {{.src}} is not a placeholder that someone forgot to fill in

@@ -73,6 +73,8 @@ write_files:
         (template(dest="/etc/systemd/system/a.service"), "could run commands as root"),
         (template(dest="/home/core/.ssh/authorized_keys"), "could run commands as root"),
         (template(extra='mode = "0755"'), "is an executable file"),
+        (template(extra='owner = "core"\nuid = 500'), "owner and uid exclude each other"),
+        (template(extra="gid = 4294967295"), "not a valid gid"),
         (template(extra='check_cmd = "{{getv \\"/a\\"}}"'), "no other action"),
         (template(extra='reload = "x"'), "unknown key reload"),
         (template().replace("templates/a", "templates/b"), "does not contain"),
@@ -93,6 +95,8 @@ def test_refused(text, expected):
             "user app does not",
         ),
         ("", "warning", "the config sets nothing"),
+        (template(extra='owner = "nginx"'), "warning", "user nginx does not"),
+        (template(extra='check_cmd = "nginx -t -c /etc/app.conf"'), "warning", "the old file"),
         (template('{{getv "/web/port"}}'), "warning", "reads /web/port, which `keys`"),
     ],
 )

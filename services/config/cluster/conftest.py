@@ -1,4 +1,5 @@
 import os
+from pathlib import Path
 
 import pytest
 
@@ -6,7 +7,7 @@ from services.config.cluster.testkit import FakeSystem
 
 
 @pytest.fixture
-def system(tmp_path, monkeypatch):
+def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeSystem:
     if os.geteuid():  # only root can give files away
         for name in ("lchown", "fchown"):
             monkeypatch.setattr(os, name, lambda *_: None)

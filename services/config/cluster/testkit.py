@@ -5,12 +5,17 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-from contextlib import nullcontext
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
 
 from services.config.apply.machine import LocalMachine
 from services.config.cluster import agent, health, trial
-from services.config.cluster.store import Request, Store
-from services.config.cluster.system import Outcome, System
+from services.config.cluster.store import Request, Result, Store
+from services.config.cluster.system import Outcome, System, UnitState
+from services.config.desired import Script
 from services.config.errors import ConfigError
 from services.config.predict import shadow
 from services.config.predict.simulation import Simulation
@@ -36,7 +41,7 @@ class PowerCut(BaseException):
 class FakeSystem(System):
     """A unit's file says how it behaves: `# fails`, `# fails later` or `# loops`."""
 
-    def __init__(self, root, monkeypatch):
+    def __init__(self, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.root, self.store, self.machine = root, Store(root), LocalMachine(root)
         for name, text in _FILES.items():
             self.write(f"/{name}", text)
@@ -44,21 +49,22 @@ class FakeSystem(System):
         monkeypatch.setattr(os, "fsync", lambda _: None)
         self.time, self.serial = 0.0, 0
         self.started = {"fleet.service": 0.0, "multi-user.target": 0.0}
-        self.log = []
+        self.log: list[str] = []
         """The commands that change something."""
-        self.keys, self.known_addresses = {}, {"private_ipv4": "10.0.0.7"}
-        self.on_run = lambda argv: None
+        self.keys: dict[str, str] = {}
+        self.known_addresses = {"private_ipv4": "10.0.0.7"}
+        self.on_run: Callable[[Sequence[str]], None] = lambda argv: None
 
-    def write(self, path, text):
+    def write(self, path: str, text: str) -> None:
         file = self.store.live.slot(path)
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
 
-    def read(self, path):
+    def read(self, path: str) -> str | None:
         file = self.store.live.slot(path)
         return file.read_text() if file.exists() else None
 
-    def snapshot(self):
+    def snapshot(self) -> dict[str, object]:
         """Return everything on the machine but the stored state."""
         return {
             str(path): (
@@ -69,7 +75,7 @@ class FakeSystem(System):
             if "cluster-config" not in str(path)
         }
 
-    def apply(self, *texts):
+    def apply(self, *texts: str) -> Result | None:
         """Apply one config for each group, and return the result."""
         self.serial += 1
         self.log.clear()
@@ -83,13 +89,15 @@ class FakeSystem(System):
             trial.attempt(Request(self.serial, layers), self.store, self)
         return self.store.result()
 
-    def now(self):
+    def now(self) -> float:
         return self.time
 
-    def sleep(self, seconds):
+    def sleep(self, seconds: float) -> None:
         self.time += seconds
 
-    def run(self, argv, timeout_s=60, stdin="", *, quiet=False):
+    def run(
+        self, argv: Sequence[str], timeout_s: float = 60, stdin: str = "", *, quiet: bool = False
+    ) -> Outcome:
         self.on_run(argv)
         words = [word for word in argv if not word.startswith("--")]
         if argv == health.CHECKS:
@@ -115,7 +123,7 @@ class FakeSystem(System):
                     return Outcome("exited with status 1")
         return Outcome()
 
-    def _change_accounts(self, argv, stdin):
+    def _change_accounts(self, argv: Sequence[str], stdin: str) -> None:
         simulation = Simulation(self.machine)
         shadow.run(argv, stdin, simulation)
         accounts = simulation.accounts
@@ -131,17 +139,17 @@ class FakeSystem(System):
         for path, lines in rows.items():
             self.write(path, "".join(f"{line}\n" for line in lines))
 
-    def run_script(self, script):
+    def run_script(self, script: Script) -> list[str]:
         self.log.append(script.name)
         return [f"{script.name} failed"] * any(each.text == "false" for each in script.commands)
 
-    def _text(self, name):
+    def _text(self, name: str) -> str:
         return self.read(f"/etc/systemd/system/{re.sub('@.*[.]', '@.', name)}") or ""
 
-    def units(self, names):
+    def units(self, names: Iterable[str]) -> dict[str, UnitState]:
         return {name: self._state(name) for name in names}
 
-    def _state(self, name):
+    def _state(self, name: str) -> UnitState:
         text = self._text(name)
         kind = "oneshot" if "Type=oneshot" in text else "simple"
         state = {"LoadState": "loaded", "ActiveState": "inactive", "Type": kind}
@@ -152,23 +160,24 @@ class FakeSystem(System):
             return state | {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": "3"}
         return state | {"ActiveState": "active", "NRestarts": str(int(age) * ("# loops" in text))}
 
-    def instances(self, template):
+    def instances(self, template: str) -> list[str]:
         return [name for name in self.started if name.startswith(template.partition(".")[0])]
 
-    def is_stopping(self):
+    def is_stopping(self) -> bool:
         return False
 
-    def ask(self, names=()):
+    def ask(self, names: Sequence[str] = ()) -> agent.Answer:
         if "fleet.service" not in self.started or self.read("/etc/cut-off") is not None:
             raise ConfigError("fleetd does not answer")
         keys = {n: {k: v for k, v in self.keys.items() if k.startswith(n)} for n in names}
         return agent.Answer(keys, is_member=False)
 
-    def has_addresses(self):
+    def has_addresses(self) -> bool:
         return True
 
-    def addresses(self):
+    def addresses(self) -> dict[str, str]:
         return self.known_addresses
 
-    def inhibiting_shutdown(self):
-        return nullcontext()
+    @contextmanager
+    def inhibiting_shutdown(self) -> Iterator[None]:
+        yield

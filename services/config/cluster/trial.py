@@ -131,6 +131,8 @@ class _Trial:
         if self._in_cluster:
             health.contact(self._system, as_member=self._undo.was_member)
         self._new.notes = [*dict.fromkeys(map(redact, (*self._new.notes, *watch.check())))]
+        problems = self._renderer.problems
+        self._store.save_template_problems([*problems.messages.values()], retry=problems.retry)
         self._store.commit(self._new)
 
     def fail(self, error: Exception) -> None:

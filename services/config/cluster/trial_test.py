@@ -294,8 +294,9 @@ def test_a_home_is_not_moved(system):
     assert "home of the existing user core cannot be changed" in result.detail
 
 
-def templated(system, text='{{getv "/app/x"}}', dest="/run/app.conf"):
+def templated(system, text='{{getv "/app/x"}}', dest="/run/app.conf", extra=""):
     resource = f"""[template]
+        {extra}
         src = "a.tmpl"
         dest = "{dest}"
         keys = ["/app"]
@@ -313,6 +314,7 @@ def set_key(system, value):
 
 def test_a_template_follows_its_key_and_keeps_its_last_good_file(system):
     assert system.apply(templated(system)).state == "applied"
+    assert "key does not exist" in system.store.template_problems()[0]
     assert set_key(system, None) == (None, 0)
     assert "line 1: key does not exist: /app/x" in system.store.template_problems()[0]
     assert set_key(system, "$(touch x) {{.}}") == ("$(touch x) {{.}}", 1)
@@ -343,6 +345,18 @@ def test_a_new_template_that_fails_its_check_fails_the_config(system):
     assert "systemctl restart fleet.service" not in system.log
     assert result.state == "failed" and "check_cmd" in result.detail
     assert set_key(system, "1") == ("1", 1)
+
+
+def test_a_template_names_its_owner(system, monkeypatch):
+    owners = []
+    monkeypatch.setattr("os.geteuid", lambda: 0)
+    monkeypatch.setattr("os.fchown", lambda _, *ids: owners.append(ids))
+    monkeypatch.setattr(system.machine, "uid", {"core": 500}.get)
+    system.keys = {"/app/x": "1"}
+    assert system.apply(templated(system, extra='owner = "core"\ngid = 27')).state == "applied"
+    assert (500, 27) in owners
+    result = system.apply(templated(system, extra='owner = "nginx"'))
+    assert result.state == "failed" and "the user nginx does not exist" in result.detail
 
 
 def test_a_link_does_not_lead_a_template_into_the_units(system):

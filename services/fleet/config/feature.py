@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from services.fleet.agent.hosting import Host
 from services.fleet.api.routes import Route
@@ -16,9 +17,10 @@ class Configs:
         self._host = host
         self.routes: Sequence[Route] = ()
         if host.identity is None or host.identity.is_member:
+            from services.fleet.config.readers import ungranted
             from services.fleet.config.routes import ConfigApi
 
-            self.routes = ConfigApi(host.registry, host.identity is not None).routes
+            self.routes = ConfigApi(host.registry, partial(ungranted, host)).routes
 
     async def run(self) -> None:
         await self._host.leadership.run(self._lead)

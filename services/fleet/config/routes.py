@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict
 
 from services.fleet.api.access import Role
@@ -24,13 +24,16 @@ MAX_GROUPS = 32
 _MAX_AUTHOR = 100
 
 Validate = Callable[[bytes], Awaitable[Validation]]
+Ungranted = Callable[[Sequence[str]], Awaitable[list[str]]]
 
 
 class ConfigApi:
-    """The request handlers. `secure` tells whether the cluster has certificates and roles."""
+    """The request handlers. `ungranted` returns those of some keys that workers cannot read."""
 
-    def __init__(self, registry: Registry, secure: bool, check: Validate = validate) -> None:
-        self._registry, self._store, self._secure = registry, registry.store, secure
+    def __init__(
+        self, registry: Registry, ungranted: Ungranted, check: Validate = validate
+    ) -> None:
+        self._registry, self._store, self._ungranted = registry, registry.store, ungranted
         self._check, self._checking = check, asyncio.Lock()
         self.routes = (
             Route("GET", "config", Role.VIEWER, self._status),
@@ -65,9 +68,9 @@ class ConfigApi:
         ]:
             raise RequestError(422, "\n".join(errors), "nothing was stored")
         author = _author(request.caller, fields.get("author"))
+        remarks = {data: await self._findings_json(each) for data, each in checked.items()}
         edits = await store.set_configs(self._store, configs, author, time.time())
-        results = [asdict(e) | self._findings_json(checked[configs[e.group]]) for e in edits]
-        return reply({"configs": results})
+        return reply({"configs": [asdict(edit) | remarks[configs[edit.group]] for edit in edits]})
 
     async def _validate(self, data: bytes) -> Validation:
         try:
@@ -80,10 +83,10 @@ class ConfigApi:
                 "try again, or use --endpoint to reach a machine that has the config service",
             ) from error
 
-    def _findings_json(self, validation: Validation) -> Json:
+    async def _findings_json(self, validation: Validation) -> Json:
         return {
             "findings": list(map(asdict, validation.findings)),
-            "needsGrants": list(validation.watched) if self._secure else [],
+            "needsGrants": await self._ungranted(validation.watched),
         }
 
     async def _get(self, request: Request) -> HttpResponse:

@@ -147,7 +147,8 @@ class _Rollout:
     def _show(self, machine: Json, failed: bool, removal: bool) -> None:
         state, detail = machine["state"], machine["detail"]
         has = f"revision {machine['revision']}" if machine["revision"] else "no config"
-        is_involved, notes = machine["id"] in self._shown, "; ".join(machine["notes"])
+        is_involved = machine["id"] in self._shown
+        notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
         if state in _SKIPPED:
             text = f"{state}, skipped"
         elif state not in ("current", "reverted"):

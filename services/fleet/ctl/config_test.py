@@ -44,6 +44,10 @@ async def validate(data):
     return Validation(data != b"invalid", "cloud-config", "", findings, watched)
 
 
+async def ungranted(names):
+    return list(names)
+
+
 class Server:
     """Serves the API. The world moves on by one tick for each request for the status."""
 
@@ -54,7 +58,7 @@ class Server:
         access = Access(
             Role.NONE, {}, {sha256(k.encode()).hexdigest(): v for k, v in TOKENS.items()}
         )
-        routes = ConfigApi(Registry(self.world.store), True, validate).routes
+        routes = ConfigApi(Registry(self.world.store), ungranted, validate).routes
         self._api = Api(MemoryCluster(()), lambda: access, more_routes=routes)
 
     async def __call__(self, request):

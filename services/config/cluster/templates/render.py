@@ -6,7 +6,7 @@ import os
 import shlex
 import socket
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -25,8 +25,8 @@ from services.lib import files
 _COMMAND_TIMEOUT_S = 60
 
 
-class _CheckError(Exception):
-    """`check_cmd` has rejected a file."""
+class _RejectedError(Exception):
+    """`check_cmd` has rejected a file, or its owner does not exist."""
 
 
 @dataclass(slots=True)
@@ -35,7 +35,7 @@ class Problems:
 
     messages: dict[str, str] = field(default_factory=dict)
     rejected: list[str] = field(default_factory=list)
-    """The destinations whose `check_cmd` has failed."""
+    """The destinations whose `check_cmd` has failed, or whose owner does not exist."""
     retry: bool = False
     """Whether another attempt could succeed without a change of the keys."""
 
@@ -58,8 +58,8 @@ class Renderer:
             except TemplateError as error:
                 where = f"{resource.src}, line {error.line}: " if error.line else ""
                 reason = where + error.message
-            except _CheckError as error:
-                reason, self.problems.retry = f"check_cmd {error}", True
+            except _RejectedError as error:
+                reason, self.problems.retry = str(error), True
                 self.problems.rejected.append(resource.dest)
             except OSError as error:
                 reason, self.problems.retry = (error.strerror or "").lower(), True
@@ -95,17 +95,19 @@ class Renderer:
             mode = stat.S_IMODE(dest.stat().st_mode) if dest.is_file() else 0o644
         if problem := command_problem(resource.dest, mode):
             raise TemplateError(problem)
+        uid = _id("user", resource.owner, self._system.machine.uid)
+        gid = _id("group", resource.group, self._system.machine.gid)
         dest.parent.mkdir(parents=True, exist_ok=True)
         staged = dest.with_name(f".{dest.name[:200]}.new")
         try:
             with files.atomic_writer(staged, mode=mode) as file:
                 if os.geteuid() == 0:
-                    os.fchown(file.fileno(), resource.uid, resource.gid)
+                    os.fchown(file.fileno(), uid, gid)
                 file.write(content)
             differs = not shelves.same(staged, dest)
             check = _filled(resource.check_cmd, staged) if differs else ""
             if failure := check and self._shell(check):
-                raise _CheckError(failure)
+                raise _RejectedError(f"check_cmd {failure}")
             if not shelves.same(staged, copy):
                 shelves.copy(staged, copy)
             if differs:
@@ -124,6 +126,12 @@ class Renderer:
         pairs = (line.partition("=") for line in lines)
         variables = {name.strip(): value.strip().strip("\"'") for name, _, value in pairs}
         return {"HOSTNAME": socket.gethostname(), **variables}
+
+
+def _id(kind: str, account: str, look_up: Callable[[str], int | None]) -> int:
+    if (number := int(account) if account.isdecimal() else look_up(account)) is None:
+        raise _RejectedError(f"the {kind} {account} does not exist")
+    return number
 
 
 def _filled(command: str, path: Path) -> str:

@@ -12,6 +12,7 @@ from services.config.cluster.templates import syntax
 from services.config.cluster.templates.values import TemplateError
 from services.config.desired import File, Level
 from services.config.errors import ConfigError
+from services.config.predict.accounts import is_number
 from services.config.predict.notice import Notice
 from services.lib import toml
 
@@ -20,6 +21,7 @@ TEMPLATES = "/etc/confd/templates/"
 PLACEHOLDER = re.compile(r"\{\{\s*\.src\s*\}\}")
 """Stands for the new file in `check_cmd`, and for the installed one in `reload_cmd`."""
 
+_MAX_ID = (1 << 32) - 2
 _MODE = toml.StringFormat(r"(?:0o?)?[0-7]{3,4}", 'an octal mode such as "0644"')
 _COMMAND_FILES = re.compile(
     r"""/(?:etc|run|var/local/lib)/(?:systemd/(?:system|user|[\w-]+-generators)|containers/systemd
@@ -45,8 +47,9 @@ class Resource:
     prefix: str = ""
     """The start of the keys' names, which the template does not see."""
     mode: int | None = None
-    uid: int = 0
-    gid: int = 0
+    owner: str = "0"
+    group: str = "0"
+    """Each of these two is a name or a number."""
     check_cmd: str = ""
     reload_cmd: str = ""
 
@@ -79,9 +82,6 @@ def _text(path: str, files: Mapping[str, File]) -> str:
 def _resource(path: str, files: Mapping[str, File]) -> Resource:
     with toml.parse(_text(path, files), path, ConfigError) as document:
         table = document.table("template")
-        for name, instead in (("owner", "uid"), ("group", "gid")):
-            if name in table:
-                table.fail(f"{name} is not supported", f"give the number as {instead}")
         src = posixpath.normpath(TEMPLATES + table.string("src"))
         if src not in files:
             table.fail(f"the config does not contain {src}")
@@ -94,14 +94,23 @@ def _resource(path: str, files: Mapping[str, File]) -> Resource:
             [prefix + _key(key) or "/" for key in table.strings("keys")],
             prefix,
             int(mode, 8) if mode else None,
-            table.integer("uid", default=0),
-            table.integer("gid", default=0),
+            _account(table, "owner", "uid"),
+            _account(table, "group", "gid"),
             table.string("check_cmd", toml.ANY, ""),
             table.string("reload_cmd", toml.ANY, ""),
         )
         if problem := next(_problems(resource), ""):
             table.fail(problem)
     return resource
+
+
+def _account(table: toml.Table, name_key: str, number_key: str) -> str:
+    if name_key in table and number_key in table:
+        table.fail(f"{name_key} and {number_key} exclude each other")
+    account = table.string(name_key, default=str(table.integer(number_key, default=0)))
+    if account.isdecimal() and not (is_number(account) and int(account) <= _MAX_ID):
+        table.fail(f"{account} is not a valid {number_key}")
+    return account
 
 
 def _key(text: str) -> str:
@@ -117,8 +126,6 @@ def _problems(resource: Resource) -> Iterator[str]:
         yield f"{dest} cannot be written: {reason}"
     if problem := command_problem(writable_paths.resolve(dest), resource.mode or 0):
         yield problem
-    if max(resource.uid, resource.gid) >= (1 << 32) - 1:
-        yield "uid or gid is too large"
     for command in (resource.check_cmd, resource.reload_cmd):
         if "\0" in command:
             yield "a command contains a NUL character"
@@ -145,6 +152,9 @@ def _check_template(resource: Resource, path: str) -> Iterator[Notice]:
         text = f"{resource.src}, line {error.line}: {error.message}"
         yield Notice(text, (resource.src, line), Level.ERROR)
         return
+    if resource.dest in resource.check_cmd and not PLACEHOLDER.search(resource.check_cmd):
+        text = f"check_cmd in {path} checks the old file: name the new one with {{{{.src}}}}"
+        yield Notice(text, (path, "check_cmd"))
     for key in dict.fromkeys(template.literal_keys):
         name = re.split(r"[*?\[]", resource.prefix + key)[0]
         if not any(writable_paths.within(name, k) or k.startswith(name) for k in resource.keys):

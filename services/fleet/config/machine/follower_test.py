@@ -183,5 +183,5 @@ def test_a_grant_with_a_slash_is_enough():
 
     keys, _ = asyncio.run(ranges.read(Etcd(), "/app", {}))
     assert ranges.decode(keys["range_end"]) == "/app0"
-    with pytest.raises(ranges.DeniedError, match="grant add --read-only /other/"):
+    with pytest.raises(ranges.DeniedError, match="grant add --read-only /other`"):
         asyncio.run(ranges.read(Etcd(), "/other", {}))

@@ -74,6 +74,10 @@ class Jobs:
         """Render the templates. Return the problems, and whether to try again in a while."""
         if not await self.start(RENDER):
             return (f"{RENDER} has failed: see `journalctl -u {RENDER}`",), True
+        return self.last_rendering()
+
+    def last_rendering(self) -> tuple[tuple[str, ...], bool]:
+        """Return the result of the last rendering, which may have been part of `apply`."""
         result = _read(self.runtime / "templates.json")
         return tuple(result.get("problems", ())), bool(result.get("retry"))
 

@@ -51,7 +51,7 @@ async def read(etcd: GatewayClient, name: str, options: Json) -> tuple[Json, Jso
         except ResponseError as error:
             if error.status != _FORBIDDEN:
                 raise
-    grant = f"fleetctl grant add --read-only {stem}/"
+    grant = f"fleetctl grant add --read-only {name}"
     raise DeniedError(f"this machine has no permission to read {name}: see `{grant}`")
 
 

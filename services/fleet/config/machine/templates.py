@@ -27,7 +27,8 @@ class Templates:
         self.problems: tuple[str, ...] = ()
 
     def reload(self) -> None:
-        """Follow the templates of another config."""
+        """Follow the templates of another config, which has just been applied."""
+        self._report(self._jobs.last_rendering()[0])
         self._replaced.set()
 
     async def run(self) -> None:

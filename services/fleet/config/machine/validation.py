@@ -58,6 +58,7 @@ async def validate(data: bytes) -> Validation:
     finally:
         with suppress(ProcessLookupError):
             process.kill()
+        await process.wait()
     if process.returncode:
         lines = errors.decode(errors="replace").splitlines() or ["the check was killed"]
         raise StrakeError(f"cannot check the config: {lines[-1][:200]}")
