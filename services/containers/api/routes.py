@@ -49,6 +49,9 @@ ROUTES: Sequence[Route] = (
     # Builds, repositories and keys
     #
     # Image trust
+    Route("GET", "/trust", "services.containers.trust.routes", "list_rules"),
+    Route("PUT", "/trust", "services.containers.trust.routes", "add_rule"),
+    Route("DELETE", "/trust", "services.containers.trust.routes", "remove_rule"),
     #
     # Images, volumes and one-off jobs
 )

@@ -27,6 +27,9 @@ COMMANDS: Sequence[Command] = (
     # Builds, repositories and keys
     #
     # Image trust
+    Command(
+        "trust", "services.containers.trust.commands", "trust", "Require signed images.", json=True
+    ),
     #
     # Copies and the API
     Command("version", "services.containers.cli.version", "version", "Show gear's version.", True),

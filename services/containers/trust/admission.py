@@ -1,0 +1,138 @@
+"""Checks that a command makes before it uses an image.
+
+podman applies the policy when it pulls, and runs whatever is in its storage. `admit` closes that
+gap: it pulls an image again unless it has seen this very image pass the rules that apply now.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from pathlib import Path
+
+from services.containers.api.errors import Forbidden
+from services.containers.trust import names, policy
+from services.lib import image_policy, proc
+from services.lib.errors import StrakeError
+
+_ROOT = Path("/")
+_VERIFIED = "var/lib/containers/verified"
+"""Holds an empty file for each combination of image, name and rules that has passed."""
+_REJECTED = re.compile(r"Source image rejected: (.*)")
+_BAD_SIGNATURE = re.compile(r"Invalid GPG signature|cryptographic signature verification failed")
+_IMAGE_ID = re.compile(r"(?:sha256:)?[0-9a-f]{12,64}")
+
+
+class ImageRefused(Forbidden):
+    """The signature policy does not accept an image."""
+
+
+def admit(image: str, root: Path = _ROOT, *, pull_flags: tuple[str, ...] = ()) -> None:
+    """Make sure that the stored image of this name satisfies the policy, pulling it if necessary.
+
+    This does nothing if the policy accepts the image unsigned. Images named `localhost/...` were
+    made on this machine and are accepted.
+
+    Raises:
+        ImageRefused: the policy does not accept the image.
+        StrakeError: the image cannot be pulled.
+    """
+    rules = image_policy.read(root)
+    if not image_policy.is_set(rules):
+        return
+    image = image.removeprefix("docker://")
+    image_id, stored_names = _inspect(image)
+    name = _resolve(image, image_id, stored_names)
+    requirements = policy.for_image(rules, name)
+    if image_policy.accepts_anything(requirements) or (image_id and name.startswith("localhost/")):
+        return
+    if image_id and _record(root, image_id, name, requirements).exists():
+        return
+    pulled = pull(name, pull_flags)
+    if image_id and _IMAGE_ID.fullmatch(image) and pulled != image_id:
+        raise ImageRefused(f"the image {image} is not the signed image {name}", "use that name")
+    record = _record(root, pulled, name, requirements)
+    record.parent.mkdir(parents=True, exist_ok=True)
+    record.touch()
+
+
+def _resolve(image: str, image_id: str, stored_names: list[str]) -> str:
+    """Return the qualified name that podman means by a short name or an ID."""
+    if image_id and _IMAGE_ID.fullmatch(image):
+        if not stored_names:
+            raise ImageRefused(
+                f"the signature policy refuses {image}: the image has no name to verify",
+                "if it was built here, name it",
+                command=f"podman tag {image} localhost/NAME",
+            )
+        return stored_names[0]
+    name = names.qualified(image)
+    tagged = image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+    matches = [stored for stored in stored_names if stored.endswith(f"/{tagged}")]
+    return matches[0] if matches and name not in stored_names else name
+
+
+def _inspect(image: str) -> tuple[str, list[str]]:
+    """Return the ID and the names of a stored image, or empty values."""
+    done = proc.run(["podman", "image", "inspect", "--", image], base=os.environ, check=False)
+    if done.returncode != 0:
+        return "", []
+    found = json.loads(done.stdout)[0]
+    return found["Id"], [*(found.get("RepoTags") or []), *(found.get("RepoDigests") or [])]
+
+
+def _record(root: Path, image_id: str, name: str, requirements: object) -> Path:
+    from hashlib import sha256
+
+    text = json.dumps([image_id, name, requirements], sort_keys=True)
+    return root / _VERIFIED / sha256(text.encode()).hexdigest()
+
+
+def pull(name: str, flags: tuple[str, ...] = ()) -> str:
+    """Pull an image and return its ID. Raises ImageRefused or StrakeError."""
+    done = proc.run(["podman", "pull", "--quiet", *flags, "--", name], base=os.environ, check=False)
+    if done.returncode == 0:
+        return done.text.split()[-1]
+    errors = done.stderr.decode(errors="replace").strip()
+    last_line = errors.rpartition("\n")[2].removeprefix("Error: ")
+    raise refusal(name, errors) or StrakeError(f"cannot pull {name}: {last_line}")
+
+
+def refusal(image: str, podman_stderr: str) -> ImageRefused | None:
+    """Return the error to raise if podman failed because of the policy, or else None."""
+    match = _REJECTED.search(podman_stderr)
+    if match is None:
+        return None
+    reason = match[1].strip().rstrip(".")
+    if reason.endswith("rejected by policy"):
+        reason = "no key is trusted for it"
+    elif "no signature exists" in reason:
+        reason = "it is not signed"
+    elif _BAD_SIGNATURE.search(reason):
+        reason = "it has no valid signature by a trusted key"
+    return ImageRefused(
+        f"the signature policy refuses {image}: {reason}", "list the rules", command="gear trust"
+    )
+
+
+def requires_signature(name: str, root: Path = _ROOT) -> bool:
+    """Return whether the policy does not accept an image of this name unsigned."""
+    requirements = policy.for_image(image_policy.read(root), names.qualified(name))
+    return not image_policy.accepts_anything(requirements)
+
+
+def admit_archive(root: Path = _ROOT) -> None:
+    """Raise ImageRefused unless the policy accepts archives, which carry no signature."""
+    requirements = policy.for_transport(image_policy.read(root), policy.ARCHIVES[0])
+    if not image_policy.accepts_anything(requirements):
+        raise ImageRefused(
+            "the signature policy refuses unsigned image archives",
+            "pull a signed image instead, or accept archives",
+            command="gear trust --archives --unsigned",
+        )
+
+
+def warnings(root: Path = _ROOT) -> list[str]:
+    """Return the warnings that a status report includes."""
+    return image_policy.engine_warnings(root)

@@ -1,0 +1,104 @@
+"""Where podman looks for signatures (containers-registries.d(5)).
+
+podman refuses every pull if two files define the same scope, so gear's file never repeats a scope
+of another file. A setting that a scope lacks is inherited from the scopes that contain it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from services.containers.api.errors import Conflict
+from services.containers.trust import names
+from services.lib import textfile
+from services.lib.errors import StrakeError
+
+DIRECTORY = "etc/containers/registries.d"
+OUR_FILE = "gear.yaml"
+
+_DEFAULT = "default-docker"
+_ATTACHMENTS = "use-sigstore-attachments"
+_HEADER = "# Written by `gear trust`. Put your own settings into another file in this directory.\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    file: Path
+    settings: Mapping[str, Any]
+
+    @property
+    def lookaside(self) -> str:
+        return str(self.settings.get("lookaside") or self.settings.get("sigstore") or "")
+
+
+Sections = dict[str, Section]
+"""By scope. The default section has the scope `default-docker`."""
+
+
+def read(root: Path) -> Sections:
+    sections: Sections = {}
+    # gear's file comes first, so that another file replaces a scope that both define.
+    for path in sorted((root / DIRECTORY).glob("*.yaml"), key=lambda path: path.name != OUR_FILE):
+        try:
+            document = yaml.safe_load(textfile.read(path)) or {}
+            found = dict(document.get("docker") or {})
+            if document.get(_DEFAULT) is not None:
+                found[_DEFAULT] = document[_DEFAULT]
+            sections |= {scope: Section(path, dict(value or {})) for scope, value in found.items()}
+        except (yaml.YAMLError, AttributeError, TypeError, ValueError):
+            raise StrakeError(f"{path} is not valid", "see containers-registries.d(5)") from None
+    return sections
+
+
+def lookaside(sections: Sections, prefix: str) -> str:
+    """Return the URL of the GPG signatures for a prefix, if one is configured."""
+    found = (sections[scope].lookaside for scope in _lookup_order(prefix) if scope in sections)
+    return next(filter(None, found), "")
+
+
+def render(sections: Sections, sigstore: Iterable[str], gpg: Mapping[str, str]) -> str:
+    """Return gear's file, or nothing if none is needed.
+
+    Args:
+        sigstore: the prefixes whose signatures are attachments in the registry.
+        gpg: the prefixes with GPG keys, each with its new lookaside URL, or empty to keep it.
+    """
+    others = {scope: found for scope, found in sections.items() if found.file.name != OUR_FILE}
+    ours: dict[str, dict[str, Any]] = {}
+    for prefix, url in gpg.items():
+        if prefix not in others:
+            if url := url or (sections[prefix].lookaside if prefix in sections else ""):
+                ours[prefix] = {"lookaside": url}
+        elif url and url != others[prefix].lookaside:
+            raise _defined_elsewhere(prefix, others[prefix], f"lookaside: {url}")
+    for prefix in sigstore:
+        if scope := _scope_for_attachments(others, prefix):
+            ours.setdefault(scope, {})[_ATTACHMENTS] = True
+    document = {_DEFAULT: ours.pop(_DEFAULT, None), "docker": ours}
+    document = {name: value for name, value in document.items() if value}
+    return _HEADER + yaml.safe_dump(document) if document else ""
+
+
+def _scope_for_attachments(others: Sections, prefix: str) -> str | None:
+    """Return the nearest free scope from which a prefix inherits, or None if it is enabled."""
+    for scope in _lookup_order(prefix):
+        if scope not in others:
+            return scope
+        if (enabled := others[scope].settings.get(_ATTACHMENTS)) is not None:
+            if enabled:
+                return None
+            break
+    raise _defined_elsewhere(scope, others[scope], f"{_ATTACHMENTS}: true")
+
+
+def _lookup_order(prefix: str) -> list[str]:
+    return [*names.enclosing(prefix), _DEFAULT]
+
+
+def _defined_elsewhere(scope: str, section: Section, setting: str) -> Conflict:
+    return Conflict(f"{section.file} already has settings for {scope}", f"set `{setting}` there")

@@ -1,0 +1,112 @@
+"""The files of `gear trust`.
+
+Keys are written before the policy that names them, and deleted after it. The policy is replaced
+atomically, so after a power cut either the old rules or the new rules apply.
+"""
+
+from __future__ import annotations
+
+import copy
+import fcntl
+import json
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from services.containers.trust import policy, registries
+from services.containers.trust.keys import Key
+from services.lib import files, image_policy
+from services.lib.image_policy import Policy
+
+_KEYS = policy.KEY_DIRECTORY.lstrip("/")
+_BEFORE = f"{_KEYS}/policy-before.json"
+"""The policy before the first key. It exists while the default `reject` is gear's doing."""
+
+
+@contextmanager
+def change(
+    root: Path, keys: Sequence[Key] = (), lookasides: Mapping[str, str] | None = None
+) -> Iterator[Policy]:
+    """Yield the policy to edit, then store it with `keys` and the prefixes' new lookaside URLs."""
+    with _locked((root / image_policy.PATH).parent):
+        old = image_policy.read(root)
+        new = copy.deepcopy(old)
+        yield new
+        prefixes = policy.ours(new)
+        kinds = {prefix: policy.KINDS[rule["type"]] for prefix, rule in prefixes.items()}
+        locations = registries.render(
+            registries.read(root),
+            [prefix for prefix, kind in kinds.items() if kind == "sigstore"],
+            {p: (lookasides or {}).get(p, "") for p, kind in kinds.items() if kind == "gpg"},
+        )
+        before = root / _BEFORE
+        if prefixes and not policy.ours(old) and image_policy.accepts_anything(old["default"]):
+            _write(before, _encode(old))
+            policy.close(new)
+        elif not prefixes and before.exists():
+            policy.reopen(new, json.loads(before.read_bytes()))
+        for key in keys:
+            _write(root / policy.key_path(key.kind, key.fingerprint).lstrip("/"), key.data)
+        locations_file = root / registries.DIRECTORY / registries.OUR_FILE
+        if locations:
+            _write(locations_file, locations.encode())
+        if new != old:
+            _write((root / image_policy.PATH).resolve(), _encode(new))
+        if not locations:
+            locations_file.unlink(missing_ok=True)
+        if not prefixes:
+            before.unlink(missing_ok=True)
+        for path in _key_paths(old) - _key_paths(new):
+            if policy.is_ours({"keyPath": path}):
+                (root / path.lstrip("/")).unlink(missing_ok=True)
+
+
+def rules(root: Path) -> list[dict[str, Any]]:
+    """Return the policy as a list, with an entry for each key and the default last."""
+    sections = registries.read(root)
+    listed = []
+    for transport, scope, requirements in image_policy.scopes(image_policy.read(root)):
+        for requirement in requirements:
+            if requirement == image_policy.ACCEPT and len(requirements) > 1:
+                continue
+            kinds = {**policy.KINDS, "insecureAcceptAnything": "unsigned"}
+            kind = kinds.get(requirement["type"], requirement["type"])
+            rule = {"Transport": transport, "Prefix": scope, "Type": kind}
+            if kind == "gpg":
+                rule["Lookaside"] = registries.lookaside(sections, scope)
+            paths = policy.key_paths(requirement)
+            if policy.is_ours(requirement):
+                listed += [{**rule, "Key": path, "Fingerprint": Path(path).stem} for path in paths]
+            else:
+                listed += [{**rule, "Key": path} for path in paths] or [rule]
+    return listed
+
+
+def _key_paths(rules: Policy) -> set[str]:
+    requirements = (item for _, _, found in image_policy.scopes(rules) for item in found)
+    return {path for requirement in requirements for path in policy.key_paths(requirement)}
+
+
+def _encode(rules: Policy) -> bytes:
+    return f"{json.dumps(rules, indent=4)}\n".encode()
+
+
+def _write(path: Path, data: bytes) -> None:
+    """Write a file that everybody can read, because rootless podman applies the policy too."""
+    if not path.parent.exists():
+        path.parent.mkdir()
+        path.parent.chmod(0o755)
+    files.write(path, data, mode=0o644)
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    directory.mkdir(parents=True, exist_ok=True)
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,1 @@
+"""Keys and OpenPGP signatures for tests."""
