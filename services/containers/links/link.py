@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeGuard
 
 from services.lib.errors import StrakeError
 
@@ -120,11 +120,13 @@ def _checked(
     if not isinstance(to_host, str) or not _is_host(to_host):
         raise invalid("its target must be a host name or an IPv4 address")
     lowest = 0 if to_host.startswith("_") else 1
-    if type(from_port) is not int or type(to_port) is not int:
-        raise invalid("ports are numbers from 1 to 65535")
-    if not (0 < from_port < 65536 and lowest <= to_port < 65536):
+    if not _is_port(from_port, 1) or not _is_port(to_port, lowest):
         raise invalid("ports are numbers from 1 to 65535")
     return Link(local, from_port, to_host, to_port)
+
+
+def _is_port(value: object, lowest: int) -> TypeGuard[int]:
+    return isinstance(value, int) and not isinstance(value, bool) and lowest <= value < 65536
 
 
 def _is_host(text: str) -> bool:
