@@ -43,6 +43,7 @@ class Setup:
                 self._report(self._unused_seed(own))
                 if own.is_member and member.refresh(own, system.machine_id(), time.time()):
                     log.info("issued new certificates for this member")
+            system.guard_against_rollback()
         except (StrakeError, OSError) as error:
             self._report(f"This machine's cluster setup failed: {system.describe(error)}")
             return 1

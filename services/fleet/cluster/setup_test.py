@@ -4,7 +4,8 @@ import pytest
 
 from services.fleet.authority import joining
 from services.fleet.authority.joining import JoinError
-from services.fleet.cluster import identity, membership, seed, system, token
+from services.fleet.closing import overrides
+from services.fleet.cluster import etcd_settings, identity, membership, seed, system, token
 from services.fleet.cluster.identity import Bootstrap, Paths
 from services.fleet.cluster.seed import MemberSeed
 from services.fleet.cluster.setup import Setup
@@ -29,6 +30,7 @@ def commands(monkeypatch, tmp_path):
     monkeypatch.setattr(system, "machine_id", lambda: MACHINE)
     monkeypatch.setattr(system, "etcd_data", lambda: None)
     monkeypatch.setattr(system, "_RUNTIME", tmp_path / "run")
+    monkeypatch.setattr(system, "_UNITS", tmp_path / "units")
     monkeypatch.setattr(system, "_SKIPPED", tmp_path / "skipped")
     monkeypatch.setattr(membership, "find_running", lambda hosts, paths: {})
     (tmp_path / "skipped").mkdir()
@@ -63,6 +65,27 @@ def test_member(setup, commands, tmp_path):
     assert commands == [first, "configure", last]
     assert (tmp_path / "member.json").stat().st_mode & 0o777 == 0o600
     assert identity.load(setup.paths).is_member and not setup.paths.problem.exists()
+
+
+def test_an_older_release_starts_neither_etcd_nor_fleet(setup, tmp_path):
+    (tmp_path / "join-token").write_text(TOKEN.encode())
+    assert setup.boot() == 0
+    for unit in ("etcd.service", "fleet.service", "fleet.socket"):
+        [drop_in] = (tmp_path / f"units/{unit}.d").iterdir()
+        assert "\nConditionPathExists=/usr/lib/strake/fleet-joined\n" in drop_in.read_text()
+
+
+def test_a_closed_member_advertises_its_new_address(monkeypatch, tmp_path):
+    monkeypatch.setattr(system, "systemctl", lambda *words: "")
+    monkeypatch.setattr(etcd_settings, "write_drop_in", lambda variables: None)
+    monkeypatch.setattr(overrides, "DIRECTORY", tmp_path)
+    monkeypatch.setattr(overrides, "ENVIRONMENT", tmp_path / "etcd.env")
+    moved = {"ETCD_ADVERTISE_CLIENT_URLS": "https://10.0.0.9:2379"}
+    system.configure_etcd(moved)
+    assert not overrides.ENVIRONMENT.exists()
+    overrides.write({"ETCD_ADVERTISE_CLIENT_URLS": "https://10.0.0.1:2379"})
+    system.configure_etcd(moved)
+    assert "=https://10.0.0.9:2379\n" in overrides.ENVIRONMENT.read_text()
 
 
 def test_worker_retries_with_one_key_and_one_message(setup, tmp_path, monkeypatch, caplog):

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from services.fleet.closing import overrides
 from services.fleet.cluster import etcd_settings
 from services.fleet.cluster.identity import Paths
 from services.lib import files
@@ -18,6 +19,12 @@ JOIN_UNIT = "fleet-join.service"
 _RUNTIME = Path("/run/fleet-setup")
 _SKIPPED = _RUNTIME / "skipped"
 """The script `fleet-joined` creates a file here for each unit that it keeps from starting."""
+_UNITS = Path("/etc/systemd/system")
+_ROLLBACK_GUARD = b"""\
+# Written by fleet-setup.service. A release without this file cannot run a secure cluster.
+[Unit]
+ConditionPathExists=/usr/lib/strake/fleet-joined
+"""
 
 
 def machine_id() -> str:
@@ -52,7 +59,20 @@ def start_skipped() -> None:
 def configure_etcd(variables: Mapping[str, str]) -> None:
     """Set the environment of etcd.service. Raises OSError or ProgramError."""
     etcd_settings.write_drop_in(variables)
+    overrides.refresh(variables)
     systemctl("daemon-reload")
+
+
+def guard_against_rollback() -> None:
+    """Keep etcd and fleet from starting in a release without secure clusters. Raises OSError.
+
+    Its fleetd would obey whichever local user listens on port 2379, and its etcd checks less.
+    """
+    for unit in ("etcd.service", "fleet.service", "fleet.socket"):
+        path = _UNITS / f"{unit}.d" / "10-secure-only.conf"
+        if not path.exists():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            files.write(path, _ROLLBACK_GUARD, mode=0o644)
 
 
 def etcd_data() -> Path | None:
