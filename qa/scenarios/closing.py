@@ -51,7 +51,7 @@ class ClosingFailed(StrakeError):
 
 
 def run(lab: Lab, directory: Path, log: Callable[[str], object], heartbeat_ms: int = 100) -> None:
-    """Run the trial with three members and a worker. `directory` must be empty.
+    """Run the trial with three members and a worker. It creates `prod` in `directory`.
 
     Raises:
         ClosingFailed, LabError, ProgramError: the trial has failed.

@@ -27,6 +27,7 @@ from services.fleet.registry.gateway_client import GatewayClient
 from services.fleet.registry.members import Members
 from services.fleet.registry.migration import PREFIX as OLD_PREFIX
 from services.fleet.registry.migration import V2Keys, migrate
+from services.fleet.registry.retry import Retry
 from services.fleet.registry.store import PREFIX
 
 log = logging.getLogger("strake.fleet")
@@ -67,15 +68,14 @@ async def _lead(
     """Open the registry and run the engine, once this machine has no machine ID conflict."""
     while agent.join_error:
         await asyncio.sleep(RETRY_DELAY_S)
-    last_error = ""
+    retry = Retry(RETRY_DELAY_S)
     while True:
         try:
             await registry.open(old)
             break
         except StoreError as error:
-            if error.message != last_error:
+            if retry.is_news(error):
                 log.info("engine is waiting for the registry: %s", error)
-            last_error = error.message
             await asyncio.sleep(RETRY_DELAY_S)
     async with asyncio.TaskGroup() as group:
         group.create_task(_migrate_v2(registry.store, config), name="fleet-migration")

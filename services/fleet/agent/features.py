@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from importlib import import_module
 
 from services.fleet.agent.hosting import Feature, Host
@@ -23,6 +24,8 @@ PACKAGES: tuple[str, ...] = (
 # fmt: on
 """The packages below `services.fleet` that have a module `feature`."""
 
+_MEMBER = re.compile(r"^https?://\S+: .*", re.DOTALL)
+"""The failure to reach an etcd member. Each attempt may name another."""
 _MIN_DELAY_S, _MAX_DELAY_S = 0.5, 5.0
 _RECOVERED_S = 30.0
 """A feature that has run for this long has recovered, so its next error is logged again."""
@@ -53,8 +56,8 @@ async def supervise(name: str, feature: Feature) -> None:
             if loop.time() - started > _RECOVERED_S:
                 delay, logged = _MIN_DELAY_S, set()
             error = _first(raised)
-            if str(error) not in logged:
-                logged.add(str(error))
+            if (cause := _MEMBER.sub("", str(error))) not in logged:
+                logged.add(cause)
                 _log_failure(f"{name} has failed and is retrying", error)
         await asyncio.sleep(delay)
         delay = min(2 * delay, _MAX_DELAY_S)

@@ -32,6 +32,18 @@ def test_repeated_failure_is_logged_once(monkeypatch, caplog):
     assert [bool(record.exc_info) for record in caplog.records] == [False, True]
 
 
+def test_an_outage_is_logged_once_whichever_member_fails(monkeypatch, caplog):
+    monkeypatch.setattr(features, "_MIN_DELAY_S", 0.0)
+    errors = [StoreError(f"https://10.0.0.{n}:2379: cannot connect to {n}") for n in (1, 2, 3)]
+
+    async def run():
+        if errors:
+            raise errors.pop(0)
+
+    asyncio.run(features.supervise("one", SimpleNamespace(run=run)))
+    assert len(caplog.records) == 1
+
+
 def test_work_runs_once_in_each_term():
     async def test():
         terms, seen = Terms(), asyncio.Queue()

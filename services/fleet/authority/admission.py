@@ -194,6 +194,8 @@ def check_renewal(state: State, name: str, proof: str, now: float) -> Enrollment
     if holder is None:
         raise RequestError(NOT_ENROLLED, f"the cluster does not know this key of {name}", hint)
     if holder.revoked:
+        if holder.role == MEMBER:
+            hint = "to use it again, reinstall it with a new machine ID and a current config"
         message = "this machine has been evicted" if is_machine else f"{name} has been revoked"
         raise RequestError(REVOKED, message, hint)
     if not is_machine and holder.expires <= now:

@@ -28,6 +28,7 @@ from services.lib.transport.http import HttpResponse
 _OVERDUE = 0.25
 """A running machine renews its certificate before only this part of the lifetime is left."""
 _MAX_ERROR = 300
+_REPLACED = {"state": "replaced", "problem": ""}
 
 
 def create(member: Member) -> list[Route]:
@@ -66,7 +67,7 @@ async def _list_machines(member: Member, _request: Request) -> HttpResponse:
     for machine_id, holder in sorted(state.machines.items()):
         removed = holder.role == MEMBER and holder.etcd_id not in etcd
         row = _describe(state, machine_id, live.get(machine_id), member)
-        rows.append(row | {"state": "replaced"} if removed and not holder.revoked else row)
+        rows.append(row | _REPLACED if removed and not holder.revoked else row)
     return reply({"machines": rows, "servedBy": member.machine_id, "members": state.trust.members})
 
 

@@ -145,7 +145,6 @@ async def _override(variables: Mapping[str, str]) -> None:
 
 async def _restart_fleet(own: Identity) -> None:
     system.guard_against_rollback()
-    system.systemctl("daemon-reload")
     await local.restart(FLEET)
     await _await_registration(own)
 

@@ -44,3 +44,5 @@ def test_env_file_remembers_the_members(service, tmp_path):
         discovery.register(url, host)
     expected = {"https://192.0.2.2:2379", "https://[2001:db8::1]:2379"}
     assert endpoints(url) == endpoints(f"{service}/expired") == expected
+    (tmp_path / "members").write_text("192.0.2.7\n")
+    assert endpoints(url) == {"https://192.0.2.7:2379"}

@@ -37,11 +37,12 @@ _LISTED = """\
 # Edit this list when the members change.
 cluster_members={members}"""
 _DISCOVERED = """\
-# The members are saved in the file `members`, because the discovery token expires.
+# The members are saved in the file `members`. Edit that file when they change.
 cluster_members=$(echo {request} | curl -gfsL -m 5 -K - | tr , '\\n' |
     sed -n 's|.*=https://\\(.*\\):{peer_port}".*|\\1|p' | paste -sd, -)
-[ -z "$cluster_members" ] || echo "$cluster_members" >"$cluster_dir/members"
-cluster_members=${{cluster_members:-$(cat "$cluster_dir/members" 2>/dev/null)}}
+[ -z "$cluster_members" ] || grep -qsxF "$cluster_members" "$cluster_dir/.discovered" ||
+    echo "$cluster_members" | tee "$cluster_dir/.discovered" >"$cluster_dir/members"
+cluster_members=$(cat "$cluster_dir/members" 2>/dev/null || true)
 [ -n "$cluster_members" ] || echo 'No member is known yet: source this file again later.' >&2
 cluster_members=${{cluster_members:-no-member-known.invalid}}"""
 

@@ -62,7 +62,7 @@ def test_member(setup, commands, tmp_path):
     (tmp_path / "member.json").write_text("\ufeff" + SEED.encode().replace("\n", "\r\n"))
     assert (setup.boot(), setup.join(), setup.boot()) == (0, 0, 0)
     first, last = "--no-block start fleet-join.service", "--no-block restart fleet.service"
-    assert commands == [first, "configure", last]
+    assert commands == [first, "daemon-reload", "configure", last]
     assert (tmp_path / "member.json").stat().st_mode & 0o777 == 0o600
     assert identity.load(setup.paths).is_member and not setup.paths.problem.exists()
 

@@ -64,15 +64,18 @@ def configure_etcd(variables: Mapping[str, str]) -> None:
 
 
 def guard_against_rollback() -> None:
-    """Keep etcd and fleet from starting in a release without secure clusters. Raises OSError.
+    """Keep etcd and fleet from starting in a release without secure clusters.
 
     Its fleetd would obey whichever local user listens on port 2379, and its etcd checks less.
+    Raises OSError or ProgramError.
     """
-    for unit in ("etcd.service", "fleet.service", "fleet.socket"):
-        path = _UNITS / f"{unit}.d" / "10-secure-only.conf"
-        if not path.exists():
+    units = ("etcd.service", "fleet.service", "fleet.socket")
+    paths = (_UNITS / f"{unit}.d" / "10-secure-only.conf" for unit in units)
+    if missing := [path for path in paths if not path.exists()]:
+        for path in missing:
             path.parent.mkdir(parents=True, exist_ok=True)
             files.write(path, _ROLLBACK_GUARD, mode=0o644)
+        systemctl("daemon-reload")
 
 
 def etcd_data() -> Path | None:

@@ -101,7 +101,10 @@ def _evict(client: Client, flags: Namespace, machine: Json) -> int:
     _name_units_that_stay(client, machine["id"])
     if is_member:
         rotation.await_rotation(client, flags)
-        print(f"Remove {machine['address']} from the members in your `env` file, if it is there")
+        if machine["state"] != "replaced":
+            print(
+                f"Remove {machine['address']} from the members of your `env` file, if it is there"
+            )
     return 0
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from argparse import Namespace
+from collections.abc import Sequence
 from urllib.parse import quote
 
 from services.fleet.cluster import configs
@@ -60,7 +61,7 @@ def create(client: Client, flags: Namespace) -> int:
         return 0
     if as_config:
         text = configs.worker_config(new["token"], keys, new["network"], butane=flags.butane)
-        sys.stdout.write(text)
+        _print_config(text, keys)
     else:
         print(new["token"])
     end = f"expires at {new['expires']}" if new["expires"] else "never expires"
@@ -109,5 +110,12 @@ def member_config(client: Client, flags: Namespace) -> int:
     keys = arguments.ssh_keys(flags)
     found = arguments.call(client, "POST", "member-seed", {})
     seed = MemberSeed.decode(found["seed"])
-    sys.stdout.write(configs.member_config(seed, keys, found["network"], butane=flags.butane))
+    _print_config(configs.member_config(seed, keys, found["network"], butane=flags.butane), keys)
     return 0
+
+
+def _print_config(text: str, keys: Sequence[str]) -> None:
+    sys.stdout.write(text)
+    if not keys:
+        note = "The config has no SSH key. Unless your platform adds one, pass --ssh-key."
+        print(note, file=sys.stderr)

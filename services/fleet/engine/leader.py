@@ -19,7 +19,7 @@ from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.election import campaign
-from services.fleet.registry.retry import Retry, is_denial
+from services.fleet.registry.retry import Retry
 from services.fleet.terms import Terms
 
 log = logging.getLogger("strake.fleet.engine")
@@ -54,15 +54,14 @@ class Engine:
 
     async def run(self) -> None:
         """Campaign for leadership and lead, repeatedly, until cancelled."""
-        retry, logged = Retry(RETRY_DELAY_S), ""
+        retry = Retry(RETRY_DELAY_S)
         while True:
             try:
                 store = self._registry.store
                 await campaign(store, "engine", self._machine_id, self._ttl, self._run_term)
             except StoreError as error:
-                if not (is_denial(error) and error.message == logged):
+                if retry.is_news(error):
                     log.warning("engine paused by a registry error: %s", error)
-                logged = error.message
                 self._metrics.add("fleet_engine_reconcile_failure_count_total", type="run")
                 await retry.pause(error)
 

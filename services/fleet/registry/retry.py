@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 from services.fleet.registry.gateway_client import ResponseError
 
 _FORBIDDEN = 403
 _GROWTH, _MAX_DELAY_S = 1.2, 30.0
+_RECOVERED_S = 2 * _MAX_DELAY_S
+"""An outage has ended if no attempt has failed for this long."""
 
 
 def is_denial(error: BaseException) -> bool:
@@ -23,6 +26,16 @@ class Retry:
 
     def __init__(self, delay: float) -> None:
         self._usual = self._delay = delay
+        self._failed: dict[bool, float] = {}
+
+    def is_news(self, error: BaseException) -> bool:
+        """Note a failure, and return whether it begins an outage or a denial.
+
+        The message cannot tell, because it names whichever member was tried last.
+        """
+        kind, now = is_denial(error), time.monotonic()
+        last, self._failed[kind] = self._failed.get(kind), now
+        return last is None or now - last > _RECOVERED_S
 
     def reset(self) -> None:
         """Note a successful attempt."""

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from services.lib import image_policy
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
 from services.update.agent import reboot, service, settings, status, system_disk
@@ -96,7 +97,7 @@ def read_snapshot() -> Snapshot:
     if current == Status():
         current = status.resting_status(state, boot_id())
     pending = reboot.report(config, state, utc_now())
-    notes = (*system_disk.notes(), *_etc_notes())
+    notes = (*system_disk.notes(), *_etc_notes(), *image_policy.engine_warnings())
     extensions = extension_report.read()
     return Snapshot(running(), config, state, current, pending, tuple(errors), extensions, notes)
 
