@@ -93,7 +93,8 @@ class ServiceDiscovery:
             if self._settings.disable_dns:
                 await resolver.undo()
             else:
-                await resolver.maintain(self._zone.domain, self._resolves)
+                await resolver.maintain(
+ self._zone.domain, STATE_DIR / "dns-upstream", self._resolves)
         finally:
             self._resolves.set()
 

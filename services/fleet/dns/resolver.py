@@ -17,6 +17,7 @@ from pathlib import Path
 
 from services.fleet.dns import server
 from services.fleet.dns.inotify import Watcher
+from services.fleet.flannel import monitor
 from services.lib import files, proc
 
 NAME = "fleet-dns"
@@ -36,6 +37,8 @@ _DROP_IN = Path(f"/run/systemd/resolved.conf.d/{NAME}.conf")
 _INTERFACE = Path("/sys/class/net", NAME)
 _ACCEPT = "INPUT", "--destination", ADDRESS, "--jump", "ACCEPT"
 _TIMEOUT_S = 60.0
+_PAUSE_S = 0.1
+"""The pause before each further pass, in which changes accumulate."""
 
 
 def routed_domains(domain: str, upstream_conf: str) -> list[str]:
@@ -49,14 +52,17 @@ def routed_domains(domain: str, upstream_conf: str) -> list[str]:
     return [f"~{name}" for name in (domain, *appended) if len(name) <= _MAX_NAME_CHARS]
 
 
-def upstream_servers(host_conf: str, upstream_conf: str) -> list[str]:
-    """Return the servers whose queries to redirect, or none if the host bypasses resolved."""
+def upstream_servers(host_conf: str, upstream_conf: str, earlier: Sequence[str] = ()) -> list[str]:
+    """Return the servers whose queries to redirect, or none if the host bypasses resolved.
+
+    They include the `earlier` ones, because a container keeps the servers that it started with.
+    """
     if _NAMESERVER.findall(host_conf) != [_STUB]:
         return []
     found = [
         server for server in _NAMESERVER.findall(upstream_conf) if not server.startswith("127.")
     ]
-    return found or list(_ENGINE_DEFAULTS)
+    return list(dict.fromkeys((*earlier, *(found or _ENGINE_DEFAULTS))))
 
 
 def rules(servers: Sequence[str]) -> str:
@@ -82,23 +88,42 @@ table ip {NAME} {{
 """
 
 
-async def maintain(domain: str, applied: asyncio.Event) -> None:
-    """Set everything up, and follow the host's settings until cancelled. Raises StrakeError."""
-    changed, routed, redirected = asyncio.Event(), None, None
+def concerns_firewall(message: bytes) -> bool:
+    """Return whether a change of nftables names the table, or iptables' INPUT chain."""
+    return NAME.encode() in message or (b"filter\0" in message and b"INPUT\0" in message)
+
+
+async def maintain(domain: str, path: Path, applied: asyncio.Event) -> None:
+    """Set everything up, and follow the host's settings until cancelled. Raises StrakeError.
+
+    `path` keeps the redirected servers for the next process, in the format of resolv.conf.
+    """
+    changed, routed, loaded = asyncio.Event(), None, None
+    servers = _NAMESERVER.findall(_read(path))
     await _add_interface()
     await _listen_for_containers()
-    with closing(Watcher(changed)) as watcher:
+    with (
+        closing(Watcher(changed)) as watcher,
+        monitor.watching_firewall(concerns_firewall, changed.set),
+    ):
         while True:
             changed.clear()
             watcher.watch((_HOST_CONF, _STUB_CONF, _UPSTREAM_CONF))
             host_conf, upstream_conf = _read(_HOST_CONF), _read(_UPSTREAM_CONF)
             if (domains := routed_domains(domain, upstream_conf)) != routed:
                 await _run("resolvectl", "domain", NAME, *domains)
-            if (servers := upstream_servers(host_conf, upstream_conf)) != redirected:
+                routed = domains
+            servers = upstream_servers(host_conf, upstream_conf, servers)
+            if (servers, await _listed_table()) != loaded:
                 await _run("nft", "--file", "-", stdin=rules(servers))
-            routed, redirected = domains, servers
+                loaded = servers, await _listed_table()
+                text = "".join(f"nameserver {address}\n" for address in servers)
+                with suppress(OSError):  # The next process then knows only the present servers.
+                    files.write(path, text.encode(), mode=0o644)
+            await _pass_iptables()
             applied.set()
             await changed.wait()
+            await asyncio.sleep(_PAUSE_S)
 
 
 async def undo() -> None:
@@ -135,10 +160,18 @@ async def _listen_for_containers() -> None:
         except BaseException:
             _DROP_IN.unlink()
             raise
-    # The redirection turns forwarded packets into input, which the owner's firewall may drop.
-    has_firewall = await _run("nft", "list", "chain", "ip", "filter", "INPUT", check=False)
-    if has_firewall and not await _run("iptables", "--check", *_ACCEPT, check=False):
+
+
+async def _pass_iptables() -> None:
+    """The redirection turns forwarded packets into input, which the owner's firewall may drop."""
+    if (await _run("nft", "list", "chain", "ip", "filter", "INPUT", check=False)).returncode:
+        return
+    if (await _run("iptables", "--check", *_ACCEPT, check=False)).returncode:
         await _run("iptables", "--insert", *_ACCEPT)
+
+
+async def _listed_table() -> str:
+    return (await _run("nft", "list", "table", "ip", NAME, check=False)).text
 
 
 def _read(path: Path) -> str:
@@ -147,7 +180,6 @@ def _read(path: Path) -> str:
     return ""
 
 
-async def _run(*argv: str, stdin: str = "", check: bool = True) -> bool:
-    """Run a program, and return whether it has succeeded."""
+async def _run(*argv: str, stdin: str = "", check: bool = True) -> proc.Completed:
     run = partial(proc.run, argv, stdin=stdin.encode(), check=check, timeout=_TIMEOUT_S)
-    return not (await asyncio.to_thread(run)).returncode
+    return await asyncio.to_thread(run)

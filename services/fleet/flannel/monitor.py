@@ -6,7 +6,7 @@ import asyncio
 import socket
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 _NETLINK_NETFILTER = 12
 _ROUTE_GROUPS = 0x1 | 0x10 | 0x40
@@ -28,8 +28,25 @@ def concerns_firewall(data: bytes) -> bool:
 @contextmanager
 def watching(changed: Callable[[], object]) -> Iterator[None]:
     """Call `changed` from the running event loop after such a change. Raises OSError."""
+    with (
+        _listening(socket.NETLINK_ROUTE, _ROUTE_GROUPS, concerns_routing, changed),
+        watching_firewall(concerns_firewall, changed),
+    ):
+        yield
 
-    def receive(sock: socket.socket, concerns: Callable[[bytes], bool]) -> None:
+
+def watching_firewall(
+    concerns: Callable[[bytes], bool], changed: Callable[[], object]
+) -> AbstractContextManager[None]:
+    """Like `watching`, for the changes of nftables whose message `concerns` selects."""
+    return _listening(_NETLINK_NETFILTER, _NFTABLES_GROUP, concerns, changed)
+
+
+@contextmanager
+def _listening(
+    protocol: int, groups: int, concerns: Callable[[bytes], bool], changed: Callable[[], object]
+) -> Iterator[None]:
+    def receive() -> None:
         try:
             if not concerns(sock.recv(1 << 16)):
                 return
@@ -40,14 +57,11 @@ def watching(changed: Callable[[], object]) -> Iterator[None]:
         changed()
 
     loop = asyncio.get_running_loop()
-    with ExitStack() as stack:
-        for protocol, groups, concerns in (
-            (socket.NETLINK_ROUTE, _ROUTE_GROUPS, concerns_routing),
-            (_NETLINK_NETFILTER, _NFTABLES_GROUP, concerns_firewall),
-        ):
-            sock = stack.enter_context(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol))
-            sock.bind((0, groups))
-            sock.setblocking(False)
-            loop.add_reader(sock, receive, sock, concerns)
-            stack.callback(loop.remove_reader, sock)
-        yield
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as sock:
+        sock.bind((0, groups))
+        sock.setblocking(False)
+        loop.add_reader(sock, receive)
+        try:
+            yield
+        finally:
+            loop.remove_reader(sock)
