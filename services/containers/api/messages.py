@@ -33,6 +33,8 @@ class Request:
     """32 hexadecimal digits. A retry has the same ID."""
     progress: Progress = lambda line: None
     """Reports one line to the client. It does not fail or block if the client has left."""
+    follows: bool = True
+    """Whether the client has asked for the progress lines."""
     upload: Iterable[bytes] = ()
     """The body of a route with `upload=True`. Iterating raises if the body is cut short."""
 
