@@ -28,6 +28,7 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "etcdctl": Program("services.etcd.ctl.__main__", "The command-line client for etcd."),
         "discovery": Program("services.etcd.discovery.__main__", "Run an etcd discovery service."),
         "fleetctl": Program("services.fleet.ctl.__main__", "The command-line client for fleet."),
+        "gear": Program("services.containers.cli.__main__", "Run images as systemd services."),
         "locksmithctl": Program(
             "services.update.locksmith.ctl.__main__", "Manage the reboot lock."
         ),

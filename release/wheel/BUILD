@@ -14,6 +14,7 @@ python_tests(
                 "3rdparty/python:files",
                 "cli",
                 "release:version",
+                "services/containers/cli",
                 "services/etcd/client",
                 "services/etcd/ctl",
                 "services/etcd/discovery",

@@ -98,7 +98,7 @@ def strake(root: Path, generated: Path, archive: bytes) -> Package:
     tree = Tree(root, generated)
     found = closure(tree, PACKAGES)
     requires = metadata.requirements(root, found.third_party)
-    summary = "etcd, a client for it, fleetctl and locksmithctl"
+    summary = "etcd, a client for it, fleetctl, gear, rkt and locksmithctl"
     version = str(load_version(root / VERSION))
     dist_info = metadata.files(root, "strake", version, summary, requires, {"strake": COMMAND})
     files = {**_installed(tree, found), f"strake/{FILE}": archive}
@@ -106,7 +106,7 @@ def strake(root: Path, generated: Path, archive: bytes) -> Package:
 
 
 def programs(root: Path) -> Package:
-    """Assemble `strake-programs`, which only adds commands with upstream etcd and fleet names."""
+    """Assemble `strake-programs`, which only adds commands with the upstream names."""
     version = str(load_version(root / VERSION))
     summary = f"{', '.join(sorted(PROGRAMS))} as standalone commands"
     commands = {name: program.module for name, program in PROGRAMS.items()}

@@ -62,7 +62,7 @@ def _running(
 ) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes]]]:
     with tempfile.TemporaryFile() as errors:
         try:
-            process = subprocess.Popen(argv, stderr=errors, env=dict(proc.FIXED_ENV), **streams)
+            process = subprocess.Popen(argv, stderr=errors, **streams)
         except FileNotFoundError:
             raise proc.ProgramNotFound(f"{argv[0]} is not installed") from None
         try:

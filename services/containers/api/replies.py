@@ -24,7 +24,9 @@ class Reply:
         ranges = [part.split(";") for part in accept.lower().replace(" ", "").split(",")]
         self._http = http
         self._accepted = [media_type for media_type, *_ in ranges]
-        self.follows = accept == events.MEDIA_TYPE or any("stream=true" in parameters for parameters in ranges)
+        self.follows = accept == events.MEDIA_TYPE or any(
+            "stream=true" in parameters for parameters in ranges
+        )
         self._started = self._chunked = False
         self.headers: dict[str, str] = {}
 
@@ -123,7 +125,7 @@ class EventReply(Reply):
 
 def reply_to(http: BaseHTTPRequestHandler) -> Reply:
     """Choose the form. As in geard, X-Accept overrides Accept."""
-    accept = http.headers.get("X-Accept") or http.headers.get("Accept", "")
+    accept = http.headers.get("X-Accept") or http.headers.get("Accept") or ""
     return (EventReply if accept == events.MEDIA_TYPE else Reply)(http, accept)
 
 

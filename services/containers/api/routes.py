@@ -54,6 +54,25 @@ ROUTES: Sequence[Route] = (
     Route("DELETE", "/trust", "services.containers.trust.routes", "remove_rule"),
     #
     # Images, volumes and one-off jobs
+    Route("GET", "/images", "services.containers.transfer.images", "list_images"),
+    Route("GET", "/image", "services.containers.transfer.images", "describe"),
+    Route("GET", "/image/archive", "services.containers.transfer.images", "send"),
+    Route("PUT", "/image/archive", "services.containers.transfer.images", "receive", upload=True),
+    Route("GET", "/volume/{name}", "services.containers.transfer.volumes", "describe"),
+    Route("GET", "/volume/{name}/archive", "services.containers.transfer.volumes", "send"),
+    Route(
+        "PUT",
+        "/volume/{name}/archive",
+        "services.containers.transfer.volumes",
+        "receive",
+        upload=True,
+    ),
+    Route("POST", "/jobs", "services.containers.daemon.one_off", "run"),
+    #
+    # The server
+    Route("GET", "/version", "services.containers.cli.version", "get_version"),
+    Route("PUT", "/tls", "services.containers.daemon.tls_routes", "enable"),
+    Route("DELETE", "/tls", "services.containers.daemon.tls_routes", "disable"),
 )
 
 

@@ -6,7 +6,7 @@ import base64
 import re
 import select
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler
 from time import monotonic
@@ -110,6 +110,7 @@ class Session(BaseHTTPRequestHandler):
         if not (path.isascii() and path.isprintable()):
             raise Invalid("the path must be percent-encoded")
         route, _ = routes.find(self.command, path, self._routes)
+        upload: Iterable[bytes] = body
         given_id = self.headers.get("X-Request-Id", "").strip()
         return Request(
             self.command,
@@ -118,7 +119,7 @@ class Session(BaseHTTPRequestHandler):
             b"" if route.upload else body.read(),
             id=parse_request_id(given_id) if given_id else new_request_id(),
             follows=follows,
-            upload=body if route.upload else (),
+            upload=upload if route.upload else (),
         )
 
     def _answer_read(self, request: Request, reply: Reply) -> None:

@@ -32,5 +32,21 @@ COMMANDS: Sequence[Command] = (
     ),
     #
     # Copies and the API
+    Command(
+        "copy",
+        "services.containers.transfer.commands",
+        "copy",
+        "Copy an image or a volume to other hosts.",
+        json=True,
+    ),
+    Command("daemon", "services.containers.daemon.commands", "daemon", "Serve the REST API."),
+    Command(
+        "tls",
+        "services.containers.daemon.tls_command",
+        "tls",
+        "Open or close the API's TCP port, with mutual TLS.",
+        json=True,
+    ),
+    Command("dial-stdio", "services.containers.daemon.stdio", "dial_stdio"),
     Command("version", "services.containers.cli.version", "version", "Show gear's version.", True),
 )

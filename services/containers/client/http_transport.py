@@ -77,7 +77,9 @@ class HttpTransport:
             time.sleep(delay)
             with suppress(Unreachable, *_BROKEN):
                 return self._exchange(self._connect(), request, show)
-        hint = "" if request.method == "GET" else "the change may still be made; check, or repeat it"
+        hint = (
+            "" if request.method == "GET" else "the change may still be made; check, or repeat it"
+        )
         raise Unreachable("the connection to gear was lost", hint)
 
     def _take(self) -> socket.socket:

@@ -33,7 +33,11 @@ def transport_to(host: Host, default: str, tls_directory: str) -> HttpTransport:
 
     def connect() -> socket.socket:
         # A machine rarely has a key to itself, but is often among the hosts of a deployment.
-        if not host.scheme and host.user in ("", os.environ.get("USER")) and _is_this_machine(settings()):
+        if (
+            not host.scheme
+            and host.user in ("", os.environ.get("USER"))
+            and _is_this_machine(settings())
+        ):
             with suppress(Forbidden, Unreachable):
                 return connect_unix()
         return ssh.connect(host, settings())

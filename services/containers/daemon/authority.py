@@ -58,7 +58,7 @@ class Authority:
 
 
 def open_authority(directory: Path, user: str) -> Authority:
-    """Return the directory's CA, which is created if necessary, and renew the client certificate."""
+    """Load or create the directory's CA, and renew the client certificate."""
     directory.mkdir(0o700, parents=True, exist_ok=True)
     lock = os.open(directory, os.O_RDONLY)
     try:

@@ -114,9 +114,7 @@ def _listen_unix(path: str) -> socket.socket:
     if Path(path).is_socket():
         with socket.socket(socket.AF_UNIX) as probe, suppress(ConnectionRefusedError):
             probe.connect(path)
-            raise Conflict(
-                f"the API is already served at {path}", "for TCP, use `gear tls enable`"
-            )
+            raise Conflict(f"the API is already served at {path}", "for TCP, use `gear tls enable`")
         os.unlink(path)
     listener = socket.socket(socket.AF_UNIX)
     try:

@@ -7,6 +7,7 @@ import json
 import socket
 from argparse import ArgumentParser, Namespace
 
+from services.containers.api.messages import Response
 from services.containers.cli.output import print_json, report_errors
 from services.containers.cli.parser import UsageError
 from services.containers.client import LOCAL, Client, Host, parse_host
@@ -51,12 +52,12 @@ def tls(args: Namespace, client: Client) -> int:
         directory = certificates(args.tls_dir)
         authority = open_authority(directory, getpass.getuser())
 
-        def enable(host: Host) -> None:
+        def enable(host: Host) -> Response:
             certificate, key = authority.issue_server([*_names(host), *extra_names])
             body = {"CA": authority.pem, "Certificate": certificate, "Key": key}
-            client.request(host, "PUT", "/tls", body | {"Listen": args.listen})
+            return client.request(host, "PUT", "/tls", body | {"Listen": args.listen})
 
-        outcomes = client.each(hosts, enable)  # type: ignore[assignment]
+        outcomes = client.each(hosts, enable)
         summary = f"listening on {args.listen or TLS_PORT} for the certificate in {directory}"
     done = [str(outcome.item) for outcome in outcomes if not outcome.error]
     if args.json:

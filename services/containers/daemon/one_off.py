@@ -1,0 +1,45 @@
+"""`POST /jobs`: run a container once, as a transient unit."""
+
+from __future__ import annotations
+
+import os
+
+from services.containers.api.errors import ApiError, Invalid
+from services.containers.api.messages import Request, Response, known_fields
+from services.containers.transfer.podman import checked_name
+from services.containers.trust import admission
+from services.lib import proc
+
+
+def run(request: Request) -> Response:
+    """As in geard, wait for the container only if the client follows its output."""
+    types = {"Name": str, "Image": str, "Command": str, "Arguments": list}
+    job = known_fields(request.json(), "the job", **types)
+    if not job.get("Image"):
+        raise Invalid("the job needs an Image")
+    image = checked_name("image", job["Image"])
+    words = [job["Command"]] if job.get("Command") else []
+    words += job.get("Arguments", [])
+    if not all(isinstance(word, str) and "\0" not in word for word in words):
+        raise Invalid("the job's Command and Arguments must be strings without NUL characters")
+    admission.admit(image)
+    if proc.run(["podman", "image", "exists", image], base=os.environ, check=False).returncode:
+        admission.pull(image)
+    name = f"job-{request.id}"
+    # An empty entrypoint makes podman run the words as they are.
+    entrypoint = ["--entrypoint="] if job.get("Command") else []
+    podman = ["podman", "run", "--rm", "--pull=never", "--cgroups=split", f"--name={name}"]
+    argv = [
+        *("systemd-run", "--quiet", "--collect", f"--unit={name}", "--slice=container.slice"),
+        *("--service-type=exec", "--property=Delegate=yes", f"--description=Job of {image}"),
+        *(("--pipe", "--wait") if request.follows else ()),
+        *(*podman, "--log-driver=none", *entrypoint, image),
+        *(word.replace("$", "$$") for word in words),
+    ]
+    try:
+        proc.run(argv, base=os.environ, on_line=request.progress, output=proc.Output.DISCARD)
+    except proc.ProgramFailed as error:
+        if not request.follows:
+            raise
+        raise ApiError(f"the job exited with status {error.returncode}") from None
+    return Response(headers={"X-Unit": f"{name}.service"})

@@ -1,0 +1,122 @@
+"""The routes that list, send and receive images."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import tarfile
+import tempfile
+from functools import cache, lru_cache
+from pathlib import Path
+from typing import IO, Any
+
+from services.containers.api.errors import Forbidden, Invalid
+from services.containers.api.messages import Request, Response
+from services.containers.api.programs import output_of
+from services.containers.transfer import checksum
+from services.containers.transfer.podman import checked_name, inspect, podman
+from services.containers.trust import admission
+
+SPOOL = "/var/tmp"
+_ID = re.compile(r"[0-9a-f]{64}")
+_TAGGED_NAME = re.compile(r"(localhost|[^/]*[.:][^/]*)/[a-z0-9._/-]+:\w[\w.-]*", re.ASCII)
+
+
+def list_images(request: Request) -> Response:
+    try:
+        status = _image_index().stat()
+        images = _images((status.st_ino, status.st_ctime_ns))
+    except FileNotFoundError:
+        images = _images(object())
+    names = sorted(name for image in images for name in image["Names"])
+    return Response({"Images": images}, "".join(f"{name}\n" for name in names), prefer_text=True)
+
+
+@cache
+def _image_index() -> Path:
+    """Return the file that podman replaces whenever an image or a name changes."""
+    template = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images/images.json"
+    return Path(podman("info", "--format", template).strip())
+
+
+@lru_cache(maxsize=1)
+def _images(index_version: object) -> list[dict[str, Any]]:
+    """The cache keeps podman's start, which takes longer than a read may, off most requests."""
+    listed = {image["Id"]: image for image in json.loads(podman("images", "--format", "json"))}
+    return [
+        {"Id": image_id, "Names": image.get("Names") or [], "Size": image["Size"]}
+        for image_id, image in listed.items()
+    ]
+
+
+def describe(request: Request) -> Response:
+    name = request.query.get("name", "")
+    if "@" in name:
+        raise Invalid(f"{name} is named by a digest, which a copy does not keep", "use a tag")
+    image = inspect("image", name)
+    return Response({"Id": image["Id"], "Name": full_name(name, image)})
+
+
+def full_name(given: str, image: dict[str, Any]) -> str:
+    """Return the one of the image's names that a short name stands for, or else its ID."""
+    registry, _, rest = given.partition("/")
+    tagged = given if ":" in given.rpartition("/")[2] else f"{given}:latest"
+    exact = [tagged, f"localhost/{tagged}"]
+    if registry == "docker.io" and "/" not in rest:
+        exact.append(tagged.replace("/", "/library/", 1))
+    names = image.get("RepoTags") or []
+    matches = [name for name in exact if name in names]
+    matches += [name for name in names if name.endswith(f"/{tagged}")]
+    return str(matches[0] if matches else image["Id"])
+
+
+def send(request: Request) -> Response:
+    # Docker's format keeps the image's ID and health check. Saved by ID, it carries no names.
+    image_id = inspect("image", request.query.get("name", ""))["Id"]
+    archive = output_of(["podman", "save", "--quiet", "--format=docker-archive", image_id])
+    return Response(stream=checksum.appended(archive), content_type="application/x-tar")
+
+
+def receive(request: Request) -> Response:
+    image_id, name = request.query.get("id", ""), request.query.get("name", "")
+    if not _ID.fullmatch(image_id):
+        raise Invalid("the query parameter id must be the image's full ID")
+    if name != image_id and not _TAGGED_NAME.fullmatch(checked_name("image", name)):
+        raise Invalid(f"{name} is not a full name of the form REGISTRY/NAME:TAG")
+    admission.admit_archive()
+    if "/" in name and not name.startswith("localhost/") and admission.requires_signature(name):
+        raise Forbidden(
+            f"the signature policy refuses {name}: a copy carries no signature",
+            "pull it from its registry on this host",
+        )
+    # podman needs a file. This one has no name, so neither a crash nor a power cut leaves it.
+    with tempfile.TemporaryFile(dir=SPOOL) as spool:
+        spool.writelines(checksum.verified(request.upload))
+        spool.seek(0)
+        _check_contents(spool, image_id)
+        podman("pull", "--quiet", f"docker-archive:/proc/{os.getpid()}/fd/{spool.fileno()}")
+    if name != image_id:
+        podman("tag", image_id, name)
+    return Response()
+
+
+def _check_contents(file: IO[bytes], image_id: str) -> None:
+    """podman would apply the names in an archive, which the policy has not been asked about."""
+    try:
+        with tarfile.open(fileobj=file, mode="r:") as archive:
+            paths = [os.path.normpath(path) for path in archive.getnames()]
+            (entry,) = json.loads(_member(archive, "manifest.json"))
+            has_names = any(key.casefold() == "repotags" and entry[key] for key in entry)
+            config = hashlib.sha256(_member(archive, entry["Config"])).hexdigest()
+    except (tarfile.TarError, KeyError, TypeError, ValueError, AttributeError):
+        raise Invalid("the archive is not one image in Docker's format") from None
+    if has_names or paths.count("manifest.json") != 1 or config != image_id:
+        raise Invalid(f"the archive must hold only the image {image_id[:12]}, without names")
+
+
+def _member(archive: tarfile.TarFile, name: str) -> bytes:
+    if (file := archive.extractfile(name)) is None:
+        raise KeyError(name)
+    return file.read(16 * 1024 * 1024)

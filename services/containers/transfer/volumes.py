@@ -1,0 +1,131 @@
+"""The routes that send and receive podman's volumes.
+
+They run GNU tar themselves, because `podman volume import` merges into the live directory, and
+loses the owner and the mode of the volume's root.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import os
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from services.containers.api.errors import Conflict, Invalid, NotFound
+from services.containers.api.messages import Request, Response
+from services.containers.api.programs import feed, output_of
+from services.containers.transfer import checksum
+from services.containers.transfer.podman import checked_name, inspect, podman
+from services.lib import files
+
+_TAR = ("tar", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*", "--file=-")
+_HOST_ATTRIBUTES = "--xattrs-exclude=security.selinux"
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+
+
+def describe(request: Request) -> Response:
+    volume = inspect("volume", request.params["name"])
+    return Response({"Name": volume["Name"], "Labels": volume.get("Labels") or {}})
+
+
+def send(request: Request) -> Response:
+    name = request.params["name"]
+    directory = _directory(inspect("volume", name))
+    if not request.flag("live"):
+        _require_unused(name, "stop it first, or pass --live")
+    options = ["--create", "--sparse", "--format=posix", f"--directory={directory}", "."]
+    archive = output_of([*_TAR, _HOST_ATTRIBUTES, *options])
+    return Response(stream=checksum.appended(archive), content_type="application/x-tar")
+
+
+def receive(request: Request) -> Response:
+    name, replace = checked_name("volume", request.params["name"]), request.flag("replace")
+    labels = [
+        f"--label={key.removeprefix('label.')}={value}"
+        for key, value in request.query.items()
+        if key.startswith("label.")
+    ]
+    _replaceable(name, replace)
+    with _staging_directory() as staging:
+        incoming = staging / "data"
+        incoming.mkdir()
+        options = ["--extract", "--same-owner", "--same-permissions", f"--directory={incoming}"]
+        feed([*_TAR, _HOST_ATTRIBUTES, *options], checksum.verified(request.upload))
+        _sync_file_system(incoming)
+        # Check again, because the transfer may have taken long.
+        directory = _replaceable(name, replace)
+        if directory is None:
+            podman("volume", "create", *labels, name)
+            directory = _directory(inspect("volume", name))
+        _exchange(incoming, directory)
+        files.sync_directory(directory.parent)
+    return Response()
+
+
+def _directory(volume: dict[str, Any]) -> Path:
+    if volume["Driver"] != "local" or {"device", "type"} & set(volume.get("Options") or ()):
+        raise Invalid(f"the volume {volume['Name']} is a mount of other storage, not a directory")
+    return Path(volume["Mountpoint"])
+
+
+def _require_unused(name: str, hint: str) -> None:
+    states = [f"--filter=status={state}" for state in ("running", "paused")]
+    if users := podman("ps", "--all", *states, f"--filter=volume={name}", "--format={{.Names}}"):
+        raise Conflict(f"the volume {name} is in use by {', '.join(users.split())}", hint)
+
+
+def _replaceable(name: str, replace: bool) -> Path | None:
+    """Return the directory of the volume if it exists. Raises Conflict if it must be kept."""
+    try:
+        directory = _directory(inspect("volume", name))
+    except NotFound:
+        return None
+    _require_unused(name, "stop it first")
+    if not replace and any(directory.iterdir()):
+        raise Conflict(f"the volume {name} has files already", "pass --replace to overwrite them")
+    return directory
+
+
+@contextmanager
+def _staging_directory() -> Iterator[Path]:
+    """Yield a private directory on the volumes' file system, and remove those of dead transfers."""
+    volumes = Path(podman("info", "--format={{.Store.VolumePath}}").strip())
+    parent = volumes / ".gear-incoming"
+    parent.mkdir(0o700, parents=True, exist_ok=True)
+    lock = os.open(parent, os.O_RDONLY)
+    try:
+        with suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            for leftover in parent.iterdir():
+                shutil.rmtree(leftover)
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        staging = Path(tempfile.mkdtemp(dir=parent))
+        try:
+            yield staging
+        finally:
+            shutil.rmtree(staging, ignore_errors=True)
+    finally:
+        os.close(lock)
+
+
+def _sync_file_system(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        _call("syncfs", path, descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _exchange(one: Path, other: Path) -> None:
+    """Swap two directories in one step, so that a power cut leaves the old or the new files."""
+    _call("renameat2", other, _AT_FDCWD, bytes(one), _AT_FDCWD, bytes(other), _RENAME_EXCHANGE)
+
+
+def _call(function: str, path: Path, *arguments: int | bytes) -> None:
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(path))
