@@ -156,12 +156,13 @@ def _ensure_filesystem(step: EnsureFilesystem) -> None:
 
 
 def _run(step: Run) -> None:
-    process = subprocess.run(
-        step.argv, input=step.stdin, capture_output=True, text=True, errors="replace", check=False
-    )
-    if process.returncode:
-        lines = [line.strip() for line in process.stderr.splitlines() if line.strip()]
-        raise ConfigError(" ".join(lines[-2:]) or f"exit status {process.returncode}")
+    for argv, stdin in step.processes():
+        process = subprocess.run(
+            argv, input=stdin, capture_output=True, text=True, errors="replace", check=False
+        )
+        if process.returncode:
+            lines = [line.strip() for line in process.stderr.splitlines() if line.strip()]
+            raise ConfigError(" ".join(lines[-2:]) or f"exit status {process.returncode}")
 
 
 def _write(step: Write, path: Path, undo: ExitStack | None) -> None:

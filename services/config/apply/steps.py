@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from dataclasses import dataclass, field
 
@@ -108,6 +109,21 @@ class Run:
 
     def __str__(self) -> str:
         return f"run {self.argv[0] if self.secret else shlex.join(self.argv)}"
+
+    def processes(self) -> list[tuple[tuple[str, ...], str]]:
+        """Return the arguments and the input of each process that carries out the step.
+
+        A password hash goes to standard input: the journal records the arguments of whatever logs.
+        """
+        if not (self.secret and "--password" in self.argv[:-2]):
+            return [(self.argv, self.stdin)]
+        at, name = self.argv.index("--password"), self.argv[-1]
+        hashed, rest = self.argv[at + 1], (*self.argv[:at], *self.argv[at + 2 :])
+        if not re.fullmatch(r"[^:\n]{4,}", hashed):  # no hash, or one for the program to refuse
+            return [(self.argv, self.stdin)]
+        setter = "chgpasswd" if rest[0].startswith("group") else "chpasswd"
+        is_needed = rest[0].endswith("add") or len(rest) > 2
+        return [*[(rest, "")] * is_needed, ((setter, "--encrypted"), f"{name}:{hashed}\n")]
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,7 +86,10 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
         summary = describe.summary(desired, parsed.source).partition(": ")[2]
         notices = [*rules.remarks(desired), *_predicted(desired, templates, release)]
         if summary == "nothing":
-            notices.append(Notice("the config sets nothing"))
+            # After a misspelled key, such a config would take everything off the machines.
+            is_mistake = any(finding.level is Level.WARNING for finding in parsed.findings)
+            level = Level.ERROR if is_mistake else Level.WARNING
+            notices.append(Notice("the config sets nothing", level=level))
         parsed = parsed.with_notices(notices)
     is_valid = parsed.desired is not None and not parsed.errors
     return {

@@ -60,6 +60,7 @@ write_files:
         ("#!/bin/sh\ntrue", "a script cannot be"),
         (BUTANE + "storage: {files: [{path: /etc/a, contents: {local: a}}]}", "set the Ignition"),
         ("nonsense", "not recognized"),
+        ("#cloud-config\nwrite_fils: [{path: /etc/a}]", "the config sets nothing"),
         ("#cloud-config\nwrite_files: [{path: /usr/x}]", "read-only"),
         ("#cloud-config\nwrite_files: [{path: /etc/fleet/join-token}]", "managed by fleet"),
         (

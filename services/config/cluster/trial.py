@@ -42,6 +42,7 @@ from services.config.predict.unit_files import UnitFiles
 from services.config.redaction import redact
 
 _MIN_RESERVE = 1 << 20
+_JOURNAL = "`journalctl -u strake-cluster-config`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +145,7 @@ class _Trial:
             reason = f"cannot write{where}: {(error.strerror or '').lower()}"
         else:
             traceback.print_exc()
-            reason = f"unexpected {type(error).__name__}: see `journalctl -u strake-cluster-config`"
+            reason = f"unexpected {type(error).__name__}: see {_JOURNAL}"
         reason = redact(
             "; ".join(dict.fromkeys((reason, *self._renderer.problems.messages.values())))
         )
@@ -243,10 +244,9 @@ class _Trial:
         """Change the accounts. Return the users that exist only because of the configs."""
 
         def run(step: Run) -> None:
-            if failure := self._system.run(step.argv, stdin=step.stdin).failure:
-                raise ConfigError(
-                    f"{step.argv[0]} {failure}: see `journalctl -u strake-cluster-config`"
-                )
+            for argv, stdin in step.processes():
+                if failure := self._system.run(argv, stdin=stdin).failure:
+                    raise ConfigError(f"{argv[0]} {failure}: see {_JOURNAL}")
 
         states, machine = [layer.desired for layer in parsed], self._system.machine
         record = accounts.Record(**self._old.accounts)

@@ -281,6 +281,7 @@ def test_accounts_go_back_to_what_they_were(system):
     before = [system.read(f"/etc/{name}") for name in ("passwd", "group")]
     users = [{"name": "app", "groups": ["sudo"]}, {"name": "core", "passwd": "$6$a$b"}]
     assert system.apply(config(users=users, groups=[{"ops": ["core"]}])).state == "applied"
+    assert "$6$" not in " ".join(system.log)
     assert "core:$6$a$b:" in system.read("/etc/shadow") and ":app\n" in system.read("/etc/group")
     system.apply(config({"/etc/a": ""}, users=users, groups=[{"ops": ["core"]}]))
     assert system.log == [] and system.read("/etc/sudoers.d/00-app")

@@ -21,7 +21,6 @@ _ADVICE = {
     "containerd": "it comes with the docker extension",
     "docker-compose": "install it in /opt/bin",
     "dockerd": "it comes with the docker extension",
-    "rkt": "use podman",
     "rpm-ostree": "there is no package manager",
     "wget": "use curl",
 }

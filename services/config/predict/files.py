@@ -46,7 +46,7 @@ _READERS = {
     "netfilter-persistent": ("/etc/iptables /etc/sysconfig/iptables", _FIREWALL),
     "ntpd": ("/etc/ntp.conf /etc/ntpsec", _TIME),
     "polkitd": ("/etc/polkit-1", "use /etc/sudoers.d"),
-    "rkt": ("/etc/rkt", "podman runs the containers"),
+    "rkt-stage1": ("/etc/rkt/net.d /etc/rkt/paths.d /etc/rkt/stage1.d", "podman runs rkt's pods"),
     "rsyslogd": ("/etc/rsyslog.conf /etc/rsyslog.d", "use /etc/systemd/journald.conf"),
     "sssd": ("/etc/sssd", ""),
     "systemd-rc-local-generator": ("/etc/rc.local /etc/rc.d", _UNIT),

@@ -281,7 +281,7 @@ CORRECT = {
     "a downloaded program": service(
         "ExecStartPre=curl -o /opt/bin/app https://example.org/app\nExecStart=/opt/bin/app"
     ),
-    "an optional command": service("ExecStartPre=-/usr/bin/rkt gc\nExecStart=/bin/true"),
+    "an optional command": service("ExecStartPre=-/usr/bin/wget x\nExecStart=/bin/true"),
     "variables and formats": service(
         "ExecStart=sh -c 'docker inspect -f {{.Id}} ${NAME} $${a} %%s'",
         files=[
