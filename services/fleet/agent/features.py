@@ -24,7 +24,7 @@ PACKAGES: tuple[str, ...] = (
 # fmt: on
 """The packages below `services.fleet` that have a module `feature`."""
 
-_MEMBER = re.compile(r"^https?://\S+: .*", re.DOTALL)
+_MEMBER = re.compile(r"^https?://.*", re.DOTALL)
 """The failure to reach an etcd member. Each attempt may name another."""
 _MIN_DELAY_S, _MAX_DELAY_S = 0.5, 5.0
 _RECOVERED_S = 30.0

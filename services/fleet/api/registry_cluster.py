@@ -252,10 +252,13 @@ class RegistryCluster:
 
     async def _refuse_workers_files(self, announcements: Sequence[Item]) -> None:
         """Raise if a worker supplies a unit file. Once submitted, it may run on any machine."""
-        for item in filter(kept.is_by_worker, announcements):
-            _, name, machine = item.key.split("/")
+        on_members = {kept.unit_file(item) for item in announcements if not kept.is_by_worker(item)}
+        for item in announcements:
+            (name, text), machine = kept.unit_file(item), item.key.rpartition("/")[2]
+            if (name, text) in on_members:
+                continue
             known = await self._registry.unit(name)
-            if known is None or known.contents != changes.load(item.value or b"")["text"]:
+            if known is None or known.contents != text:
                 raise StrakeError(
                     f"only the worker {machine[:8]} has this version of {name}",
                     "submit the unit file yourself, or pass --trust-workers to accept the worker's",

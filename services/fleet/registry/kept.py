@@ -28,5 +28,10 @@ def is_by_worker(announcement: Item) -> bool:
     return bool(changes.load(announcement.value or b"{}").get("worker"))
 
 
+def unit_file(announcement: Item) -> tuple[str, str]:
+    """Return the name and the contents of the announced unit."""
+    return announcement.key.split("/")[1], changes.load(announcement.value or b"{}").get("text", "")
+
+
 def _kept(registration: Item | None) -> tuple[str, ...]:
     return changes.decode_machine("", registration.value or b"", None).kept if registration else ()

@@ -122,3 +122,19 @@ def test_workers_unit_file_is_submitted_only_on_request_and_while_it_is_kept():
         assert not store.keys.read("kept/")
 
     asyncio.run(test())
+
+
+def test_a_member_that_keeps_the_same_file_vouches_for_the_worker():
+    async def test():
+        registry = Registry(store := MemoryStore())
+        api, lease = RegistryCluster(registry), await store.grant(1)
+        await registry.join(Machine(ME, kept=(WEB.name,)), lease)
+        other = units.unit(WEB.name, "[Service]\nExecStart=/bin/other\n", JobState.LAUNCHED)
+        await store.commit([changes.keep(WEB, "b" * 32, lease), changes.keep(other, ME, 0, True)])
+        with pytest.raises(StrakeError, match="only the worker"):
+            await api.recover([WEB.name], discard=False)
+        await store.commit([changes.keep(WEB, ME, 0, by_worker=True)])
+        await api.recover([WEB.name], discard=False)
+        assert await registry.units() == (WEB,)
+
+    asyncio.run(test())
