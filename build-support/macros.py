@@ -12,6 +12,7 @@ IMAGE_SERVICES = (
     "services/config/cloud",
     "services/config/cluster",
     "services/containers/cli",
+    "services/containers/rkt",
     "services/etcd/ctl",
     "services/etcd/entry_point.py:package",
     "services/etcd/server",

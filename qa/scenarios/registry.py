@@ -1,11 +1,12 @@
 """Mock container registry on the loopback interface that serves a `busybox` image.
 
-When run as a script, it takes a TCP port and the path of the image's layer, and serves until it is
-killed.
+When run as a script, it takes a TCP port and the path of the image's layer, or of a `.json` file
+from `Content.dump`, and serves until it is killed.
 """
 
 from __future__ import annotations
 
+import base64
 import gzip
 import io
 import json
@@ -19,28 +20,29 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+_OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+_UNKNOWN = b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
 _APPLETS = ("cat", "date", "echo", "env", "ls", "sh", "sleep", "true", "wget")
 
 
-class Registry(ThreadingHTTPServer):
-    """A read-only registry. `blobs` maps URL paths to content; `requests` is the access log."""
+class Content:
+    """What a registry serves. `blobs` maps URL paths to a media type and data."""
 
-    daemon_threads = True
-
-    def __init__(self, port: int = 0) -> None:
+    def __init__(self) -> None:
         self.blobs: dict[str, tuple[str, bytes]] = {"/v2/": ("application/json", b"{}")}
-        self.requests: list[str] = []
-        super().__init__(("127.0.0.1", port), _Handler)
 
-    def add(self, name: str, layer: bytes) -> None:
-        """Add the image `name:latest`, whose only layer is the tar archive `layer`."""
+    def add(self, name: str, layer: bytes, **settings: object) -> str:
+        """Add the image `name:latest`, whose only layer is the tar archive `layer`.
+
+        `settings` are more fields of its configuration. Return the digest of its manifest.
+        """
         compressed = gzip.compress(layer, 1, mtime=0)
         config = {
             "architecture": "amd64",
             "os": "linux",
-            "config": {"Cmd": ["sh"], "Env": ["PATH=/bin"]},
+            "config": {"Cmd": ["sh"], "Env": ["PATH=/bin"], **settings},
             "rootfs": {"type": "layers", "diff_ids": [_digest(layer)]},
         }
         manifest = {
@@ -52,11 +54,50 @@ class Registry(ThreadingHTTPServer):
         encoded = json.dumps(manifest).encode()
         for reference in ("latest", _digest(encoded)):
             self.blobs[f"/v2/{name}/manifests/{reference}"] = _MANIFEST, encoded
+        return _digest(encoded)
+
+    def attach(self, name: str, digest: str, payload: bytes, signature: bytes) -> None:
+        """Attach a sigstore signature to an image, in the way that cosign does."""
+        layer = self._blob(name, "application/vnd.dev.cosign.simplesigning.v1+json", payload)
+        annotations = {"dev.cosignproject.cosign/signature": base64.b64encode(signature).decode()}
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": _OCI_MANIFEST,
+            "config": self._blob(name, "application/vnd.oci.image.config.v1+json", b"{}"),
+            "layers": [{**layer, "annotations": annotations}],
+        }
+        path = f"/v2/{name}/manifests/{digest.replace(':', '-')}.sig"
+        self.blobs[path] = _OCI_MANIFEST, json.dumps(manifest).encode()
+
+    def add_file(self, path: str, data: bytes) -> None:
+        self.blobs[path] = "application/octet-stream", data
+
+    def dump(self) -> bytes:
+        """Return the content as JSON. Data that several paths share is included once."""
+        paths = {path: (kind, _digest(data)) for path, (kind, data) in self.blobs.items()}
+        values = {_digest(data): base64.b64encode(data).decode() for _, data in self.blobs.values()}
+        return json.dumps([paths, values]).encode()
+
+    def load(self, dumped: bytes) -> None:
+        paths, values = json.loads(dumped)
+        decoded = {digest: base64.b64decode(text) for digest, text in values.items()}
+        self.blobs |= {path: (kind, decoded[digest]) for path, (kind, digest) in paths.items()}
 
     def _blob(self, name: str, media_type: str, data: bytes) -> dict[str, object]:
         digest = _digest(data)
         self.blobs[f"/v2/{name}/blobs/{digest}"] = media_type, data
         return {"mediaType": media_type, "size": len(data), "digest": digest}
+
+
+class Registry(Content, ThreadingHTTPServer):
+    """A read-only registry. `requests` is the access log."""
+
+    daemon_threads = True
+
+    def __init__(self, port: int = 0) -> None:
+        Content.__init__(self)
+        self.requests: list[str] = []
+        ThreadingHTTPServer.__init__(self, ("127.0.0.1", port), _Handler)
 
 
 def _digest(data: bytes) -> str:
@@ -76,7 +117,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _send_headers(self) -> bytes:
         self.server.requests.append(self.path)
         known = self.path in self.server.blobs
-        media_type, data = self.server.blobs.get(self.path, ("application/json", b'{"errors": []}'))
+        media_type, data = self.server.blobs.get(self.path, ("application/json", _UNKNOWN))
         self.send_response(200 if known else 404)
         self.send_header("Content-Type", media_type)
         self.send_header("Content-Length", str(len(data)))
@@ -119,5 +160,8 @@ def serve_registry(program: Path) -> Iterator[Registry]:
 
 if __name__ == "__main__":
     with Registry(int(sys.argv[1])) as server:
-        server.add("library/busybox", Path(sys.argv[2]).read_bytes())
+        if sys.argv[2].endswith(".json"):
+            server.load(Path(sys.argv[2]).read_bytes())
+        else:
+            server.add("library/busybox", Path(sys.argv[2]).read_bytes())
         server.serve_forever()

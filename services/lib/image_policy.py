@@ -37,7 +37,7 @@ def _parse(text: str, path: Path) -> Policy:
     try:
         policy: Policy = json.loads(text, object_pairs_hook=_without_duplicates)
         lists = [found for _, _, found in scopes(policy)]
-        if all(type(found) is list and all(item["type"] for item in found) for found in lists):
+        if all(isinstance(found, list) and all(item["type"] for item in found) for found in lists):
             return policy
     except ValueError as error:
         raise StrakeError(f"{path} is not valid JSON: {error}", "correct the file") from None

@@ -18,7 +18,7 @@ _MAX_SMALL_BYTES = 512 << 10
 
 
 class _NoDowngrade(urllib.request.HTTPRedirectHandler):
-    def redirect_request(self, request: urllib.request.Request, *details: Any) -> Any:  # type: ignore[override]  # passes on the rest
+    def redirect_request(self, request: urllib.request.Request, *details: Any) -> Any:
         if request.type == "https" and not details[-1].startswith("https://"):
             raise urllib.error.URLError(f"it redirects to {details[-1]}, which is not HTTPS")
         return super().redirect_request(request, *details)

@@ -8,7 +8,7 @@ from services.containers.api.errors import Invalid
 
 _HOST = r"(?:\*\.)?[a-z0-9](?:[a-z0-9.-]*[a-z0-9])?(?::[0-9]{1,5})?"
 _PREFIX = re.compile(rf"{_HOST}(?:/[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*)*")
-_HUB_ALIASES = ("index.docker.io", "registry-1.docker.io")
+HUB_ALIASES = ("index.docker.io", "registry-1.docker.io")
 
 
 def _is_registry(word: str) -> bool:
@@ -31,7 +31,7 @@ def parse_prefix(text: str) -> str:
             f"on Docker Hub, write docker.io/{prefix}, or docker.io/library/NAME for an official"
             " image",
         )
-    return f"docker.io{slash}{path}" if registry in _HUB_ALIASES else prefix
+    return f"docker.io{slash}{path}" if registry in HUB_ALIASES else prefix
 
 
 def qualified(image: str) -> str:
@@ -39,7 +39,7 @@ def qualified(image: str) -> str:
     registry, slash, path = image.partition("/")
     if not slash or not _is_registry(registry):
         registry, path = "docker.io", image
-    if registry in _HUB_ALIASES:
+    if registry in HUB_ALIASES:
         registry = "docker.io"
     if registry == "docker.io" and "/" not in path:
         path = f"library/{path}"

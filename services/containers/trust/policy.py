@@ -93,7 +93,10 @@ def _set_paths(requirement: Requirement, paths: list[str]) -> None:
     paths = list(dict.fromkeys(paths))
     requirement.pop("keyPath", None)
     requirement.pop("keyPaths", None)
-    requirement.update({"keyPath": paths[0]} if len(paths) == 1 else {"keyPaths": paths})
+    if len(paths) == 1:
+        requirement["keyPath"] = paths[0]
+    else:
+        requirement["keyPaths"] = paths
 
 
 def remove(policy: Policy, prefix: str, fingerprint: str = "") -> None:

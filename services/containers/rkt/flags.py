@@ -1,0 +1,151 @@
+"""rkt's flag syntax (Go's pflag), and the flags that every command accepts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+
+Table = Mapping[str, str | None]
+"""For each flag, its value when it is given alone, or None if it then takes the next word."""
+
+GLOBAL: Table = {
+    "debug": "true",
+    "dir": None,
+    "help": "true",
+    "insecure-options": None,
+    "insecure-skip-verify": "true",
+    "local-config": None,
+    "system-config": None,
+    "trust-keys-from-https": "true",
+    "user-config": None,
+}
+_FETCH_CHECKS = {"http", "image", "tls", "ondisk", "pubkey"}
+_RUN_CHECKS = {"capabilities", "paths", "seccomp"}
+_INSECURE = {
+    **{name: {name} for name in _FETCH_CHECKS | _RUN_CHECKS},
+    "none": set(),
+    "all-fetch": _FETCH_CHECKS,
+    "all-run": _RUN_CHECKS,
+    "all": _FETCH_CHECKS | _RUN_CHECKS,
+}
+
+
+class Unsupported(StrakeError):
+    """A feature of rkt has no equivalent in podman."""
+
+    def __init__(self, what: str, hint: str = "") -> None:
+        super().__init__(f"{what} is not supported by rkt on podman", hint)
+
+
+def split(words: Sequence[str], table: Table) -> Iterator[tuple[str, str]]:
+    """Yield (flag, value) pairs in order.
+
+    An argument has the flag "". Each word between `--` and `---` has the flag "--".
+    """
+    rest = iter(words)
+    for word in rest:
+        if word == "--":
+            for argument in rest:
+                if argument == "---":
+                    break
+                yield "--", argument
+        elif word in ("", "---"):
+            continue
+        elif word.startswith("-"):
+            yield _flag(word, rest, table)
+        else:
+            yield "", word
+
+
+def _flag(word: str, rest: Iterator[str], table: Table) -> tuple[str, str]:
+    name, equals, value = ("help" if word == "-h" else word.removeprefix("--")).partition("=")
+    if name not in table:
+        raise StrakeError(f"unknown flag: {word.partition('=')[0]}", "see `rkt help COMMAND`")
+    if equals:
+        return name, value
+    implied = table[name] or next(rest, None)
+    if implied is None:
+        raise StrakeError(f"flag needs an argument: --{name}")
+    return name, implied
+
+
+def first_argument(words: Sequence[str], table: Table) -> int:
+    """Return the index of the first word that is neither a flag nor a flag's value."""
+    index = 0
+    while index < len(words) and words[index].startswith("-") and words[index] != "--":
+        index += 2 if table.get(words[index].removeprefix("--"), "") is None else 1
+    return min(index, len(words))
+
+
+class Flags:
+    """The flags that were given, in order."""
+
+    def __init__(self, pairs: Sequence[tuple[str, str]] = ()) -> None:
+        self.pairs = list(pairs)
+
+    def all(self, name: str) -> list[str]:
+        return [value for flag, value in self.pairs if flag == name]
+
+    def last(self, name: str, default: str = "") -> str:
+        return [default, *self.all(name)][-1]
+
+    def items(self, name: str) -> list[str]:
+        """Return the items of a flag that can be repeated, and takes a list with commas."""
+        return [item for value in self.all(name) for item in value.split(",") if item]
+
+    def switch(self, name: str) -> bool:
+        return boolean(f"--{name}", self.last(name, "false"))
+
+    def choice(self, name: str, default: str, *others: str) -> str:
+        if (value := self.last(name, default)) not in (default, *others):
+            choices = ", ".join(filter(None, (default, *others)))
+            raise StrakeError(f"invalid value {value!r} for --{name}", f"use {choices}")
+        return value
+
+    @property
+    def arguments(self) -> list[str]:
+        return self.all("")
+
+
+def boolean(what: str, text: str) -> bool:
+    if text.lower() not in ("true", "t", "1", "false", "f", "0"):
+        raise StrakeError(f"{what} must be true or false, not {text!r}")
+    return text.lower() in ("true", "t", "1")
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The global flags."""
+
+    data: Path = Path("/var/lib/rkt")
+    configs: tuple[Path, ...] = (Path("/usr/lib/rkt"), Path("/etc/rkt"))
+    """The configuration directories. A later one takes precedence."""
+    insecure: frozenset[str] = frozenset()
+    trusts_https: bool = False
+    debug: bool = False
+
+    @classmethod
+    def from_flags(cls, flags: Flags) -> Settings:
+        insecure = set(_FETCH_CHECKS) if flags.switch("insecure-skip-verify") else set()
+        for option in flags.items("insecure-options"):
+            if option not in _INSECURE:
+                known = ", ".join(sorted(_INSECURE))
+                raise StrakeError(
+                    f"invalid value {option!r} for --insecure-options", f"use {known}"
+                )
+            insecure |= _INSECURE[option]
+        configs = (
+            flags.last("system-config", "/usr/lib/rkt"),
+            flags.last("local-config", "/etc/rkt"),
+            flags.last("user-config"),
+        )
+        return cls(
+            Path(flags.last("dir", "/var/lib/rkt")).absolute(),
+            tuple(Path(path).absolute() for path in configs if path),
+            frozenset(insecure),
+            flags.switch("trust-keys-from-https"),
+            flags.switch("debug"),
+        )

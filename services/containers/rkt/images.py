@@ -1,0 +1,83 @@
+"""rkt's view of the images that it has fetched. Their content is in podman's storage."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from services.containers.rkt import manifest
+from services.lib import files
+from services.lib.errors import StrakeError
+
+_FORMAT = 1
+_PREFIX = "sha512-"
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    id: str
+    source: str
+    """`docker://` and the qualified name, or the path or URL of an ACI."""
+    podman_id: str
+    manifest: manifest.Manifest
+    size: int
+    imported: float
+    last_used: float
+    signed: bool = False
+    """Whether this is an ACI whose signature was verified."""
+    shared: bool = False
+    """Whether podman had the image before rkt asked for it. rkt then leaves it in storage."""
+
+    @property
+    def name(self) -> str:
+        version = manifest.labels(self.manifest).get("version")
+        return f"{self.manifest['name']}:{version}" if version else str(self.manifest["name"])
+
+    @property
+    def is_docker(self) -> bool:
+        return self.source.startswith("docker://")
+
+
+class Store:
+    def __init__(self, data: Path) -> None:
+        self._directory = data / "images"
+
+    def all(self) -> list[Image]:
+        """Return the images, the oldest first."""
+        found = []
+        for path in self._directory.glob("sha512-*.json"):
+            try:
+                record = json.loads(path.read_bytes())
+                found.append(Image(**{name: record[name] for name in Image.__dataclass_fields__}))
+            except FileNotFoundError:
+                continue
+            except (ValueError, KeyError, TypeError):
+                raise StrakeError(f"{path} is damaged", "remove it, and fetch again") from None
+        return sorted(found, key=lambda image: image.imported)
+
+    def find(self, reference: str) -> Image | None:
+        """Find an image by the beginning of its ID, or the newest by `NAME[:VERSION][,L=V]`."""
+        if reference.startswith(_PREFIX):
+            found = [image for image in self.all() if image.id.startswith(reference)]
+            if len(found) > 1:
+                raise StrakeError(f"the image ID {reference} is ambiguous", "give more digits")
+        else:
+            name, *pairs = reference.replace(":", ",version=", 1).split(",")
+            wanted = {pair.partition("=")[::2] for pair in pairs}
+            found = [
+                image
+                for image in self.all()
+                if image.manifest["name"] == name
+                and wanted <= {"version": "latest", **manifest.labels(image.manifest)}.items()
+            ]
+        return found[-1] if found else None
+
+    def save(self, image: Image) -> Image:
+        self._directory.mkdir(parents=True, exist_ok=True)
+        record = json.dumps({"format": _FORMAT, **asdict(image)})
+        files.write(self._directory / f"{image.id}.json", record.encode(), mode=0o644)
+        return image
+
+    def forget(self, image: Image) -> None:
+        (self._directory / f"{image.id}.json").unlink(missing_ok=True)

@@ -1,0 +1,232 @@
+"""Translate a pod into the arguments of `podman create`. This module does no I/O.
+
+Each app is a container. Several apps share the namespaces of one more container that only waits.
+Containers stay in the cgroup of the unit that runs rkt, so its limits and its KillMode= apply.
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from services.containers.rkt import isolators, manifest, network, options
+from services.containers.rkt.flags import Flags, Unsupported
+from services.containers.rkt.images import Image
+from services.containers.rkt.options import AppOptions, PodOptions, Volume
+from services.lib.errors import StrakeError
+
+_COMMON = ("--pull=never", "--log-driver=none", "--sdnotify=ignore", "--http-proxy=false")
+_DEFAULT_VARIABLES = {"SHELL": "/bin/sh", "USER": "root", "LOGNAME": "root"}
+_FLY = ("--privileged", "--pid=host", "--cgroups=no-conmon")
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """What the plan needs to know about the machine and the calling process."""
+
+    uuid: str
+    directory: Path
+    inherited: Mapping[str, str] = field(default_factory=dict)
+    """The environment of rkt, if the pod inherits it."""
+    from_file: Mapping[str, str] = field(default_factory=dict)
+    insecure: frozenset[str] = frozenset()
+    devices: Set[str] = frozenset()
+    """The volume sources that are device files."""
+    has_sockets: bool = False
+    has_terminal: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    app: str
+    image: Image
+    flags: list[str]
+    command: list[str]
+    environment: dict[str, str]
+    takes_sockets: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    containers: list[Container]
+    holder: list[str]
+    """The arguments for the container that holds the namespaces. Empty if there is one app."""
+    empty_volumes: list[Volume]
+    notes: list[str]
+
+
+def container_name(uuid: str, app: str = "") -> str:
+    """Return podman's name for an app, or for the container that holds the namespaces."""
+    return f"rkt-{uuid}-{app}" if app else f"rkt-{uuid}"
+
+
+def make(pod: PodOptions, images: Sequence[Image], context: Context) -> Plan:
+    apps = [manifest.app(image.manifest) for image in images]
+    notes: list[str] = []
+    shared = _namespaces(pod, apps, context, notes)
+    holder = []
+    if len(apps) > 1:
+        name = container_name(context.uuid)
+        holder = [f"--name={name}", *_COMMON, *shared, "--cgroups=disabled", "--cap-drop=all"]
+        holder += [
+            "--init",
+            "--rootfs",
+            str(context.directory / "holder"),
+            "/run/podman-init",
+            "-P",
+        ]
+        shared = [f"--{kind}=container:{name}" for kind in ("network", "ipc", "uts")]
+    volumes = dict(pod.volumes)
+    activated = [any(port.socket_activated for port in app.ports.values()) for app in apps]
+    takes_sockets = activated.index(True) if any(activated) else 0
+    containers: list[Container] = []
+    for index, (given, image, app) in enumerate(zip(pod.apps, images, apps, strict=True)):
+        name = _app_name(given, image, [container.app for container in containers])
+        if app.event_handlers:
+            raise Unsupported(
+                f"the event handler {app.event_handlers[0]} of {image.name}",
+                "use ExecStartPre= or ExecStopPost= in the unit",
+            )
+        flags = [f"--name={container_name(context.uuid, name)}", *_COMMON, *shared]
+        flags += _process(given.flags, app) + _labels(given.flags)
+        flags += _mounts(pod, given, image, app, volumes, context)
+        flags += _confinement(pod, given, app, flags, context)
+        command = _command(given.flags, app, image)
+        variables = _environment(pod.flags, given.flags, app, context) | {"AC_APP_NAME": name}
+        containers.append(Container(name, image, flags, command, variables, index == takes_sockets))
+    return Plan(containers, holder, [v for v in volumes.values() if not v.source], notes)
+
+
+def _namespaces(
+    pod: PodOptions, apps: list[manifest.App], context: Context, notes: list[str]
+) -> list[str]:
+    flags = pod.flags
+    found = ["--network=host"] if pod.fly else network.attachments(flags)
+    ports = network.published_ports(flags, apps, context.has_sockets)
+    if found in (["--network=host"], ["--network=none"]) and ports:
+        notes.append("--port has no effect, because the pod has no network of its own")
+        ports = []
+    if pod.fly and not flags.last("hostname"):
+        found.append("--uts=host")
+    else:
+        found.append(f"--hostname={flags.last('hostname') or f'rkt-{context.uuid}'}")
+    ipc = flags.choice("ipc", "auto", "private", "parent")
+    on_host = ipc == "parent" or (ipc == "auto" and pod.fly)
+    found.append("--ipc=host" if on_host else "--ipc=shareable")
+    return [*found, *ports, *network.name_resolution(flags)]
+
+
+def _app_name(given: AppOptions, image: Image, taken: list[str]) -> str:
+    name = given.flags.last("name") or manifest.sanitize(image.manifest["name"].split("/")[-1])
+    if not manifest.NAME.fullmatch(name):
+        raise StrakeError(f"invalid app name {name!r}", "use lowercase letters, digits and dashes")
+    if name in taken:
+        raise StrakeError(f"two apps are named {name}", "add --name=NAME after one of the images")
+    return name
+
+
+def _command(flags: Flags, app: manifest.App, image: Image) -> list[str]:
+    """Return the arguments from the image on. Unlike Docker, rkt appends to the whole command."""
+    command = [flags.last("exec")] if flags.last("exec") else app.command
+    if not command:
+        raise StrakeError(f"{image.name} has no command", "add --exec=PROGRAM after the image")
+    program, *arguments = [*command, *flags.all("--")]
+    return [f"--entrypoint={json.dumps([program])}", image.podman_id, *arguments]
+
+
+def _process(flags: Flags, app: manifest.App) -> list[str]:
+    user, group = flags.last("user", app.user) or "0", flags.last("group", app.group)
+    for name in (user, group):
+        if name.startswith("/"):
+            raise Unsupported(f"the owner of {name} as user or group", "give a name or a number")
+    found = [f"--user={user}:{group}" if group else f"--user={user}"]
+    gids = flags.items("supplementary-gids") or app.supplementary_gids
+    found += [f"--group-add={gid}" for gid in gids]
+    found += [f"--workdir={flags.last('working-dir') or app.directory or '/'}", "--no-healthcheck"]
+    return [*found, "--read-only"] if flags.switch("readonly-rootfs") else found
+
+
+def _labels(flags: Flags) -> list[str]:
+    kinds = {"user-label": "label", "user-annotation": "annotation", "annotation": "annotation"}
+    return [
+        f"--{kind}={name}={value}"
+        for flag, kind in kinds.items()
+        for name, value in options.variables(f"--{flag}", flags.all(flag)).items()
+    ]
+
+
+def _confinement(
+    pod: PodOptions, given: AppOptions, app: manifest.App, others: list[str], context: Context
+) -> list[str]:
+    found = isolators.podman_flags(app.isolators, given.flags, context.insecure)
+    if pod.flags.switch("interactive"):
+        found += ["--interactive", "--tty"] if context.has_terminal else ["--interactive"]
+    if pod.fly:
+        return [*(flag for flag in found if not flag.startswith("--cap-")), *_FLY]
+    cgroups = "no-conmon" if isolators.need_cgroup([*found, *others]) else "disabled"
+    # In rkt an app is not process 1, which would ignore the signals that it does not handle.
+    return [*found, "--init", f"--cgroups={cgroups}"]
+
+
+def _environment(pod: Flags, own: Flags, app: manifest.App, context: Context) -> dict[str, str]:
+    return {
+        **_DEFAULT_VARIABLES,
+        **context.inherited,
+        **app.environment,
+        **context.from_file,
+        **options.variables("--set-env", pod.all("set-env")),
+        **options.variables("--environment", own.all("environment")),
+    }
+
+
+def _mounts(
+    pod: PodOptions,
+    given: AppOptions,
+    image: Image,
+    app: manifest.App,
+    volumes: dict[str, Volume],
+    context: Context,
+) -> list[str]:
+    """Return the flags for an app's mounts, and add the empty volumes that it implies."""
+    declared = {_absolute(point.path): point for point in app.mount_points}
+    # podman itself makes a volume for each VOLUME of a Docker image, with the image's files in it.
+    targets = {
+        path: point.name
+        for path, point in declared.items()
+        if point.name in pod.volumes or not image.is_docker
+    }
+    for point in map(options.mount, [*pod.flags.all("mount"), *given.flags.all("mount")]):
+        if point.name not in pod.volumes:
+            raise StrakeError(
+                f"--mount names the volume {point.name}, which is not defined",
+                f"add --volume={point.name},kind=host,source=/PATH",
+            )
+        targets[_absolute(point.path)] = point.name
+    found = []
+    for target, name in targets.items():
+        volume = volumes.setdefault(name, Volume(name))
+        read_only = volume.read_only
+        if read_only is None:
+            read_only = target in declared and declared[target].read_only
+        if volume.source in context.devices:
+            found.append(f"--device={volume.source}:{target}:{'r' if read_only else 'rw'}")
+            continue
+        source = volume.source or context.directory / "volumes" / name
+        fields = ["type=bind", f"source={source}", f"target={target}"]
+        fields += ["ro=true"] if read_only else []
+        fields += [] if volume.recursive else ["bind-nonrecursive"]
+        fields += ["bind-propagation=rshared"] if pod.fly else []
+        found.append(f"--mount={','.join(map(_csv_field, fields))}")
+    return found
+
+
+def _absolute(path: str) -> str:
+    return posixpath.normpath(f"/{path.lstrip('/')}")
+
+
+def _csv_field(text: str) -> str:
+    quoted = text.replace('"', '""')
+    return f'"{quoted}"' if any(character in text for character in '",\n') else text

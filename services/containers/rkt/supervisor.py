@@ -1,0 +1,83 @@
+"""The shell script that stays while a pod runs, so that no Python process has to.
+
+It does what systemd did inside an rkt pod. The pod ends when all apps have exited, or when one has
+failed, and then has that app's exit status. An app that a stop request ends has not failed.
+"""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+STOP_TIMEOUT_S = 90
+
+_SCRIPT = r"""
+declare -A app_of
+result=0 stopping= timer=
+
+forward() { kill -s "$1" "${!app_of[@]}" 2>/dev/null; }
+stop() {
+    forward "$1"
+    [ -z "$stopping" ] || return
+    stopping=yes
+    sleep "$timeout" {lock}<&- &
+    timer=$!
+}
+trap 'stop TERM' TERM
+trap 'stop INT' INT
+for signal in HUP USR1 USR2; do trap "forward $signal" $signal; done
+
+# podman forwards signals to the app. If this script is killed, podman gets SIGTERM.
+for app in "${apps[@]}"; do
+    setpriv --pdeathsig TERM podman start --attach --sig-proxy "${attach[@]}" "$prefix-$app" \
+        <&0 {lock}<&- &
+    app_of[$!]=$app
+done
+[ -z "$stopping" ] || forward TERM
+
+record() {
+    echo "$2" >"$pod/status/${app_of[$1]}"
+    unset "app_of[$1]"
+    case $stopping:$2 in *:0 | yes:130 | yes:143) return ;; esac
+    [ $result != 0 ] || result=$2
+    [ -n "$stopping" ] || stop TERM
+}
+while [ ${#app_of[@]} != 0 ]; do
+    # `wait -n` does not report a process that ended while this script was not waiting.
+    for pid in "${!app_of[@]}"; do
+        kill -0 "$pid" 2>/dev/null || { wait "$pid"; record "$pid" $?; continue 2; }
+    done
+    wait -n -p pid
+    status=$?
+    if [ -n "${pid-}" ] && [ "$pid" = "$timer" ]; then
+        podman stop --time=0 "${containers[@]}" >/dev/null {lock}<&-
+    elif [ -n "${pid-}" ]; then
+        record "$pid" $status
+    fi
+done
+
+trap '' TERM INT HUP
+[ -z "$timer" ] || kill "$timer" 2>/dev/null
+# With KillMode=mixed, systemd would kill podman's own cleanup before it has released the ports.
+{
+    podman stop --ignore --time=0 "${containers[@]}"
+    podman container cleanup "${containers[@]}" && : >"$pod/finished"
+} >/dev/null 2>&1 {lock}<&-
+exit $result
+"""
+
+
+def script(
+    pod: Path, prefix: str, apps: list[str], containers: list[str], lock: int, interactive: bool
+) -> str:
+    """Return the script for bash 5.1 or later. `lock` is the descriptor that locks the pod."""
+    settings = {
+        "pod": shlex.quote(str(pod)),
+        "prefix": shlex.quote(prefix),
+        "apps": f"({shlex.join(apps)})",
+        "containers": f"({shlex.join(containers)})",
+        "attach": "(--interactive --detach-keys=)" if interactive else "()",
+        "lock": lock,
+        "timeout": STOP_TIMEOUT_S,
+    }
+    return "".join(f"{name}={value}\n" for name, value in settings.items()) + _SCRIPT

@@ -1,1 +1,0 @@
-"""Keys and OpenPGP signatures for tests."""
