@@ -41,8 +41,27 @@ class Route:
         return handler
 
 
+_CHANGES = "services.containers.lifecycle.routes"
+_REPORTS = "services.containers.lifecycle.report_routes"
+
 ROUTES: Sequence[Route] = (
     # Containers and environments
+    Route("PUT", "/container/{id}", _CHANGES, "install"),
+    Route("DELETE", "/container/{id}", _CHANGES, "delete"),
+    Route("PUT", "/container/{id}/started", _CHANGES, "start"),
+    Route("PUT", "/container/{id}/stopped", _CHANGES, "stop"),
+    Route("POST", "/container/{id}/restart", _CHANGES, "restart"),
+    Route("POST", "/container/{id}/rollback", _CHANGES, "roll_back"),
+    Route("DELETE", "/containers", _CHANGES, "purge"),
+    Route("PUT", "/environment/{id}", _CHANGES, "set_environment"),
+    Route("PATCH", "/environment/{id}", _CHANGES, "set_environment"),
+    Route("GET", "/container/{id}", _REPORTS, "container"),
+    Route("GET", "/container/{id}/status", _REPORTS, "container_status"),
+    Route("GET", "/container/{id}/ports", _REPORTS, "ports"),
+    Route("GET", "/container/{id}/log", _REPORTS, "log"),
+    Route("GET", "/containers", _REPORTS, "list_containers"),
+    Route("GET", "/environment/{id}", _REPORTS, "get_environment"),
+    Route("POST", "/clean", _REPORTS, "clean"),
     #
     # Links and deployments
     #

@@ -19,8 +19,24 @@ class Command(NamedTuple):
     """Whether the command accepts `--json`, as `args.json`."""
 
 
+_INSTALL = "services.containers.lifecycle.install_command"
+_LIFECYCLE = "services.containers.lifecycle.commands"
+
 COMMANDS: Sequence[Command] = (
     # Containers and environments
+    Command("install", _INSTALL, "install", "Install an image as a service, or replace it.", True),
+    Command("start", _LIFECYCLE, "start", "Start containers.", True),
+    Command("stop", _LIFECYCLE, "stop", "Stop containers.", True),
+    Command("restart", _LIFECYCLE, "restart", "Restart containers.", True),
+    Command("rollback", _LIFECYCLE, "rollback", "Return containers to their last version.", True),
+    Command("status", _LIFECYCLE, "status", "Show the state of containers.", True),
+    Command("logs", _LIFECYCLE, "logs", "Show a container's output.", True),
+    Command("list-units", _LIFECYCLE, "list_units", "List containers.", True),
+    Command("delete", _LIFECYCLE, "delete", "Remove containers."),
+    Command("purge", _LIFECYCLE, "purge", "Remove all containers."),
+    Command("set-env", _LIFECYCLE, "set_env", "Set environment variables."),
+    Command("env", _LIFECYCLE, "env", "Show environment variables.", True),
+    Command("clean", _LIFECYCLE, "clean", "Clean up after interrupted changes.", True),
     #
     # Links and deployments
     #

@@ -1,0 +1,70 @@
+"""The files that gear needs on a host.
+
+The OS image ships them, and a test compares its copies with this table. On any other host, gear
+writes each one when it first needs it. It never replaces one, so the owner may edit them.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from services.containers.host import gear_command, paths
+from services.lib import files
+
+_VENDOR_UNITS = PurePosixPath("/usr/lib/systemd/system")
+
+
+class HostFile(NamedTuple):
+    path: str
+    """Where gear writes the file."""
+    text: str
+    """`@GEAR@` stands for the command that runs gear."""
+    mode: int = 0o644
+
+    @property
+    def image_path(self) -> PurePosixPath:
+        """Where the OS image has the file."""
+        path = PurePosixPath(self.path)
+        return _VENDOR_UNITS / path.name if path.parent == paths.UNITS else path
+
+    def content(self, command: Sequence[str]) -> str:
+        return self.text.replace("@GEAR@", shlex.join(command))
+
+
+def _slice(name: str, description: str, memory: str) -> HostFile:
+    text = f"[Unit]\nDescription={description}\n\n[Slice]\nMemoryMax={memory}\n"
+    return HostFile(f"{paths.UNITS}/{name}.slice", text)
+
+
+HOST_FILES: Mapping[str, Sequence[HostFile]] = {
+    "slices": (
+        _slice("container", "Containers", "infinity"),
+        _slice("container-small", "Small containers", "512M"),
+        _slice("container-large", "Large containers", "1G"),
+    ),
+}
+
+
+def provide(group: str) -> bool:
+    """Write the missing files of a group, and return whether there were any. Raises OSError."""
+    written = False
+    for file in HOST_FILES[group]:
+        path = PurePosixPath(file.path)
+        if not (paths.real(file.image_path).exists() or paths.real(path).exists()):
+            paths.make_directory(path.parent)
+            files.write(paths.real(path), file.content(gear_command()).encode(), mode=file.mode)
+            written = True
+    return written
+
+
+def has_unit(name: str) -> bool:
+    """Return whether the host has a unit file, or drop-ins, with this name."""
+    directories = (paths.UNITS, paths.UNITS.with_name("system.control"), _VENDOR_UNITS)
+    return any(
+        paths.real(directory / candidate).exists()
+        for directory in (*directories, PurePosixPath("/run/systemd/system"))
+        for candidate in (name, f"{name}.d")
+    )

@@ -1,0 +1,62 @@
+"""Observe the host's ports, and the process and sockets of a running container."""
+
+from __future__ import annotations
+
+import errno
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.containers.host import paths
+
+_LISTEN = "0A"
+_IN_USE = frozenset({"01", "03", "04", "08", "09"})
+"""ESTABLISHED, SYN_RECV, FIN_WAIT1, CLOSE_WAIT and LAST_ACK: the server may have more to send."""
+
+
+def is_port_free(port: int) -> bool:
+    """Return whether nothing listens on a TCP port, at any address of the host."""
+    for family in (socket.AF_INET, socket.AF_INET6):
+        try:
+            with socket.socket(family) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.bind(("", port))
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                return False
+    return True
+
+
+def process_of(name: str) -> int:
+    """Return the ID of a container's first process, or 0 if that has ended."""
+    try:
+        pid = int(paths.real(paths.pid_file(name)).read_text())
+        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
+    except (OSError, ValueError):
+        return 0
+    return 0 if state in "ZX" else pid
+
+
+def listening_ports(pid: int) -> set[int]:
+    """Return the TCP ports that are open to other hosts in a process's network namespace."""
+    loopback = ("0100007F", "00000000000000000000000001000000")
+    return {
+        port for host, port, state in _sockets(pid) if state == _LISTEN and host not in loopback
+    }
+
+
+def busy_ports(pid: int) -> set[int]:
+    """Return the local TCP ports that have open connections in a process's network namespace."""
+    return {port for _, port, state in _sockets(pid) if state in _IN_USE}
+
+
+def _sockets(pid: int) -> Iterator[tuple[str, int, str]]:
+    for table in ("tcp", "tcp6"):
+        try:
+            lines = Path(f"/proc/{pid}/net/{table}").read_text().splitlines()[1:]
+        except OSError:
+            continue
+        for line in lines:
+            _, local, _, state, _ = line.split(None, 4)
+            host, _, port = local.partition(":")
+            yield host, int(port, 16), state

@@ -1,0 +1,39 @@
+"""Where gear keeps its files. Units name the paths as they are; gear opens them with `real`."""
+
+from __future__ import annotations
+
+from pathlib import Path, PurePosixPath
+
+ROOT = Path("/")
+
+STATE = PurePosixPath("/var/lib/gear")
+RECORDS = STATE / "containers"
+ENVIRONMENTS = STATE / "environments"
+VARIABLE_FILES = STATE / "variables"
+"""Each container's copy of its variables, in the forms that podman and systemd read."""
+QUADLETS = PurePosixPath("/etc/containers/systemd")
+UNITS = PurePosixPath("/etc/systemd/system")
+RUNTIME_QUADLETS = PurePosixPath("/run/containers/systemd")
+LOCK = PurePosixPath("/run/gear.lock")
+
+
+def pid_file(name: str) -> PurePosixPath:
+    """Return the file in which podman writes the process ID of a container."""
+    return PurePosixPath(f"/run/ctr-{name}.pid")
+
+
+def handover_lock(name: str) -> PurePosixPath:
+    """Return the file that is locked while a container restarts behind its running proxies."""
+    return PurePosixPath(f"/run/ctr-{name}.lock")
+
+
+def real(path: PurePosixPath) -> Path:
+    return ROOT / path.relative_to("/")
+
+
+def make_directory(path: PurePosixPath) -> None:
+    """Create a directory and its parents, whatever the umask. Those in STATE are private."""
+    if not real(path).is_dir():
+        make_directory(path.parent)
+        real(path).mkdir(exist_ok=True)
+        real(path).chmod(0o700 if STATE in path.parents else 0o755)

@@ -1,0 +1,117 @@
+"""Find, pull and keep images, and ask podman about containers and volumes."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from services.containers.api.errors import ApiError, Forbidden, NotFound
+from services.containers.api.messages import Progress
+from services.containers.model.container import normal_path
+from services.containers.model.names import check_image
+from services.lib import proc
+
+PINNED = "localhost/gear-pinned"
+"""Images that gear needs have a tag here, so that `podman image prune` leaves them alone."""
+_TIMEOUT_S = 300
+
+
+class Image(NamedTuple):
+    id: str
+    volumes: tuple[str, ...] = ()
+    exposed_ports: tuple[int, ...] = ()
+    has_check: bool = False
+    is_pinned: bool = False
+
+
+def podman(*words: str, check: bool = True, timeout: float | None = _TIMEOUT_S) -> proc.Completed:
+    """Run podman with root's registry logins and the caller's proxy settings."""
+    env = {"HOME": "/root", **proc.network_env()}
+    try:
+        return proc.run(["podman", *words], env=env, check=check, timeout=timeout)
+    except proc.ProgramNotFound:
+        raise ApiError("podman is not installed", "install podman 4.4 or later") from None
+
+
+def find_image(name: str) -> Image | None:
+    """Return an image that the host has."""
+    done = podman("image", "inspect", check_image(name), check=False)
+    if done.returncode:
+        return None
+    document = json.loads(done.stdout)[0]
+    config = document.get("Config") or {}
+    ports = (port.partition("/") for port in config.get("ExposedPorts") or ())
+    check = document.get("Healthcheck") or config.get("Healthcheck") or {}
+    return Image(
+        document["Id"],
+        tuple(sorted(map(normal_path, config.get("Volumes") or ()))),
+        tuple(sorted(int(port) for port, _, kind in ports if port.isdecimal() and kind != "udp")),
+        (check.get("Test") or ["NONE"])[0] != "NONE",
+        _pin_name(document["Id"]) in (document.get("RepoTags") or ()),
+    )
+
+
+def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
+    """Return an image, and pull it if the host lacks it or `pull` is set.
+
+    podman applies the host's signature policy. Raises NotFound and Forbidden.
+    """
+    if not pull and (image := find_image(name)):
+        return image
+    if re.fullmatch(r"(sha256:)?[0-9a-f]{64}", name):
+        raise NotFound(f"this host has no image with the ID {name}")
+    done = podman("pull", "--quiet", f"docker://{check_image(name)}", check=False, timeout=None)
+    if done.returncode and b"short-name" in done.stderr:
+        # The host names no registry for short names. They then mean what they mean to Docker.
+        done = podman("pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None)
+    if done.returncode or not (image := find_image(done.text.split()[-1])):
+        raise _pull_error(name, done.stderr.decode(errors="replace"))
+    progress(f"Pulled {name}")
+    return image
+
+
+def pin(image_id: str) -> None:
+    podman("tag", image_id, _pin_name(image_id))
+
+
+def unpin(image_ids: Iterable[str]) -> None:
+    """Remove gear's tag from images. The images themselves stay."""
+    for image_id in image_ids:
+        podman("untag", image_id, _pin_name(image_id), check=False)
+
+
+def pinned_images() -> set[str]:
+    listed = podman("images", "--no-trunc", "--quiet", f"--filter=reference={PINNED}").text
+    return {line.removeprefix("sha256:") for line in listed.split()}
+
+
+def address(container: str) -> str:
+    """Return the IPv4 address of a running container, or an empty string."""
+    template = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"
+    return next(
+        iter(podman("container", "inspect", template, container, check=False).text.split()), ""
+    )
+
+
+def volumes() -> list[str]:
+    return podman("volume", "ls", "--quiet").text.split()
+
+
+def _pin_name(image_id: str) -> str:
+    return f"{PINNED}:{image_id[:16]}"
+
+
+def _pull_error(name: str, output: str) -> ApiError:
+    lines = [line for line in output.splitlines() if line.strip()] or ["podman gave no reason"]
+    reason = lines[-1].strip().removeprefix("Error: ")
+    if "Source image rejected" in reason:
+        reason = reason.rpartition("Source image rejected: ")[2]
+        message = f"the signature policy refuses the image {name}: {reason}"
+        return Forbidden(message, command="gear trust --list")
+    if "no space left" in reason:
+        return ApiError(f"cannot pull the image {name}: the disk is full")
+    reason = re.sub(r"^(copying system image.*?: |initializing source \S+: )+", "", reason)
+    message = f"the image {name} is not on this host and cannot be pulled: {reason}"
+    return NotFound(message, "check the name, and log in with `podman login` if it is private")

@@ -1,0 +1,94 @@
+"""Start, stop and observe units."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from services.containers.api.errors import ApiError
+from services.lib import proc
+
+_TIMEOUT_S = 600
+"""Longer than any job of a container's unit may take."""
+
+
+class UnitState(NamedTuple):
+    load: str
+    active: str
+    sub: str
+    job: str = ""
+
+    @property
+    def is_up(self) -> bool:
+        """Whether the unit runs, or systemd is trying to run it."""
+        return self.active not in ("inactive", "failed")
+
+
+def systemctl(*words: str, check: bool = True) -> str:
+    return proc.run(["systemctl", *words], check=check, timeout=_TIMEOUT_S).text
+
+
+def reload() -> None:
+    systemctl("daemon-reload")
+
+
+def stop(units: Iterable[str], *, wait: bool = True) -> None:
+    """Stop units. Those that do not exist count as stopped, and none is left as failed."""
+    names = list(units)
+    if up := running(names):
+        systemctl("stop", *([] if wait else ["--no-block"]), *up)
+    if names:
+        systemctl("reset-failed", *names, check=False)
+
+
+def running(units: Sequence[str]) -> list[str]:
+    """Return the units that run, or that systemd is trying to run."""
+    words = systemctl("is-active", *units, check=False).split() if units else []
+    if len(words) != len(units):
+        raise ApiError("systemd does not answer", "gear needs a host that was booted with systemd")
+    return [
+        unit for unit, word in zip(units, words, strict=True) if word not in ("inactive", "failed")
+    ]
+
+
+def states(units: Sequence[str]) -> dict[str, UnitState]:
+    """Return the states of units. This asks over D-Bus, because a read must take milliseconds."""
+    if not units:
+        return {}
+    # Imported here, so that commands that change a container do not pay for it.
+    from jeepney import AuthenticationError, DBusAddress, DBusErrorResponse, new_method_call
+    from jeepney.io.blocking import open_dbus_connection
+    from jeepney.wrappers import unwrap_msg
+
+    service = "org.freedesktop.systemd1"
+    manager = DBusAddress("/org/freedesktop/systemd1", service, f"{service}.Manager")
+    call = new_method_call(manager, "ListUnitsByNames", "as", (list(units),))
+    try:
+        with open_dbus_connection("SYSTEM") as connection:
+            (rows,) = unwrap_msg(connection.send_and_get_reply(call, timeout=60))
+    except (OSError, AuthenticationError, DBusErrorResponse) as error:
+        message = f"cannot ask systemd for the state of units: {error}"
+        raise ApiError(message, command="systemctl status dbus") from error
+    return {row[0]: UnitState(row[2], row[3], row[4], row[8]) for row in rows}
+
+
+def journal_matches(unit: str) -> list[str]:
+    """Return journalctl's matches for a container's output, podman's errors and unit events."""
+    container = unit.removesuffix(".service")
+    output = [f"CONTAINER_NAME={container}", "+", f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout"]
+    return [*output, "+", f"UNIT={unit}", "_PID=1"]
+
+
+def last_words(unit: str, since: float) -> str:
+    """Return podman's error, or else the container's last line of output, since a Unix time."""
+    proc.run(["journalctl", "--sync"], check=False, timeout=_TIMEOUT_S)
+    argv = ["journalctl", "--quiet", "--output=cat", "--lines=20", f"--since=@{since:.6f}"]
+
+    def lines(*matches: str) -> list[str]:
+        text = proc.run([*argv, *matches], check=False, timeout=_TIMEOUT_S).text
+        return [line.strip() for line in text.splitlines() if line.strip()]
+
+    from_podman = lines(f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout")
+    errors = [line.removeprefix("Error: ") for line in from_podman if line.startswith("Error: ")]
+    found = errors[:1] or lines(f"CONTAINER_NAME={unit.removesuffix('.service')}")[-1:]
+    return "".join(filter(str.isprintable, "".join(found)))[:300]

@@ -1,0 +1,86 @@
+"""Give a container its share of the host: ports and user IDs. It keeps them when it is replaced."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from services.containers.api.errors import Conflict
+from services.containers.model.container import Container, Port
+from services.containers.units.quadlet import UID_COUNT
+
+EXTERNAL_PORTS = range(4000, 30000)
+BACKEND_PORTS = range(30000, 32768)
+"""Both ranges are below the ports that Linux gives to outgoing connections."""
+_RESERVED_PORTS = frozenset({4001, 7001})
+"""etcd's legacy ports, which are free until etcd starts."""
+_FIRST_UIDS = range(0x70000000, 0x7FFE0000, UID_COUNT)
+"""Neither systemd-nspawn nor `podman --userns=auto` picks from these."""
+
+
+def assign_ports(
+    wanted: Container,
+    old: Container | None,
+    others: Sequence[Container],
+    is_free: Callable[[int], bool],
+) -> Container:
+    """Return the container with all its ports. Raises Conflict if one is taken."""
+    owners = {number: other.name for other in others for number in _numbers(other.ports)}
+    kept = old.ports if old else ()
+    for port in wanted.ports:
+        if port.external in owners:
+            message = f"port {port.external} is taken by the container {owners[port.external]}"
+            raise Conflict(message, f"choose another, or write {port.internal}:0 for a free one")
+        if port.external and all(port.external != own.external for own in kept):
+            require_free(port, is_free)
+    taken = {port.external for port in wanted.ports}
+
+    def choose(preferred: Iterable[int], pool: range) -> int:
+        number = next((number for number in preferred if number and number not in taken), 0)
+        if not number:
+            excluded = {*taken, *owners, *_numbers(kept), *_RESERVED_PORTS}
+            number = next((n for n in pool if n not in excluded and is_free(n)), 0)
+        if not number:
+            raise Conflict(f"no port from {pool.start} to {pool.stop - 1} is free")
+        taken.add(number)
+        return number
+
+    ports = []
+    for internal, external, _ in wanted.ports:
+        same_service = (own.external for own in kept if own.internal == internal)
+        public = external or choose(same_service, EXTERNAL_PORTS)
+        same_socket = (own.backend for own in kept if own.external == public)
+        backend = choose(same_socket, BACKEND_PORTS) if wanted.socket_activated else 0
+        ports.append(Port(internal, public, backend))
+    return replace(wanted, ports=tuple(ports))
+
+
+def require_free(port: Port, is_free: Callable[[int], bool]) -> None:
+    if not is_free(port.external):
+        message = f"port {port.external} is taken by another program"
+        raise Conflict(message, "find it", command=f"sudo ss -ltnp sport = :{port.external}")
+
+
+def assign_uids(
+    wanted: Container, old: Container | None, others: Sequence[Container], subordinate: str
+) -> Container:
+    """Return the container with its user namespace.
+
+    Args:
+        subordinate: the text of /etc/subuid and /etc/subgid, whose ranges belong to users.
+    """
+    if not wanted.isolate:
+        return replace(wanted, first_uid=0)
+    if old and old.first_uid:
+        return replace(wanted, first_uid=old.first_uid)
+    taken = [(other.first_uid, UID_COUNT) for other in others if other.first_uid]
+    taken += [(int(a), int(b)) for a, b in re.findall(r":([0-9]+):([0-9]+)", subordinate)]
+    for first in _FIRST_UIDS:
+        if not any(start < first + UID_COUNT and first < start + count for start, count in taken):
+            return replace(wanted, first_uid=first)
+    raise Conflict("no range of user IDs is free for an isolated container")
+
+
+def _numbers(ports: Iterable[Port]) -> list[int]:
+    return [number for port in ports for number in (port.external, port.backend) if number]

@@ -1,0 +1,216 @@
+"""Take a container from one definition to another, or leave it as it was."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+
+from services.containers import units
+from services.containers.api.messages import Progress
+from services.containers.host import network, paths, systemd
+from services.containers.host.files import provide
+from services.containers.lifecycle import allocation, health, store
+from services.containers.lifecycle.store import Record
+from services.containers.lifecycle.transaction import Transaction, read, uninterrupted
+from services.containers.links import runtime as links
+from services.containers.model.container import Container
+from services.containers.model.environment import Variables
+from services.containers.units import quadlet, sockets
+from services.lib.errors import StrakeError
+
+
+def definition(container: Container) -> Container:
+    """Return a container without the settings that can change while it runs."""
+    return replace(container, image="", links=(), started=False)
+
+
+@dataclass
+class Change:
+    """One change of one container. The caller holds the lock."""
+
+    old: Container | None
+    record: Record
+    """The record to save when the change has succeeded."""
+    variables: Variables
+    progress: Progress
+    restart: bool = False
+    """Whether to restart a running container even if nothing differs."""
+    check_health: bool = True
+
+    _files: Transaction = field(default_factory=Transaction, init=False)
+    _was_up: Collection[str] = field(default=(), init=False)
+    _old_ports: Collection[int] = field(default=(), init=False)
+    """The published ports on which the old version listened."""
+    _reloaded: bool = field(default=False, init=False)
+    _launched: bool = field(default=False, init=False)
+
+    @property
+    def new(self) -> Container:
+        return self.record.container
+
+    def apply(self) -> bool:
+        """Make the change, and return whether the container or its sockets were started."""
+        old, new = self.old, self.new
+        self._was_up = systemd.running([old.service, *sockets.socket_names(old)]) if old else ()
+        if old and new.started and not self._was_up:
+            for port in new.ports:
+                allocation.require_free(port, network.is_port_free)
+        if old and (pid := network.process_of(old.name)):
+            self._old_ports = _internal_ports(old) & network.listening_ports(pid)
+        replaces = bool(old and self._was_up and (self.restart or self._is_outdated(old)))
+        try:
+            with self._files, ExitStack() as diversion:
+                try:
+                    started = self._switch(replaces, diversion)
+                    self._save()
+                except BaseException:
+                    with uninterrupted():
+                        self._restore()
+                    raise
+                # The change is made, so an interruption from here on must not undo its files.
+                self._files.keep()
+        except health.Unhealthy as error:
+            outcome = "keeps its previous version" if replaces else "was left as it was"
+            error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
+            raise
+        return started
+
+    def _is_outdated(self, old: Container) -> bool:
+        """Return whether the running container differs from what it should be."""
+        wanted = units.variable_files(old.name, self.variables)
+        variable_paths = quadlet.variable_paths(old.name)
+        return (
+            quadlet.text(definition(old)) != quadlet.text(definition(self.new))
+            or sockets.texts(old) != sockets.texts(self.new)
+            # An interrupted change may have started another version.
+            or read(quadlet.path(old.name)) != quadlet.text(old)
+            or any(read(path) != wanted.get(path) for path in variable_paths)
+            or (self.check_health and has_newer_variables(old.name))
+        )
+
+    def _switch(self, replaces: bool, diversion: ExitStack) -> bool:
+        old, new = self.old, self.new
+        ports = self._required_ports() if replaces else set()
+        settle = health.SETTLE_S if replaces else 0
+        if new.links:
+            links.prepare()
+        if old and replaces and self._keeps_sockets(old):
+            from services.containers.lifecycle.handover import diverted
+
+            if diversion.enter_context(diverted(old, new, self.variables, ports, self.progress)):
+                settle = 0
+        self._write_units()
+        # Without a check to run, a socket-activated container waits for its first connection.
+        gated = self.check_health and new.has_health_check
+        starts = new.started and not self._was_up and (gated or not new.socket_activated)
+        if replaces or starts:
+            self._launched = True
+            health.launch(new)
+            if self.check_health and (replaces or gated):
+                self.progress(f"Waiting for {new.name} to become healthy")
+                health.wait(new, ports, settle)
+        elif old and old.links != new.links:
+            links.attach(new.podman_name, new.links)
+        listeners = sockets.socket_names(new) if new.started else []
+        if listeners:
+            systemd.systemctl("start", *listeners)
+        return self._launched or any(unit not in self._was_up for unit in listeners)
+
+    def _required_ports(self) -> set[int]:
+        """Return the ports on which a replacement must listen."""
+        published = _internal_ports(self.new)
+        if self.new.socket_activated and len(published) == 1:
+            return published
+        return published.intersection(self._old_ports)
+
+    def _keeps_sockets(self, old: Container) -> bool:
+        new_units = sockets.texts(self.new)
+        return any(
+            unit in self._was_up and new_units.get(unit) == text
+            for unit, text in sockets.texts(old).items()
+        )
+
+    def _write_units(self) -> None:
+        old = self.old
+        before = units.derive(old, {}) if old else {}
+        before |= dict.fromkeys(quadlet.variable_paths(self.new.name), "")
+        provided = provide("slices")
+        changed = self._files.replace(before, units.derive(self.new, self.variables))
+        if provided or any(paths.STATE not in path.parents for path in changed):
+            self._reloaded = True
+            systemd.stop(_obsolete_units(old, self.new))
+            systemd.reload()
+
+    def _save(self) -> None:
+        identifier = self.new.environment_id
+        if self.variables != (store.find_variables(identifier) or {}):
+            save_variables(self._files, identifier, self.variables, besides=self.new.name)
+        self._files.write(store.record_path(self.new.name), store.record_text(self.record))
+
+    def _restore(self) -> None:
+        """Bring back the old files, and run what ran before."""
+        old, new = self.old, self.new
+        try:
+            if self._reloaded or self._launched:
+                systemd.stop(_obsolete_units(new, old))
+                if not self._was_up:
+                    systemd.stop([*sockets.texts(new), new.service])
+                elif self._launched:
+                    systemd.stop([new.service])
+        finally:
+            self._files.undo()
+        if self._reloaded:
+            systemd.reload()
+        if not old:
+            return
+        try:
+            if self._launched and old.service in self._was_up:
+                health.launch(old)
+                # Connections that are held must not reach it before it listens.
+                health.wait(old, self._old_ports)
+            elif old.links != new.links:
+                links.attach(old.podman_name, old.links)
+            if listeners := [unit for unit in self._was_up if unit != old.service]:
+                systemd.systemctl("start", *listeners)
+        except StrakeError as error:
+            message = f"the change of {old.name} failed, and so does its previous version"
+            raise StrakeError(
+                f"{message}: {error.message}", command=f"gear logs {old.name}"
+            ) from error
+
+
+def save_variables(
+    transaction: Transaction, identifier: str, variables: Variables, besides: str = ""
+) -> None:
+    """Store an environment, and give its containers the variables for their next start."""
+    transaction.write(store.environment_path(identifier), store.environment_text(variables))
+    for container, *_ in store.records():
+        if container.environment_id == identifier and container.name != besides:
+            before: units.Files = dict.fromkeys(quadlet.variable_paths(container.name), "")
+            transaction.replace(before, units.variable_files(container.name, variables))
+
+
+def has_newer_variables(name: str) -> bool:
+    """Return whether a running container's variables have changed since it started."""
+    pid_file = paths.real(paths.pid_file(name))
+    try:
+        started = pid_file.stat().st_mtime
+    except FileNotFoundError:
+        return False
+    files = map(paths.real, quadlet.variable_paths(name))
+    # A time in the future means that the clock was set back, and says nothing.
+    return any(file.exists() and started < file.stat().st_mtime <= time.time() for file in files)
+
+
+def _internal_ports(container: Container) -> set[int]:
+    return {port.internal for port in container.ports}
+
+
+def _obsolete_units(old: Container | None, new: Container | None) -> list[str]:
+    """Return the sockets and proxies of `old` that `new` lacks or defines differently."""
+    kept = sockets.texts(new) if new else {}
+    return [
+        unit for unit, text in (sockets.texts(old) if old else {}).items() if kept.get(unit) != text
+    ]

@@ -1,0 +1,132 @@
+"""Find what an interrupted change or a manual edit has left, and put it right.
+
+The records are the truth. Removing what nothing uses is always safe. A repair may stop or restart a
+container, so it must be asked for. Neither removes a volume.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from importlib import import_module
+from pathlib import PurePosixPath
+from typing import NamedTuple
+
+from services.containers import units
+from services.containers.api.messages import Progress
+from services.containers.host import paths, podman, systemd
+from services.containers.lifecycle import inventory, operations, store
+from services.containers.lifecycle.store import Record
+from services.containers.lifecycle.transaction import BACKUP_SUFFIX, Transaction, read
+from services.containers.model.container import Container
+from services.containers.units import sockets
+from services.lib.errors import StrakeError
+
+CLEAN_HOOKS: Sequence[tuple[str, str]] = ()
+"""More modules and functions that return findings. They take no arguments and change nothing."""
+
+
+class Finding(NamedTuple):
+    problem: str
+    fix: Callable[[], object] | None = None
+    """None if only the owner can decide what to do."""
+    needs_repair: bool = False
+    """Whether the fix is made only with `--repair`."""
+
+
+def clean(progress: Progress, *, dry_run: bool, repair: bool) -> list[dict[str, str]]:
+    """Return each problem with its outcome: fixed, fixable, needs-repair, manual or failed."""
+    results = []
+    with store.locked(progress):
+        for problem, fix, needs_repair in _findings(progress):
+            result = {"Problem": problem, "Outcome": "fixed"}
+            if not fix:
+                result["Outcome"] = "manual"
+            elif needs_repair and not repair:
+                result["Outcome"] = "needs-repair"
+            elif dry_run:
+                result["Outcome"] = "fixable"
+            else:
+                try:
+                    fix()
+                except (StrakeError, OSError) as error:
+                    result |= {"Outcome": "failed", "Reason": getattr(error, "message", str(error))}
+            results.append(result)
+    return results
+
+
+def _findings(progress: Progress) -> Iterator[Finding]:
+    yield from _temporary_files()
+    names, derived = store.names(), inventory.files_by_owner()
+    for name, files in derived.items():
+        if name not in names:
+            problem = f"the container {name} has files but no record"
+            yield Finding(problem, partial(inventory.remove, name, files), needs_repair=True)
+    pinned = podman.pinned_images()
+    for name in names:
+        try:
+            yield from _check(store.get(name), derived.get(name, []), pinned, progress)
+        except StrakeError as error:
+            yield Finding(f"{error.message}; {error.hint}")
+    records = store.records()
+    if len(records) == len(names):
+        for image_id in sorted(pinned.difference(*(record.image_ids for record in records))):
+            problem = f"the image {image_id[:12]} is pinned, but no container needs it"
+            yield Finding(problem, partial(podman.unpin, [image_id]))
+    mounted = {mount.source for record in records for mount in record.container.mounts}
+    for name, volumes in inventory.volumes_by_owner().items():
+        if name not in names and not mounted.intersection(volumes):
+            yield Finding(
+                f"the deleted container {name} has left volumes; "
+                f"to remove their data: gear delete --volumes {name}"
+            )
+    for module, function in CLEAN_HOOKS:
+        yield from getattr(import_module(module), function)()
+
+
+def _temporary_files() -> Iterator[Finding]:
+    patterns = dict.fromkeys((*inventory.UNIT_DIRECTORIES, inventory.ENABLED_SOCKETS), ".ctr-*")
+    patterns |= dict.fromkeys((paths.RECORDS, paths.ENVIRONMENTS, paths.VARIABLE_FILES), ".*")
+    for directory, pattern in patterns.items():
+        for path in inventory.listed(directory, pattern):
+            if path.suffix == BACKUP_SUFFIX or re.fullmatch(r"\.[0-9a-f]{12}", path.suffix):
+                yield Finding(f"{path} is left from an unfinished change", paths.real(path).unlink)
+
+
+def _check(
+    record: Record, present: list[PurePosixPath], pinned: set[str], progress: Progress
+) -> Iterator[Finding]:
+    container = record.container
+    name, image_id = container.name, container.image_id
+    if image_id not in pinned:
+        if not podman.find_image(image_id):
+            yield Finding(f"the image of {name}, {container.image}, is gone; install {name} again")
+            return
+        yield Finding(f"the image of {name} is not pinned", partial(podman.pin, image_id))
+    files = units.derive(container, store.find_variables(container.environment_id) or {})
+    if set(present) != set(files) or any(read(path) != files[path] for path in files):
+        rewrite = partial(_rewrite, container, present, files, progress)
+        yield Finding(f"the files of {name} differ from its record", rewrite, needs_repair=True)
+        return
+    expected = sockets.socket_names(container) or [container.service]
+    if container.started and systemd.running(expected) != expected:
+        start = partial(_start, name, progress)
+        yield Finding(f"{name} should run, but does not", start, needs_repair=True)
+
+
+def _rewrite(
+    container: Container, present: list[PurePosixPath], files: units.Files, progress: Progress
+) -> None:
+    with Transaction() as transaction:
+        transaction.replace(dict.fromkeys(present, ""), files)
+    systemd.stop([*inventory.unit_names(present), container.service])
+    if container.started:
+        _start(container.name, progress)
+    else:
+        systemd.reload()
+
+
+def _start(name: str, progress: Progress) -> None:
+    systemd.reload()
+    operations.start(name, progress)

@@ -1,0 +1,276 @@
+"""The commands for installed containers and for environments."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from services.containers.api.errors import Invalid
+from services.containers.api.messages import Response
+from services.containers.cli.names import add_names, locators
+from services.containers.cli.output import print_json, print_stream, report_errors, table
+from services.containers.cli.parser import UsageError
+from services.containers.client import (
+    LOCAL,
+    Client,
+    Host,
+    Locator,
+    Outcome,
+    parse_host,
+    parse_locator,
+)
+from services.containers.model import documents, environment
+from services.containers.model.names import check_name
+
+start_arguments = restart_arguments = rollback_arguments = status_arguments = add_names
+
+_OUTCOMES = {
+    "fixed": "Fixed",
+    "fixable": "Would fix",
+    "needs-repair": "Needs --repair",
+    "manual": "Left to you",
+    "failed": "Cannot fix",
+}
+
+
+def start(args: Namespace, client: Client) -> int:
+    """Start containers, now and after every reboot."""
+    return show(_each(args, client, "PUT", "/started"), args)
+
+
+def stop_arguments(parser: ArgumentParser) -> None:
+    add_names(parser)
+    parser.add_argument("-n", "--no-wait", action="store_true", help="return before they stop")
+
+
+def stop(args: Namespace, client: Client) -> int:
+    """Stop containers. They stay stopped after a reboot."""
+    return show(_each(args, client, "PUT", "/stopped", {"Wait": not args.no_wait}), args)
+
+
+def restart(args: Namespace, client: Client) -> int:
+    """Restart containers with their current variables. Stopped ones are started."""
+    return show(_each(args, client, "POST", "/restart"), args)
+
+
+def rollback(args: Namespace, client: Client) -> int:
+    """Return containers to the image and settings that they had before the last install."""
+    return show(_each(args, client, "POST", "/rollback"), args)
+
+
+def status(args: Namespace, client: Client) -> int:
+    """Show the state and settings of containers, and test their health and their links."""
+    return show(_each(args, client, "GET", "/status", query={"probe": "1"}), args, between="\n")
+
+
+def delete_arguments(parser: ArgumentParser) -> None:
+    add_names(parser)
+    _add_volumes(parser)
+
+
+def delete(args: Namespace, client: Client) -> int:
+    """Stop and remove containers. Their images and volumes stay."""
+    return report_errors(_each(args, client, "DELETE", "", query=_flags(volumes=args.volumes)))
+
+
+def purge_arguments(parser: ArgumentParser) -> None:
+    _add_hosts(parser)
+    _add_volumes(parser)
+
+
+def purge(args: Namespace, client: Client) -> int:
+    """Stop and remove all of gear's containers. Their images and volumes stay."""
+    outcomes = _on_hosts(args, client, "DELETE", "/containers", _flags(volumes=args.volumes))
+    for outcome in outcomes:
+        if outcome.value:
+            print(f"Stopped and removed all containers from {_server(outcome.item) or 'this host'}")
+    return report_errors(outcomes)
+
+
+def list_units_arguments(parser: ArgumentParser) -> None:
+    _add_hosts(parser)
+    parser.add_argument("-a", "--all", action="store_true", help="include stopped containers")
+    parser.add_argument("-q", "--quiet", action="store_true", help="print only the names")
+
+
+def list_units(args: Namespace, client: Client) -> int:
+    """List the containers of hosts."""
+    outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all))
+    rows = _gathered(outcomes, "Containers")
+    names = ["/".join(filter(None, (row.get("Server"), row["Id"]))) for row in rows]
+    if args.json:
+        print_json({"Containers": rows})
+    elif args.quiet:
+        sys.stdout.writelines(f"{name}\n" for name in names)
+    elif any(outcome.value for outcome in outcomes):
+        cells = []
+        for name, row in zip(names, rows, strict=True):
+            states = (
+                row.get(key, "-") for key in ("ActiveState", "SubState", "LoadState", "JobType")
+            )
+            ports = ",".join(f"{port['Internal']}:{port['External']}" for port in row["Ports"])
+            cells.append([name, *states, ports or "-", row["Image"]])
+        print(table(("ID", "ACTIVE", "SUB", "LOAD", "TYPE", "PORTS", "IMAGE"), cells), end="")
+    return report_errors(outcomes)
+
+
+def logs_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("name", metavar="[HOST/]NAME")
+    parser.add_argument("-f", "--follow", action="store_true", help="wait for more lines")
+    parser.add_argument("-n", "--lines", default="all", metavar="N", help="only the last N lines")
+
+
+def logs(args: Namespace, client: Client) -> None:
+    """Show a container's output, and when it was started and stopped."""
+    target = parse_locator(args.name)
+    query = {"lines": args.lines, **_flags(follow=args.follow, json=args.json)}
+    path = f"/container/{check_name(target.name)}/log"
+    if stream := client.request(target.host, "GET", path, query=query).stream:
+        print_stream(stream)
+
+
+def set_env_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("words", nargs="+", metavar="[HOST/]ID", help="IDs, and NAME=VALUE")
+    parser.add_argument("--reset", action="store_true", help="remove all other variables")
+    add_env_file(parser)
+
+
+def set_env(args: Namespace, client: Client) -> int:
+    """Set variables in environments. Containers get them when they next start.
+
+    The name of a container stands for the environment that it uses.
+    """
+    names, variables = read_variables(args, args.words)
+    if not names or not (variables or args.reset or args.env_file):
+        raise UsageError("an environment and a variable are required", "write ID NAME=VALUE")
+    method, body = (
+        "PUT" if args.reset else "PATCH",
+        {"Variables": documents.variables_to_json(variables)},
+    )
+    return report_errors(_on_environments(names, client, method, body))
+
+
+def env_arguments(parser: ArgumentParser) -> None:
+    parser.add_argument("names", nargs="+", metavar="[HOST/]ID")
+
+
+def env(args: Namespace, client: Client) -> int:
+    """Print the variables of environments, in the form that --env-file reads."""
+    return show(_on_environments(args.names, client, "GET"), args)
+
+
+def clean_arguments(parser: ArgumentParser) -> None:
+    _add_hosts(parser)
+    parser.add_argument("--dry-run", action="store_true", help="only say what would be done")
+    parser.add_argument("--repair", action="store_true", help="also stop and restart containers")
+
+
+def clean(args: Namespace, client: Client) -> int:
+    """Remove what interrupted changes have left, and compare containers with their records.
+
+    No volume is removed.
+    """
+    query = _flags(**{"dry-run": args.dry_run, "repair": args.repair})
+    outcomes = _on_hosts(args, client, "POST", "/clean", query)
+    findings = _gathered(outcomes, "Findings")
+    if args.json:
+        print_json({"Findings": findings})
+    elif findings:
+        for it in findings:
+            parts = (it.get("Server"), _OUTCOMES[it["Outcome"]], it["Problem"], it.get("Reason"))
+            print(": ".join(filter(None, parts)))
+    elif all(outcome.value for outcome in outcomes):
+        print("Nothing to clean")
+    return report_errors(outcomes) or int(any(it["Outcome"] == "failed" for it in findings))
+
+
+def add_env_file(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "--env-file", action="append", default=[], metavar="FILE", help="a file of NAME=VALUE lines"
+    )
+
+
+def read_variables(args: Namespace, words: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    """Return the words that are not NAME=VALUE, and the variables of the files and the words."""
+    others, from_words = environment.split_words(words)
+    variables: dict[str, str] = {}
+    for file in args.env_file:
+        from services.lib import textfile
+
+        found, warnings = environment.parse_file(textfile.read(Path(file), Invalid), file)
+        variables |= found
+        sys.stderr.writelines(f"warning: {warning}\n" for warning in warnings)
+    return others, variables | from_words
+
+
+def show(outcomes: Sequence[Outcome[Locator, Response]], args: Namespace, between: str = "") -> int:
+    """Print the answers as text or as a JSON list, then the errors. Return the exit status."""
+    answers = [(outcome.item.host, outcome.value) for outcome in outcomes if outcome.value]
+    if args.json:
+        print_json([_with_server(answer.data, host) for host, answer in answers])
+    else:
+        several = len({outcome.item.host for outcome in outcomes}) > 1
+        texts = (
+            f"# {_server(host) or 'this host'}\n" * several + (answer.text or "")
+            for host, answer in answers
+        )
+        print(between.join(texts), end="")
+    return report_errors(outcomes)
+
+
+def _each(
+    args: Namespace,
+    client: Client,
+    method: str,
+    suffix: str,
+    body: object = None,
+    query: Mapping[str, str] | None = None,
+) -> list[Outcome[Locator, Response]]:
+    paths = {it: f"/container/{check_name(it.name)}{suffix}" for it in locators(args)}
+    return client.each(
+        paths, lambda it: client.request(it.host, method, paths[it], body, query=query)
+    )
+
+
+def _on_environments(
+    names: Sequence[str], client: Client, method: str, body: object = None
+) -> list[Outcome[Locator, Response]]:
+    targets = map(parse_locator, names)
+    paths = {it: f"/environment/{check_name(it.name, 'environment ID')}" for it in targets}
+    return client.each(paths, lambda it: client.request(it.host, method, paths[it], body))
+
+
+def _on_hosts(
+    args: Namespace, client: Client, method: str, path: str, query: Mapping[str, str]
+) -> list[Outcome[Host, Response]]:
+    hosts = list(dict.fromkeys(map(parse_host, args.hosts))) or [LOCAL]
+    return client.each(hosts, lambda host: client.request(host, method, path, query=query))
+
+
+def _gathered(outcomes: Sequence[Outcome[Host, Response]], key: str) -> list[dict[str, Any]]:
+    return [_with_server(row, it.item) for it in outcomes if it.value for row in it.value.data[key]]
+
+
+def _with_server(document: dict[str, Any], host: Host) -> dict[str, Any]:
+    return document if host.is_local else {**document, "Server": str(host)}
+
+
+def _server(host: Host) -> str:
+    return "" if host.is_local else str(host)
+
+
+def _flags(**flags: bool) -> dict[str, str]:
+    return {name: str(int(value)) for name, value in flags.items()}
+
+
+def _add_hosts(parser: ArgumentParser) -> None:
+    parser.add_argument("hosts", nargs="*", metavar="HOST", help="default: this host")
+
+
+def _add_volumes(parser: ArgumentParser) -> None:
+    parser.add_argument(
+        "--volumes", action="store_true", help="also remove the volumes that gear created"
+    )

@@ -1,0 +1,74 @@
+"""Read and change the named sets of variables that containers share."""
+
+from __future__ import annotations
+
+from services.containers.api.errors import Invalid, NotFound
+from services.containers.api.messages import Progress
+from services.containers.lifecycle import store
+from services.containers.lifecycle.change import save_variables
+from services.containers.lifecycle.transaction import Transaction
+from services.containers.model import environment
+from services.containers.model.documents import EnvironmentRequest
+from services.containers.model.environment import Variables
+from services.containers.model.names import check_name
+
+_DOWNLOAD_TIMEOUT_S = 30
+
+
+def requested(request: EnvironmentRequest, progress: Progress) -> Variables | None:
+    """Return a request's variables, with those from its URL, or None if it has neither."""
+    if not request.source:
+        return request.variables
+    return environment.checked({**_download(request.source, progress), **(request.variables or {})})
+
+
+def resolve(name: str) -> str:
+    """Return the ID of an environment. A container's name stands for the one that it uses."""
+    if record := store.find(check_name(name, "environment ID")):
+        return record.container.environment_id
+    return name
+
+
+def get(name: str) -> Variables:
+    """Return an environment's variables. Raises NotFound."""
+    variables = store.find_variables(resolve(name))
+    if variables is None and not store.find(name):
+        raise unknown(name)
+    return variables or {}
+
+
+def update(name: str, variables: Variables, progress: Progress, *, reset: bool) -> str:
+    """Add variables to an environment, or replace all of them, and return its ID."""
+    with store.locked(progress), Transaction() as transaction:
+        identifier = resolve(name)
+        kept = {} if reset else store.find_variables(identifier) or {}
+        save_variables(transaction, identifier, environment.checked({**kept, **variables}))
+    return identifier
+
+
+def unknown(identifier: str) -> NotFound:
+    message = f"there is no environment {identifier}"
+    return NotFound(message, "create it", command=f"gear set-env {identifier} NAME=VALUE")
+
+
+def _download(url: str, progress: Progress) -> Variables:
+    # Imported here, because urllib is slow to load and rarely needed.
+    from http.client import HTTPException
+    from urllib.request import urlopen
+
+    from services.lib import textfile
+
+    try:
+        with urlopen(url, timeout=_DOWNLOAD_TIMEOUT_S) as response:
+            data = response.read(environment.MAX_TOTAL_BYTES + 1)
+            missing = response.length
+    except (OSError, ValueError, HTTPException) as error:
+        raise Invalid(f"cannot download {url}: {getattr(error, 'reason', error)}") from error
+    if len(data) > environment.MAX_TOTAL_BYTES:
+        raise Invalid(f"{url} is larger than {environment.MAX_TOTAL_BYTES} bytes")
+    if missing:
+        raise Invalid(f"cannot download {url}: the connection ended early")
+    variables, warnings = environment.parse_file(textfile.decode(data, url, Invalid), url)
+    for warning in warnings:
+        progress(f"warning: {warning}")
+    return variables

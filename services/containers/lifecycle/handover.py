@@ -1,0 +1,137 @@
+"""Restart a socket-activated container without losing a request.
+
+The sockets and their proxies keep running. A temporary nftables rule decides where the proxies'
+new connections go, while the container finishes its open ones and restarts:
+
+- to a stand-in, which is a second container of the new version that has passed the health check;
+- or nowhere, if the container has a writable volume, which two containers must not share. The rule
+  then drops the first packet of each connection, and TCP sends it again until the rule is gone.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import subprocess
+import time
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+
+from services.containers import units
+from services.containers.api.errors import ApiError
+from services.containers.api.messages import Progress
+from services.containers.host import network, paths, podman, systemd
+from services.containers.lifecycle import health
+from services.containers.lifecycle.transaction import Transaction, uninterrupted
+from services.containers.model.container import Container, Port
+from services.containers.model.environment import Variables
+from services.containers.model.names import stand_in_name
+from services.containers.units import quadlet
+from services.lib import proc
+
+DRAIN_S = 10.0
+_TABLE = "ip gear_handover"
+_APPLY_RULES = f"""\
+trap 'nft delete table {_TABLE}' EXIT
+trap exit HUP INT TERM
+nft "$1" 2>&1 && echo && read -r _
+"""
+"""Keeps the rules until its input is closed, so that they go away even if gear is killed."""
+
+
+@contextmanager
+def diverted(
+    old: Container, new: Container, variables: Variables, ports: Collection[int], progress: Progress
+) -> Iterator[bool]:
+    """Keep connections away from a container during the block. Yield whether a stand-in serves.
+
+    Raises Unhealthy before the block if the stand-in does not listen on `ports` or fails its check.
+    """
+    pid = network.process_of(old.name)
+    with ExitStack() as stack:
+        address = ""
+        if pid and all(mount.read_only for mount in new.mounts):
+            progress(f"Checking the new {new.name} beside the running one")
+            address = stack.enter_context(_stand_in(new, variables, ports))
+        lock = stack.enter_context(paths.real(paths.handover_lock(new.name)).open("w"))
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        stack.enter_context(_applied(rules(new.ports, address)))
+        _drain(pid, old.ports)
+        yield bool(address)
+
+
+def rules(ports: Sequence[Port], address: str) -> str:
+    """Return the nftables commands that send new connections to `address`, or make them wait."""
+    lines = [f"add table {_TABLE}", f"flush table {_TABLE}"]
+    if address:
+        # The priorities put these chains before podman's.
+        lines += [
+            f"add chain {_TABLE} divert {{ type nat hook output priority -110; }}",
+            f"add chain {_TABLE} source {{ type nat hook postrouting priority 90; }}",
+            f"add rule {_TABLE} source ip saddr 127.0.0.0/8 ip daddr {address} masquerade",
+        ]
+    else:
+        lines.append(f"add chain {_TABLE} hold {{ type filter hook output priority -150; }}")
+    for port in ports:
+        match = f"ip daddr 127.0.0.1 tcp dport {port.backend}"
+        lines.append(
+            f"add rule {_TABLE} divert {match} dnat to {address}:{port.internal}"
+            if address
+            else f"add rule {_TABLE} hold {match} tcp flags syn drop"
+        )
+    return "\n".join(lines)
+
+
+@contextmanager
+def _applied(commands: str) -> Iterator[None]:
+    with subprocess.Popen(
+        ["sh", "-c", _APPLY_RULES, "sh", commands],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        env=dict(proc.FIXED_ENV),
+        text=True,
+        start_new_session=True,
+    ) as keeper:
+        assert keeper.stdout
+        if (answer := keeper.stdout.readline()) != "\n":
+            message = f"cannot divert connections with nftables: {answer.strip()}"
+            raise ApiError(message, "install nftables, or stop the container before you change it")
+        yield
+
+
+@contextmanager
+def _stand_in(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
+    """Run a healthy copy of a container without published ports, and yield its address."""
+    copy = replace(
+        new,
+        name=stand_in_name(new.name),
+        ports=(),
+        volumes=new.mounts,
+        socket_activated=False,
+        started=False,
+    )
+    files = units.variable_files(copy.name, variables)
+    files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = quadlet.text(copy)
+    transaction = Transaction()
+    try:
+        transaction.replace({}, files)
+        systemd.reload()
+        health.launch(copy)
+        health.wait(copy, ports, health.SETTLE_S)
+        yield podman.address(copy.podman_name)
+    finally:
+        with uninterrupted():
+            _drain(network.process_of(copy.name), new.ports)
+            systemd.stop([copy.service])
+            transaction.undo()
+            systemd.reload()
+
+
+def _drain(pid: int, ports: Sequence[Port]) -> None:
+    """Wait until a container has finished its connections, for at most DRAIN_S."""
+    internal, deadline = {port.internal for port in ports}, time.monotonic() + DRAIN_S
+    while pid and time.monotonic() < deadline:
+        time.sleep(0.05)
+        if not internal & network.busy_ports(pid):
+            return

@@ -1,0 +1,102 @@
+"""Decide whether a container works."""
+
+from __future__ import annotations
+
+import re
+import socket
+import time
+from collections.abc import Collection
+
+from services.containers.api.errors import ApiError
+from services.containers.host import network, podman, systemd
+from services.containers.model.container import Container
+from services.lib import proc
+
+SETTLE_S = 2.0
+"""How long a replacement without a health check must keep running."""
+_INTERVAL_S = 0.1
+_PROBE_TIMEOUT_S = 5.0
+
+
+class Unhealthy(ApiError):
+    """A container did not start, has exited, or fails its check."""
+
+
+def launch(container: Container) -> None:
+    """Start or restart a container's service, and check that its process exists."""
+    since = time.time()
+    try:
+        systemd.systemctl("restart", container.service)
+    except proc.ProgramFailed as error:
+        reason = systemd.last_words(container.service, since) or error.tail.partition("\n")[0]
+        raise _unhealthy(container, f"it did not start: {reason}") from error
+    if not network.process_of(container.name):
+        raise _exited(container, since)
+
+
+def wait(container: Container, ports: Collection[int] = (), settle: float = 0) -> None:
+    """Wait until a running container passes its checks. Raises Unhealthy.
+
+    Args:
+        ports: internal ports on which it must also listen.
+        settle: how long it must keep running, if it has no check.
+    """
+    began, since = time.monotonic(), time.time() - 1
+    pid = network.process_of(container.name)
+    address = podman.address(container.podman_name) if container.health.port else ""
+    while True:
+        closed = sorted(set(ports) - network.listening_ports(pid))
+        found = f"it does not listen on port {closed[0]}" if closed else problem(container, address)
+        if not pid or network.process_of(container.name) != pid:
+            raise _exited(container, since)
+        elapsed = time.monotonic() - began
+        if not found and (container.has_health_check or elapsed >= settle):
+            return
+        if found and elapsed >= container.health.timeout:
+            raise _unhealthy(container, f"after {container.health.timeout} s, {found}")
+        time.sleep(_INTERVAL_S)
+
+
+def problem(container: Container, address: str = "") -> str:
+    """Run a running container's checks once. Return why it fails them, or an empty string."""
+    command, path, port, timeout = container.health
+    if port:
+        address = address or podman.address(container.podman_name)
+        if found := probe(address, port, path) if address else "it has no address":
+            return found
+    if command or container.image_has_check:
+        try:
+            done = podman.podman(
+                "healthcheck", "run", container.podman_name, check=False, timeout=timeout
+            )
+        except proc.ProgramTimeout:
+            return "its health command does not end"
+        if done.returncode:
+            return "its health command fails"
+    return ""
+
+
+def probe(address: str, port: int, path: str) -> str:
+    """Connect to a port, and request `path` unless it is empty. Return what went wrong."""
+    try:
+        with socket.create_connection((address, port), _PROBE_TIMEOUT_S) as connection:
+            if not path:
+                return ""
+            request = f"GET {path} HTTP/1.1\r\nHost: localhost:{port}\r\nConnection: close\r\n\r\n"
+            connection.sendall(request.encode())
+            with connection.makefile("rb") as response:
+                status = re.match(rb"HTTP/\S+ ([0-9]{3})", response.readline(1024))
+    except OSError as error:
+        return f"its port {port} does not answer: {(error.strerror or 'timed out').lower()}"
+    if not status:
+        return f"its port {port} does not speak HTTP"
+    return "" if 200 <= int(status[1]) < 400 else f"GET {path} returns status {int(status[1])}"
+
+
+def _exited(container: Container, since: float) -> Unhealthy:
+    words = systemd.last_words(container.service, since)
+    return _unhealthy(container, f"it exited after printing {words!r}" if words else "it exited")
+
+
+def _unhealthy(container: Container, reason: str) -> Unhealthy:
+    return Unhealthy(reason, "read its log", command=f"journalctl -u {container.service}")

@@ -1,0 +1,60 @@
+"""The API's routes that report on containers and environments, and housekeeping."""
+
+from __future__ import annotations
+
+from services.containers.api.errors import Invalid
+from services.containers.api.messages import Request, Response
+from services.containers.api.programs import output_of
+from services.containers.host import systemd
+from services.containers.lifecycle import clean as cleaning
+from services.containers.lifecycle import environments, status, store
+from services.containers.model import documents, environment
+
+_GEARD_LOG_S = 30
+
+
+def list_containers(request: Request) -> Response:
+    return Response({"Containers": status.summaries(include_inactive=request.flag("all"))})
+
+
+def container(request: Request) -> Response:
+    return Response(status.describe(store.get(request.params["id"])))
+
+
+def container_status(request: Request) -> Response:
+    document, text = status.report(request.params["id"], probe=request.flag("probe"))
+    return Response(document, text, prefer_text=True)
+
+
+def ports(request: Request) -> Response:
+    published = store.get(request.params["id"]).container.ports
+    return Response({"Ports": documents.ports_to_json(published)})
+
+
+def log(request: Request) -> Response:
+    """Without the parameter `follow`, the log is followed for 30 seconds, as in geard."""
+    unit = store.get(request.params["id"]).container.service
+    lines = request.query.get("lines", "30")
+    if lines != "all" and not (lines.isascii() and lines.isdecimal() and len(lines) < 10):
+        raise Invalid(f"the number of lines must be a number or 'all', not {lines!r}")
+    like_geard = "follow" not in request.query
+    argv = ["journalctl", "--quiet", "--all", "--no-hostname", f"--lines={lines}"]
+    argv.append("--output=json" if request.flag("json") else "--output=short-iso")
+    argv += ["--follow"] if like_geard or request.flag("follow") else []
+    seconds = _GEARD_LOG_S if like_geard else None
+    return Response(stream=output_of([*argv, *systemd.journal_matches(unit)], seconds=seconds))
+
+
+def get_environment(request: Request) -> Response:
+    name = request.params["id"]
+    variables = environments.get(name)
+    document = {
+        "Id": environments.resolve(name),
+        "Variables": documents.variables_to_json(variables),
+    }
+    return Response(document, environment.format_file(variables), prefer_text=True)
+
+
+def clean(request: Request) -> Response:
+    dry_run, repair = request.flag("dry-run"), request.flag("repair")
+    return Response({"Findings": cleaning.clean(request.progress, dry_run=dry_run, repair=repair)})

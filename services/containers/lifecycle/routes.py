@@ -1,0 +1,89 @@
+"""The API's routes that change containers and environments."""
+
+from __future__ import annotations
+
+from services.containers.api.messages import Request, Response, known_fields
+from services.containers.lifecycle import environments, inventory, operations, store
+from services.containers.lifecycle.change import has_newer_variables
+from services.containers.lifecycle.operations import Result
+from services.containers.model import documents
+
+
+def install(request: Request) -> Response:
+    wanted = documents.install_request(request.params["id"], request.json())
+    result = operations.install(wanted, request.progress)
+    return _changed(result, _state(result) if result.changed else "is unchanged")
+
+
+def start(request: Request) -> Response:
+    result = operations.start(request.params["id"], request.progress)
+    return _changed(result, _state(result))
+
+
+def restart(request: Request) -> Response:
+    result = operations.start(request.params["id"], request.progress, restart=True)
+    return _changed(result, "is restarted")
+
+
+def roll_back(request: Request) -> Response:
+    result = operations.roll_back(request.params["id"], request.progress)
+    image = f"{result.container.image} ({result.container.image_id[:12]})"
+    return _changed(result, f"is rolled back to {image}")
+
+
+def stop(request: Request) -> Response:
+    wait = known_fields(request.json(), "the request", Id=str, Wait=bool).get("Wait", True)
+    container = operations.stop(request.params["id"], request.progress, wait=wait)
+    text = f"Container {container.name} is {'stopped' if wait else 'stopping'}\n"
+    return Response({"Id": container.name, "Started": False}, text, prefer_text=True)
+
+
+def delete(request: Request) -> Response:
+    """As in geard, deleting a container that does not exist succeeds."""
+    name = request.params["id"]
+    if not operations.delete(name, request.progress, volumes=request.flag("volumes")):
+        request.progress(f"Container {name} is not installed")
+    else:
+        request.progress(f"Deleted {name}")
+    return Response()
+
+
+def purge(request: Request) -> Response:
+    volumes = request.flag("volumes")
+    with store.locked(request.progress):
+        for name in sorted({*store.names(), *(inventory.volumes_by_owner() if volumes else ())}):
+            operations.delete(name, request.progress, volumes=volumes)
+    return Response()
+
+
+def set_environment(request: Request) -> Response:
+    """PUT replaces an environment's variables, and PATCH adds to them."""
+    wanted = documents.environment_request(request.json())
+    variables = environments.requested(wanted, request.progress) or {}
+    reset = request.method == "PUT"
+    identifier = environments.update(request.params["id"], variables, request.progress, reset=reset)
+    for container, *_ in store.records():
+        if container.environment_id == identifier and has_newer_variables(container.name):
+            request.progress(f"Restart {container.name} to give it the new variables")
+    return Response()
+
+
+def _state(result: Result) -> str:
+    if not result.container.started:
+        return "is installed"
+    return "is listening" if result.container.socket_activated else "is running"
+
+
+def _changed(result: Result, state: str) -> Response:
+    container = result.container
+    ports = ",".join(map(str, container.ports))
+    document = {
+        "Id": container.name,
+        "Image": container.image,
+        "ImageId": container.image_id,
+        "Ports": documents.ports_to_json(container.ports),
+        "Started": container.started,
+        "Changed": result.changed,
+    }
+    text = f"Container {container.name} {state}{f', with ports {ports}' if ports else ''}\n"
+    return Response(document, text, True, {"X-Portmapping": ports} if ports else {})

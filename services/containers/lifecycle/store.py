@@ -1,0 +1,148 @@
+"""The records of containers and environments, and the lock that orders all changes.
+
+Files are replaced atomically, so readers need no lock.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import PurePosixPath
+from typing import Any, NamedTuple, TypeVar
+
+from services.containers.api.errors import ApiError, NotFound
+from services.containers.api.messages import Progress
+from services.containers.host import paths
+from services.containers.model import documents, environment
+from services.containers.model.container import Container
+from services.containers.model.environment import Variables
+from services.containers.model.names import check_name
+from services.lib.errors import StrakeError
+
+FORMAT = 1
+_Value = TypeVar("_Value")
+_thread = threading.local()
+
+
+class Damaged(ApiError):
+    """A stored file cannot be used."""
+
+
+class Record(NamedTuple):
+    container: Container
+    previous: Container | None = None
+    """What `gear rollback` returns to."""
+    previous_variables: Variables | None = None
+    """The variables of `previous`, if its replacement changed them."""
+
+    @property
+    def image_ids(self) -> set[str]:
+        return {version.image_id for version in (self.container, self.previous) if version}
+
+
+@contextmanager
+def locked(progress: Progress = lambda line: None) -> Iterator[None]:
+    """Hold the lock for changes to this host's containers. A thread may take it repeatedly."""
+    if getattr(_thread, "holds_lock", False):
+        yield
+        return
+    paths.make_directory(paths.LOCK.parent)
+    descriptor = os.open(paths.real(paths.LOCK), os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            progress("Waiting for another change on this host")
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        _thread.holds_lock = True
+        yield
+    finally:
+        _thread.holds_lock = False
+        os.close(descriptor)
+
+
+def record_path(name: str) -> PurePosixPath:
+    return paths.RECORDS / f"{check_name(name)}.json"
+
+
+def environment_path(identifier: str) -> PurePosixPath:
+    return paths.ENVIRONMENTS / f"{check_name(identifier, 'environment ID')}.json"
+
+
+def names() -> list[str]:
+    """Return the names of all installed containers."""
+    return sorted(path.stem for path in paths.real(paths.RECORDS).glob("[!.]*.json"))
+
+
+def find(name: str) -> Record | None:
+    """Return a container's record, if it is installed. Raises Damaged."""
+    return _read(record_path(name), _record, f"gear delete {name}")
+
+
+def get(name: str) -> Record:
+    """Return a container's record. Raises NotFound and Damaged."""
+    if record := find(name):
+        return record
+    message = f"there is no container {name}"
+    raise NotFound(message, "list the containers", command="gear list-units --all")
+
+
+def records() -> list[Record]:
+    """Return all records that can be read, so that a damaged one blocks no other container."""
+    found = []
+    for name in names():
+        try:
+            found.append(get(name))
+        except StrakeError:
+            continue
+    return found
+
+
+def find_variables(identifier: str) -> Variables | None:
+    """Return the variables of an environment, if it exists. Raises Damaged."""
+    remedy = f"gear set-env --reset {identifier}"
+    return _read(environment_path(identifier), _variables, remedy)
+
+
+def record_text(record: Record) -> str:
+    return _text(
+        Container=documents.to_record(record.container),
+        Previous=record.previous and documents.to_record(record.previous),
+        PreviousVariables=record.previous_variables,
+    )
+
+
+def environment_text(variables: Variables) -> str:
+    return _text(Variables=variables)
+
+
+def _text(**fields: object) -> str:
+    return json.dumps({"Format": FORMAT, **fields}, indent=2) + "\n"
+
+
+def _record(document: dict[str, Any]) -> Record:
+    previous = document["Previous"] and documents.from_record(document["Previous"])
+    container = documents.from_record(document["Container"])
+    return Record(container, previous, document["PreviousVariables"])
+
+
+def _variables(document: dict[str, Any]) -> Variables:
+    return environment.checked(document["Variables"])
+
+
+def _read(
+    path: PurePosixPath, decode: Callable[[dict[str, Any]], _Value], remedy: str
+) -> _Value | None:
+    try:
+        document = json.loads(paths.real(path).read_bytes())
+        if document["Format"] <= FORMAT:
+            return decode(document)
+    except FileNotFoundError:
+        return None
+    except (ValueError, LookupError, TypeError, AttributeError, StrakeError) as error:
+        raise Damaged(f"{path} is damaged", "restore it, or start over", command=remedy) from error
+    raise Damaged(f"{path} was written by a newer gear", "update this host")

@@ -1,0 +1,118 @@
+"""Change several files so that all changes can be undone, even on a full disk."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path, PurePosixPath
+
+from services.containers.host import paths
+from services.containers.units import Files
+from services.lib import files
+
+BACKUP_SUFFIX = ".gear-backup"
+
+
+class Transaction:
+    """Keeps each replaced file under a second name, so that undoing needs no free space.
+
+    As a context manager, it undoes the changes if the block raises, and keeps them otherwise.
+    """
+
+    def __init__(self) -> None:
+        self._backups: dict[Path, Path | None] = {}
+
+    def __enter__(self) -> Transaction:
+        return self
+
+    def __exit__(self, failure: object, *details: object) -> None:
+        with uninterrupted():
+            if failure:
+                self.undo()
+            self.keep()
+
+    def write(self, path: PurePosixPath, content: str | PurePosixPath) -> bool:
+        """Write a file or a symbolic link, and return whether it was different."""
+        if read(path) == content:
+            return False
+        paths.make_directory(path.parent)
+        target = self._back_up(path)
+        if isinstance(content, str):
+            mode = 0o600 if paths.STATE in path.parents else 0o644
+            try:
+                files.write(target, content.encode(), mode=mode)
+            except OSError as error:
+                raise OSError(error.errno, error.strerror, str(path)) from error
+        else:
+            target.unlink(missing_ok=True)
+            target.symlink_to(content)
+            files.sync_directory(target.parent)
+        return True
+
+    def remove(self, path: PurePosixPath) -> bool:
+        """Remove a file, and return whether it existed."""
+        if not os.path.lexists(paths.real(path)):
+            return False
+        self._back_up(path).unlink()
+        files.sync_directory(paths.real(path.parent))
+        return True
+
+    def replace(self, old: Files, new: Files) -> list[PurePosixPath]:
+        """Turn one set of files into another, and return the paths that have changed."""
+        changed = [path for path, content in new.items() if self.write(path, content)]
+        return changed + [path for path in old if path not in new and self.remove(path)]
+
+    def keep(self) -> None:
+        """Make the changes so far final."""
+        backups, self._backups = self._backups, {}
+        for backup in filter(None, backups.values()):
+            backup.unlink(missing_ok=True)
+
+    def undo(self) -> None:
+        while self._backups:
+            target, backup = self._backups.popitem()
+            if backup:
+                backup.replace(target)
+                # If the write had failed, both names were one file, and both still exist.
+                backup.unlink(missing_ok=True)
+            else:
+                target.unlink(missing_ok=True)
+            files.sync_directory(target.parent)
+
+    def _back_up(self, path: PurePosixPath) -> Path:
+        target = paths.real(path)
+        if target not in self._backups:
+            backup = target.with_name(f".{target.name}{BACKUP_SUFFIX}")
+            backup.unlink(missing_ok=True)
+            if exists := os.path.lexists(target):
+                os.link(target, backup, follow_symlinks=False)
+            self._backups[target] = backup if exists else None
+        return target
+
+
+def read(path: PurePosixPath) -> str | PurePosixPath | None:
+    """Return a file's text or a symbolic link's target, or None if there is neither."""
+    target = paths.real(path)
+    if target.is_symlink():
+        return PurePosixPath(target.readlink())
+    try:
+        return target.read_bytes().decode(errors="replace")
+    except FileNotFoundError:
+        return None
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Ignore Ctrl-C and its relatives, during steps that must not stop halfway."""
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    in_main = threading.current_thread() is threading.main_thread()
+    # A handler, unlike SIG_IGN, is not inherited by the programs that the block runs.
+    handlers = {number: signal.signal(number, lambda *_: None) for number in numbers if in_main}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)

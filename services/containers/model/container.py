@@ -1,0 +1,182 @@
+"""The definition of a container, and the forms of its parts on the command line."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from services.containers.api.errors import Invalid
+from services.containers.links.link import Link
+from services.containers.model import names
+
+DEFAULT_SLICE = "container-small"
+DEFAULT_HEALTH_TIMEOUT_S = 60
+_PORT_FORM = "write INTERNAL:EXTERNAL, such as 80:8080, or 80:0 for any free port"
+_VOLUME_FORM = "write /PATH, /HOST_PATH:/PATH[:ro] or VOLUME:/PATH[:ro]"
+
+
+class Port(NamedTuple):
+    """A published TCP port."""
+
+    internal: int
+    external: int = 0
+    """The host's port. In a request, 0 asks for a free one."""
+    backend: int = 0
+    """With socket activation, the loopback port between the proxy and the container."""
+
+    def __str__(self) -> str:
+        return f"{self.internal}:{self.external}"
+
+
+class Volume(NamedTuple):
+    """A directory of a container that outlives it."""
+
+    path: str
+    source: str = ""
+    """A path on the host or the name of a podman volume. If it is empty, gear names a volume."""
+    read_only: bool = False
+
+
+class Health(NamedTuple):
+    """The checks that a container must pass before a change counts as done."""
+
+    command: str = ""
+    """A shell command that must succeed inside the container."""
+    path: str = ""
+    """An HTTP path that must answer with a status from 200 to 399."""
+    port: int = 0
+    """The internal port for `path`. Without a path, it only has to accept a connection."""
+    timeout: int = DEFAULT_HEALTH_TIMEOUT_S
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """Everything from which a container's units are derived, apart from its variables."""
+
+    name: str
+    image: str
+    """The image as the user named it."""
+    ports: tuple[Port, ...] = ()
+    volumes: tuple[Volume, ...] = ()
+    links: tuple[Link, ...] = ()
+    environment_id: str = ""
+    slice: str = DEFAULT_SLICE
+    isolate: bool = False
+    socket_activated: bool = False
+    health: Health = Health()
+    started: bool = False
+    """Whether the container, or its socket, runs now and after a reboot."""
+
+    # The remaining fields are filled in when the container is installed.
+    image_id: str = ""
+    image_volumes: tuple[str, ...] = ()
+    """The paths that the image declares as volumes."""
+    image_has_check: bool = False
+    first_uid: int = 0
+    """With `isolate`, the host's ID for the container's root user and group."""
+
+    @property
+    def service(self) -> str:
+        return names.service_name(self.name)
+
+    @property
+    def podman_name(self) -> str:
+        return names.podman_name(self.name)
+
+    @property
+    def has_health_check(self) -> bool:
+        return bool(self.health.command or self.health.port or self.image_has_check)
+
+    @property
+    def mounts(self) -> tuple[Volume, ...]:
+        """The requested volumes and those of the image, each with its source."""
+        by_path = {path: Volume(path) for path in self.image_volumes}
+        by_path |= {volume.path: volume for volume in self.volumes}
+        return tuple(
+            volume._replace(source=volume.source or names.volume_name(self.name, path))
+            for path, volume in sorted(by_path.items())
+        )
+
+
+def checked_ports(ports: Iterable[Port]) -> tuple[Port, ...]:
+    """Return the ports without repetitions. Raises Invalid."""
+    distinct = tuple(dict.fromkeys(ports))
+    externals = [port.external for port in distinct if port.external]
+    for port in distinct:
+        if not (0 < port.internal < 65536 and 0 <= port.external < 65536):
+            raise Invalid(f"the ports {port} are invalid: ports go from 1 to 65535", _PORT_FORM)
+        if externals.count(port.external) > 1:
+            raise Invalid(f"the external port {port.external} is given twice", _PORT_FORM)
+    return distinct
+
+
+def parse_ports(values: Iterable[str]) -> tuple[Port, ...]:
+    """Parse the values of `-p`. Raises Invalid."""
+    ports = []
+    for text in _items(values):
+        if not (match := re.fullmatch(r"([0-9]{1,9})(?::([0-9]{1,9}))?(?:/tcp)?", text)):
+            raise Invalid(f"{text!r} is not a pair of TCP ports", _PORT_FORM)
+        ports.append(Port(int(match[1]), int(match[2] or 0)))
+    return checked_ports(ports)
+
+
+def checked_volumes(volumes: Iterable[Volume]) -> tuple[Volume, ...]:
+    """Return the volumes with normalized paths, in order of those. Raises Invalid."""
+    by_path: dict[str, Volume] = {}
+    for path, source, read_only in volumes:
+        for text in (path, source):
+            if ":" in text or not text.isprintable():
+                raise Invalid(f"the volume path {text!r} has a colon or a control character")
+        if not path.startswith("/") or normal_path(path) == "/":
+            raise Invalid(f"{path!r} is not an absolute path below /", _VOLUME_FORM)
+        if not re.fullmatch(r"|/.*|[A-Za-z0-9][A-Za-z0-9_.-]*", source):
+            raise Invalid(f"{source!r} is not an absolute path or a volume's name", _VOLUME_FORM)
+        normal_source = normal_path(source) if source.startswith("/") else source
+        volume = Volume(normal_path(path), normal_source, read_only)
+        if by_path.setdefault(volume.path, volume) != volume:
+            raise Invalid(f"two volumes have the path {volume.path}")
+    return tuple(sorted(by_path.values()))
+
+
+def parse_volumes(values: Iterable[str]) -> tuple[Volume, ...]:
+    """Parse the values of `-v`. As in geard and Docker, the host's side comes first."""
+    volumes = []
+    for text in _items(values):
+        match text.split(":"):
+            case [path]:
+                volumes.append(Volume(path))
+            case [source, path] | [source, path, "rw"] if source:
+                volumes.append(Volume(path, source))
+            case [source, path, "ro"] if source:
+                volumes.append(Volume(path, source, read_only=True))
+            case _:
+                raise Invalid(f"{text!r} is not a volume", _VOLUME_FORM)
+    return checked_volumes(volumes)
+
+
+def checked_health(health: Health, ports: tuple[Port, ...]) -> Health:
+    """Return the health check, with the first published port as its default. Raises Invalid."""
+    if "\0" in health.command:
+        raise Invalid("the health command contains a NUL character")
+    if not re.fullmatch(r"|/[!-~]*", health.path):
+        raise Invalid(f"{health.path!r} is not an HTTP path", "write a path such as /healthz")
+    if not 0 <= health.port < 65536:
+        raise Invalid(f"the health port {health.port} is invalid: ports go from 1 to 65535")
+    if not 0 < health.timeout <= 3600:
+        raise Invalid(f"the health timeout must be from 1 to 3600 seconds, not {health.timeout}")
+    if not health.path or health.port:
+        return health
+    if not ports:
+        raise Invalid("an HTTP health check needs a port", "add --ports or --health-port")
+    return health._replace(port=ports[0].internal)
+
+
+def normal_path(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def _items(values: Iterable[str]) -> list[str]:
+    return [item.strip() for value in values for item in value.split(",")]

@@ -1,0 +1,201 @@
+"""The JSON forms of containers and environments, with geard's field names.
+
+A request describes what the user wants. A record is the same document with one more field,
+`Installed`, for what gear has filled in.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from services.containers.api.errors import Invalid
+from services.containers.api.messages import known_fields
+from services.containers.links.link import links_from_json
+from services.containers.model import environment
+from services.containers.model.container import (
+    DEFAULT_SLICE,
+    Container,
+    Health,
+    Port,
+    Volume,
+    checked_health,
+    checked_ports,
+    checked_volumes,
+)
+from services.containers.model.environment import Variables
+from services.containers.model.names import check_image, check_name
+
+_REQUEST_FIELDS: Mapping[str, type] = {
+    "Id": str,
+    "Image": str,
+    "Started": bool,
+    "Ports": list,
+    "NetworkLinks": list,
+    "VolumeConfig": dict,
+    "Environment": dict,
+    "SystemdSlice": str,
+    "Isolate": bool,
+    "SocketActivation": bool,
+    "SkipSocketProxy": bool,
+    "Simple": bool,
+    "HealthCheck": dict,
+    "Pull": bool,
+}
+
+
+class EnvironmentRequest(NamedTuple):
+    id: str = ""
+    variables: Variables | None = None
+    """None if the request has no list of variables. An empty list removes all variables."""
+    source: str = ""
+    """The URL of an environment file. `variables` take precedence over it."""
+
+
+class InstallRequest(NamedTuple):
+    container: Container
+    environment: EnvironmentRequest = EnvironmentRequest()
+    keep_links: bool = True
+    """Whether an installed container keeps its links, because the request names none."""
+    pull: bool = False
+    """Whether to ask the registry even if the host has the image."""
+    simple: bool = False
+    """Whether to publish the image's exposed ports if the request names no ports."""
+
+
+def install_request(name: str, document: object) -> InstallRequest:
+    """Check the body of `PUT /container/NAME`. Raises Invalid."""
+    fields = known_fields(document, "the request", **_REQUEST_FIELDS)
+    if not fields.get("Image"):
+        raise Invalid("the request names no image", "set the field Image")
+    if fields.get("SkipSocketProxy"):
+        raise Invalid("SkipSocketProxy is not supported: a proxy always forwards the connections")
+    ports = checked_ports(map(_port, fields.get("Ports", ())))
+    if fields.get("SocketActivation") and not ports:
+        raise Invalid("socket activation needs a port", "add one, as in --ports 80:8080")
+    variables = environment_request(fields.get("Environment", {}))
+    container = Container(
+        name=check_name(name),
+        image=check_image(fields["Image"]),
+        ports=ports,
+        volumes=_volumes(fields.get("VolumeConfig", {})),
+        links=links_from_json(fields.get("NetworkLinks", [])),
+        environment_id=variables.id or name,
+        slice=_slice(fields.get("SystemdSlice") or DEFAULT_SLICE),
+        isolate=fields.get("Isolate", False),
+        socket_activated=fields.get("SocketActivation", False),
+        health=checked_health(_health(fields.get("HealthCheck", {})), ports),
+        started=fields.get("Started", False),
+    )
+    pull, simple = fields.get("Pull", False), fields.get("Simple", False)
+    return InstallRequest(container, variables, "NetworkLinks" not in fields, pull, simple)
+
+
+def environment_request(document: object) -> EnvironmentRequest:
+    """Check geard's description of an environment. Raises Invalid."""
+    fields = known_fields(document, "the environment", Id=str, Variables=list, Source=str)
+    identifier, source = fields.get("Id", ""), fields.get("Source", "")
+    if source and not source.startswith(("http://", "https://")):
+        raise Invalid(f"{source!r} is not an http or https URL")
+    items = fields.get("Variables", ())
+    pairs = (known_fields(item, "a variable", Name=str, Value=str) for item in items)
+    variables = environment.checked({pair.get("Name", ""): pair.get("Value", "") for pair in pairs})
+    return EnvironmentRequest(
+        identifier and check_name(identifier, "environment ID"),
+        variables if "Variables" in fields else None,
+        source,
+    )
+
+
+def variables_to_json(variables: Variables) -> list[dict[str, str]]:
+    return [{"Name": name, "Value": value} for name, value in variables.items()]
+
+
+def ports_to_json(ports: tuple[Port, ...]) -> list[dict[str, int]]:
+    return [{"Internal": port.internal, "External": port.external} for port in ports]
+
+
+def to_request(container: Container) -> dict[str, Any]:
+    """Return the request that installs a container and leaves its variables as they are."""
+    command, path, port, timeout = container.health
+    return {
+        "Id": container.name,
+        "Image": container.image,
+        "Started": container.started,
+        "Ports": ports_to_json(container.ports),
+        "NetworkLinks": [link.to_json() for link in container.links],
+        "VolumeConfig": {
+            "Volumes": [{"Path": item.path} for item in container.volumes if not item.source],
+            "VolumeMounts": [
+                {"Path": item.path, "HostPath": item.source, "ReadOnly": item.read_only}
+                for item in container.volumes
+                if item.source
+            ],
+        },
+        "Environment": {"Id": container.environment_id},
+        "SystemdSlice": container.slice,
+        "Isolate": container.isolate,
+        "SocketActivation": container.socket_activated,
+        "HealthCheck": {"Command": command, "Path": path, "Port": port, "Timeout": timeout},
+    }
+
+
+def to_record(container: Container) -> dict[str, Any]:
+    installed = {
+        "ImageId": container.image_id,
+        "ImageVolumes": list(container.image_volumes),
+        "ImageHasCheck": container.image_has_check,
+        "FirstUid": container.first_uid,
+        "BackendPorts": [port.backend for port in container.ports],
+    }
+    return {**to_request(container), "Installed": installed}
+
+
+def from_record(document: Mapping[str, Any]) -> Container:
+    """The inverse of `to_record`. Fields that a later release has added are ignored."""
+    request = {key: value for key, value in document.items() if key in _REQUEST_FIELDS}
+    container, installed = install_request(document["Id"], request).container, document["Installed"]
+    backends = zip(container.ports, installed["BackendPorts"], strict=True)
+    return replace(
+        container,
+        ports=tuple(port._replace(backend=backend) for port, backend in backends),
+        image_id=installed["ImageId"],
+        image_volumes=tuple(installed["ImageVolumes"]),
+        image_has_check=installed["ImageHasCheck"],
+        first_uid=installed["FirstUid"],
+    )
+
+
+def _port(document: object) -> Port:
+    fields = known_fields(document, "a port", Internal=int, External=int)
+    return Port(fields.get("Internal", 0), fields.get("External", 0))
+
+
+def _volumes(document: object) -> tuple[Volume, ...]:
+    lists = known_fields(document, "VolumeConfig", Volumes=list, VolumeMounts=list)
+    volumes = [
+        Volume(known_fields(item, "a volume", Path=str).get("Path", ""))
+        for item in lists.get("Volumes", ())
+    ]
+    for item in lists.get("VolumeMounts", ()):
+        fields = known_fields(item, "a volume mount", Path=str, HostPath=str, ReadOnly=bool)
+        if not fields.get("HostPath"):
+            raise Invalid("a volume mount has no HostPath")
+        volumes.append(
+            Volume(fields.get("Path", ""), fields["HostPath"], fields.get("ReadOnly", False))
+        )
+    return checked_volumes(volumes)
+
+
+def _health(document: object) -> Health:
+    fields = known_fields(document, "HealthCheck", Command=str, Path=str, Port=int, Timeout=int)
+    return Health(**{name.lower(): value for name, value in fields.items()})
+
+
+def _slice(text: str) -> str:
+    name = text.removesuffix(".slice")
+    if not re.fullmatch(r"\w+(-\w+)*", name, re.ASCII):
+        raise Invalid(f"{text!r} is not the name of a slice", f"write one like {DEFAULT_SLICE}")
+    return name

@@ -1,0 +1,58 @@
+"""Identifiers of containers and environments, and the names that are derived from them."""
+
+from __future__ import annotations
+
+import re
+import zlib
+
+from services.containers.api.errors import Invalid
+
+PREFIX = "ctr-"
+MAX_LENGTH = 63
+_STAND_IN = "--stand-in"
+
+
+def check_name(text: str, what: str = "container name") -> str:
+    """Return `text` if it is valid as part of a unit's name and of a file's name."""
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9_.-]*", text) or len(text) > MAX_LENGTH:
+        raise Invalid(
+            f"{text!r} is not a valid {what}",
+            f"use up to {MAX_LENGTH} letters, digits, '_', '.' and '-', and start with a letter "
+            "or a digit",
+        )
+    if text.endswith(_STAND_IN):
+        raise Invalid(f"{text!r} is not a valid {what}: the ending {_STAND_IN} is reserved")
+    return text
+
+
+def check_image(text: str) -> str:
+    """Return `text` if it can be an image's name or ID."""
+    if not re.fullmatch(r"[A-Za-z0-9\[][A-Za-z0-9_.:/@\[\]-]*", text):
+        raise Invalid(f"{text!r} is not a valid image name", "write [REGISTRY/]NAME[:TAG]")
+    return text
+
+
+def podman_name(name: str) -> str:
+    """Return podman's name for a container. The prefix keeps it apart from hand-made ones."""
+    return f"{PREFIX}{name}"
+
+
+def service_name(name: str) -> str:
+    return f"{PREFIX}{name}.service"
+
+
+def stand_in_name(name: str) -> str:
+    """Return the name of the container that answers requests while `name` is replaced."""
+    return f"{name}{_STAND_IN}"
+
+
+def volume_name(name: str, path: str) -> str:
+    """Return the name of the podman volume that holds a directory of a container."""
+    readable = re.sub(r"[^A-Za-z0-9]+", "-", path).strip("-")[:40]
+    return f"{PREFIX}{name}.{readable}-{zlib.crc32(path.encode()):08x}"
+
+
+def volume_owner(volume: str) -> str:
+    """Return the container for which `volume_name` gave this name, or an empty string."""
+    match = re.fullmatch(rf"{PREFIX}(.+)\.[A-Za-z0-9-]*-[0-9a-f]{{8}}", volume)
+    return match[1] if match else ""

@@ -1,0 +1,57 @@
+"""Write text so that Quadlet, systemd and podman all take it literally."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+
+from services.containers.model.environment import Variables, is_multiline
+
+_HEADER = "# gear derives this file from its record of the container {}, and replaces edits.\n"
+
+
+def unit(owner: str, sections: Mapping[str, Iterable[str]]) -> str:
+    """Return a unit file of the container `owner`. Empty sections are left out."""
+    bodies = {name: "".join(f"{line}\n" for line in lines) for name, lines in sections.items()}
+    parts = (f"[{name}]\n{body}" for name, body in bodies.items() if body)
+    return _HEADER.format(owner) + "\n".join(parts)
+
+
+def owner_of(text: str) -> str:
+    """Return the container whose unit file this is, or an empty string if gear did not write it."""
+    before, _, after = _HEADER.partition("{}")
+    match = re.match(f"{re.escape(before)}(\\S+){re.escape(after)}", text)
+    return match[1] if match else ""
+
+
+def word(text: str) -> str:
+    """Quote one word of a setting in which systemd expands specifiers. It has no line breaks."""
+    if not re.fullmatch(r"[\w@%+=:,./-]+", text, re.ASCII):
+        text = '"' + re.sub(r'["\\]', r"\\\g<0>", text) + '"'
+    return text.replace("%", "%%")
+
+
+def argument(text: str) -> str:
+    """Quote one argument of a command, in which systemd also expands variables."""
+    return word(text).replace("$", "$$")
+
+
+def podman_variables(variables: Variables) -> str:
+    """Return a file for `podman run --env-file`, which has no quoting.
+
+    A value with line breaks cannot be written there. Its bare name makes podman take it from its
+    own environment, where `systemd_variables` puts it.
+    """
+    return "".join(
+        f"{name}\n" if is_multiline(value) else f"{name}={value}\n"
+        for name, value in variables.items()
+    )
+
+
+def systemd_variables(variables: Variables) -> str:
+    """Return a file for systemd's `EnvironmentFile=` with the values that have line breaks."""
+    return "".join(
+        name + '="' + re.sub(r'["\\`$]', r"\\\g<0>", value) + '"\n'
+        for name, value in variables.items()
+        if is_multiline(value)
+    )
