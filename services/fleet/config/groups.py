@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from services.lib.errors import StrakeError
 
@@ -40,6 +40,11 @@ def selects(group: str, metadata: Mapping[str, str]) -> bool:
     """Return whether a machine with this metadata belongs to a group."""
     pairs = (pair.partition("=") for pair in group.split(","))
     return group == ALL or all(metadata.get(key) == value for key, _, value in pairs)
+
+
+def names(group: str, keys: Collection[str]) -> bool:
+    """Return whether a group has a condition on one of some metadata keys."""
+    return any(pair.partition("=")[0] in keys for pair in group.split(","))
 
 
 def precedence(group: str) -> tuple[int, str]:

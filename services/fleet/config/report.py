@@ -108,6 +108,9 @@ def _describe(
     )
     if status.state is State.UNSUPPORTED:
         return "unsupported", status.detail
+    if not (own or node.belongs_to(stored.group)):
+        assigned = ", ".join(sorted(node.assigned))
+        return "excluded", f"its join token binds it to groups that name one of: {assigned}"
     if not node.live:
         return "down", blame
     undoing = last is not None and last.outcome is Outcome.FAILED

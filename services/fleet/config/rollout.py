@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from services.fleet.config import groups, history, keys
+from services.fleet.config import history, keys
 from services.fleet.config.history import History, Outcome, Revision
 from services.fleet.config.model import Layer, State, Target, Turn
 from services.fleet.config.snapshot import OVERRIDES, Node, Snapshot, awaits, in_order
@@ -159,7 +159,7 @@ class Rollout:
             last = self._snapshot.history(group).revisions[-1]
             if last.digest or last.outcome is not Outcome.FAILED:  # Or a removal is being undone.
                 return True
-        return any(not groups.selects(group, node.metadata) for group in own - new)
+        return any(not node.belongs_to(group) for group in own - new)
 
     def _give(self, order: _Order, *, turn: bool) -> Change:
         """Build the transaction that gives a machine a target, and possibly the turn."""

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from services.fleet.authority import records
 from services.fleet.config import groups, history, keys
@@ -38,6 +38,13 @@ class Node:
     live: bool
     metadata: Mapping[str, str]
     is_member: bool = False
+    assigned: Collection[str] = ()
+    """If its join token had metadata, the keys that the token or an administrator has set."""
+
+    def belongs_to(self, group: str) -> bool:
+        """Return whether a group selects it. With `assigned`, its own claims are not enough."""
+        vouched = not self.assigned or group == groups.ALL or groups.names(group, self.assigned)
+        return vouched and groups.selects(group, self.metadata)
 
     @property
     def ordered(self) -> bool:
@@ -78,6 +85,15 @@ class Node:
         return next((layer for layer in self.status.layers if layer.group == group), None)
 
 
+class _Standing(NamedTuple):
+    """What matters here of a machine's enrollment in a secure cluster."""
+
+    is_member: bool = False
+    is_evicted: bool = False
+    is_bound: bool = False
+    """Whether its join token had metadata."""
+
+
 class Snapshot:
     """A copy of the keys under `PREFIXES`. A value that cannot be decoded counts as absent."""
 
@@ -87,7 +103,7 @@ class Snapshot:
         self.targets: dict[str, Target] = {}
         self._turn: dict[str, Turn] = {}
         self._overrides: dict[str, Mapping[str, str]] = {}
-        self._enrollments: dict[str, tuple[bool, bool]] = {}
+        self._enrollments: dict[str, _Standing] = {}
         self._revisions: dict[str, int] = {}
         self._tables: dict[str, tuple[dict[str, Any], Callable[[str, bytes], object]]] = {
             keys.GROUPS: (self.histories, history.decode),
@@ -132,7 +148,7 @@ class Snapshot:
         return self._turn.get("")
 
     def is_evicted(self, machine: str) -> bool:
-        return self._enrollments.get(machine, (False, False))[1]
+        return self._enrollments.get(machine, _Standing()).is_evicted
 
     def metadata(self, machine: str, declared: Mapping[str, str]) -> Mapping[str, str]:
         """Return the metadata that selects a machine's groups."""
@@ -147,10 +163,11 @@ class Snapshot:
                 self.targets.get(machine),
                 keys.LIVE + machine in self._revisions,
                 self.metadata(machine, status.metadata),
-                self._enrollments.get(machine, (False, False))[0],
+                standing.is_member,
+                tuple(self._overrides.get(machine, ())) if standing.is_bound else (),
             )
             for machine, status in sorted(self.statuses.items())
-            if not self.is_evicted(machine)
+            if not (standing := self._enrollments.get(machine, _Standing())).is_evicted
         }
 
     def history(self, group: str) -> History:
@@ -177,7 +194,7 @@ def _wanted(node: Node, stored: History) -> Layer | None:
     failed = stored.outcomes.get(own) is Outcome.FAILED
     if failed and node.id in stored.lost:
         return stored.lost[node.id]
-    if not groups.selects(stored.group, node.metadata):
+    if not node.belongs_to(stored.group):
         return None
     if stored.pending and not failed and (own or not stored.pending.digest):
         return own  # The rollout has changed this machine, or is going to.
@@ -191,7 +208,7 @@ def awaits(node: Node, stored: History) -> bool:
         return False
     if own and own.time > pending.time:
         return False  # A restored registry is repeating an old rollout.
-    return not pending.digest or groups.selects(stored.group, node.metadata)
+    return not pending.digest or node.belongs_to(stored.group)
 
 
 def in_order(layers: Iterable[Layer | None]) -> tuple[Layer, ...]:
@@ -203,7 +220,7 @@ def _decode_overrides(_: str, value: bytes) -> Mapping[str, str]:
     return dict(changes.load(value).get("metadata", {}))
 
 
-def _decode_enrollment(_: str, value: bytes) -> tuple[bool, bool]:
-    """Return whether a machine is a member, and whether it is evicted."""
+def _decode_enrollment(_: str, value: bytes) -> _Standing:
     enrollment = records.Enrollment.decode(value)
-    return enrollment.role == records.MEMBER, bool(enrollment.revoked)
+    is_member = enrollment.role == records.MEMBER
+    return _Standing(is_member, bool(enrollment.revoked), bool(enrollment.metadata))

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
+from services.fleet.authority import records
 from services.fleet.config import groups, history, keys
 from services.fleet.config.groups import GroupError
 from services.fleet.config.history import History, Outcome
@@ -53,7 +54,9 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
 
     The target alone is not enough, because it may repeat layers that the machine claims to have.
     """
-    own = [prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES)]
+    own = [
+        prefix + machine for prefix in (keys.TARGETS, keys.STATUSES, OVERRIDES, records.MACHINES)
+    ]
     snapshot = await read(store, (keys.GROUPS, *own))
     node = snapshot.nodes().get(machine)
     if node is None or node.target is None:
@@ -61,7 +64,7 @@ async def may_fetch(store: Store, machine: str, digest: str) -> bool:
     return any(
         layer.digest == digest
         and snapshot.outcome(layer) is not None
-        and groups.selects(layer.group, node.metadata)
+        and node.belongs_to(layer.group)
         for layer in node.target.layers
     )
 

@@ -3,7 +3,8 @@ from dataclasses import replace
 
 import pytest
 
-from services.fleet.config import groups, history, keys, store
+from services.fleet.authority import records
+from services.fleet.config import groups, history, keys, report, store
 from services.fleet.config.model import Target, digest_of
 from services.fleet.config.testkit import World
 from services.fleet.registry.memory import MemoryStore
@@ -85,3 +86,24 @@ def test_a_machine_gets_only_the_texts_of_its_target_and_its_groups():
     for claimed in (secret, replace(secret, group="role=web")):
         world.put(keys.TARGETS + "web", keys.encode_target(Target(9, (claimed,))))
         assert not may_fetch("web", b"secret")
+
+
+def test_a_worker_whose_token_has_metadata_cannot_claim_another_group():
+    world = World("web", role="db", secrets="yes", zone="a")
+    enrollment = records.Enrollment(records.WORKER, metadata={"role": "web"})
+    world.put(records.MACHINES + "web", enrollment.encode())
+    world.put("changed/web", b'{"metadata": {"role": "web"}}')
+    own, foreign = ["all", "role=web", "role=web,zone=a"], ["role=db", "secrets=yes"]
+    for group in own + foreign:
+        world.set(group, group)
+        world.run(10)
+    assert [layer.group for layer in world.machines["web"].status.layers] == own
+    (group,) = report.status_json(world.snapshot, (), {"secrets=yes"})
+    assert [machine["state"] for machine in group["machines"]] == ["excluded"]
+    claimed = world.snapshot.history("secrets=yes")
+    target = Target(99, (claimed.layer(claimed.revisions[-1]),))
+    world.put(keys.TARGETS + "web", keys.encode_target(target))
+    assert not world.call(store.may_fetch(world.store, "web", digest_of(b"secrets=yes")))
+
+    world.put("changed/web", b'{"metadata": {"role": "web", "secrets": "yes"}}')
+    assert world.call(store.may_fetch(world.store, "web", digest_of(b"secrets=yes")))

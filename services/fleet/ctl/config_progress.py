@@ -22,7 +22,7 @@ _MAX_LOAD = 0.1
 """The share of the server's time that polling may take, however large the cluster is."""
 _REQUEST_S = 15.0
 _ACTIVE = ("rolling out", "catching up", "reverting")
-_SKIPPED = ("down", "postponed", "unsupported")
+_SKIPPED = ("down", "excluded", "postponed", "unsupported")
 
 
 def call(

@@ -158,6 +158,7 @@ def test_a_config_can_restart_fleetd_and_change_its_metadata(tmp_path):
 
 def test_templates_follow_their_keys(tmp_path, monkeypatch):
     monkeypatch.setattr(templates, "_DEBOUNCE_S", 0.01)
+    monkeypatch.setattr(templates, "_PAUSE_S", 0.01)
 
     async def scenario():
         async with machine(tmp_path) as one:
@@ -172,6 +173,28 @@ def test_templates_follow_their_keys(tmp_path, monkeypatch):
             await one.status(1, State.APPLIED, lambda status: status.templates)
 
     asyncio.run(scenario())
+
+
+def test_a_burst_of_changes_stays_below_the_start_limit_of_units(monkeypatch):
+    clock, times, sleep = [0.0], [], asyncio.sleep
+
+    async def advance(seconds):
+        clock[0] += seconds
+        await sleep(0)
+
+    async def render():
+        times.append(clock[0])
+        if len(times) == 6:
+            raise TimeoutError
+        follower._stale.set()
+        return (), False
+
+    monkeypatch.setattr(asyncio, "sleep", advance)
+    follower = templates.Templates(None, SimpleNamespace(render=render), None)
+    follower._stale.set()
+    with pytest.raises(TimeoutError):
+        asyncio.run(follower._render())
+    assert times[-1] - times[0] > 10
 
 
 def test_a_grant_with_a_slash_is_enough():

@@ -13,6 +13,8 @@ from services.fleet.registry import StoreError
 from services.fleet.registry.gateway_client import GatewayClient
 
 _DEBOUNCE_S = 0.2
+_PAUSE_S = 2.5
+"""Follows each rendering. systemd gives up on a unit that is restarted six times in 10 seconds."""
 _MIN_RETRY_S, _MAX_RETRY_S = 2.0, 60.0
 _GRANT_RETRY_S = 5.0
 """etcd has no watch for permissions, so a denied key is asked for again."""
@@ -77,6 +79,7 @@ class Templates:
             problems, retry = await self._jobs.render()
             self._report(problems)
             delay = min(2 * (delay or _MIN_RETRY_S), _MAX_RETRY_S) if retry else None
+            await asyncio.sleep(_PAUSE_S)
 
     def _report(self, problems: tuple[str, ...]) -> None:
         if problems != self.problems:
