@@ -36,6 +36,8 @@ _NAMESPACES = ("--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup")
 _SYSTEMD_RUN = (
     "systemd-run", "--quiet", "--wait", "--pipe", "--collect",
     "--expand-environment=no",
+    # As over SSH: with this variable, podman would leave its containers in the command's unit.
+    "--property=UnsetEnvironment=INVOCATION_ID",
 )  # fmt: skip
 
 
