@@ -7,10 +7,11 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from services.containers.api.errors import ApiError, Forbidden, NotFound
+from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
 from services.containers.model.container import normal_path
 from services.containers.model.names import check_image
+from services.containers.trust import admission
 from services.lib import proc
 
 PINNED = "localhost/gear-pinned"
@@ -56,13 +57,14 @@ def find_image(name: str) -> Image | None:
 def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
     """Return an image, and pull it if the host lacks it or `pull` is set.
 
-    podman applies the host's signature policy. Raises NotFound and Forbidden.
+    The host's signature policy applies. Raises NotFound and Forbidden.
     """
+    admission.admit(check_image(name))
     if not pull and (image := find_image(name)):
         return image
     if re.fullmatch(r"(sha256:)?[0-9a-f]{64}", name):
         raise NotFound(f"this host has no image with the ID {name}")
-    done = podman("pull", "--quiet", f"docker://{check_image(name)}", check=False, timeout=None)
+    done = podman("pull", "--quiet", f"docker://{name}", check=False, timeout=None)
     if done.returncode and b"short-name" in done.stderr:
         # The host names no registry for short names. They then mean what they mean to Docker.
         done = podman("pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None)
@@ -106,10 +108,8 @@ def _pin_name(image_id: str) -> str:
 def _pull_error(name: str, output: str) -> ApiError:
     lines = [line for line in output.splitlines() if line.strip()] or ["podman gave no reason"]
     reason = lines[-1].strip().removeprefix("Error: ")
-    if "Source image rejected" in reason:
-        reason = reason.rpartition("Source image rejected: ")[2]
-        message = f"the signature policy refuses the image {name}: {reason}"
-        return Forbidden(message, command="gear trust --list")
+    if refused := admission.refusal(name, output):
+        return refused
     if "no space left" in reason:
         return ApiError(f"cannot pull the image {name}: the disk is full")
     reason = re.sub(r"^(copying system image.*?: |initializing source \S+: )+", "", reason)

@@ -63,7 +63,9 @@ def rollback(args: Namespace, client: Client) -> int:
 
 def status(args: Namespace, client: Client) -> int:
     """Show the state and settings of containers, and test their health and their links."""
-    return show(_each(args, client, "GET", "/status", query={"probe": "1"}), args, between="\n")
+    outcomes = _each(args, client, "GET", "/status", query={"probe": "1"})
+    _warn(outcomes)
+    return show(outcomes, args, between="\n")
 
 
 def delete_arguments(parser: ArgumentParser) -> None:
@@ -99,6 +101,7 @@ def list_units_arguments(parser: ArgumentParser) -> None:
 def list_units(args: Namespace, client: Client) -> int:
     """List the containers of hosts."""
     outcomes = _on_hosts(args, client, "GET", "/containers", _flags(all=args.all))
+    _warn(outcomes)
     rows = _gathered(outcomes, "Containers")
     names = ["/".join(filter(None, (row.get("Server"), row["Id"]))) for row in rows]
     if args.json:
@@ -252,6 +255,11 @@ def _on_hosts(
 
 def _gathered(outcomes: Sequence[Outcome[Host, Response]], key: str) -> list[dict[str, Any]]:
     return [_with_server(row, it.item) for it in outcomes if it.value for row in it.value.data[key]]
+
+
+def _warn(outcomes: Sequence[Outcome[Any, Response]]) -> None:
+    found = (text for it in outcomes if it.value for text in it.value.data["Warnings"])
+    sys.stderr.writelines(f"warning: {text}\n" for text in dict.fromkeys(found))
 
 
 def _with_server(document: dict[str, Any], host: Host) -> dict[str, Any]:

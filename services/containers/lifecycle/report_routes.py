@@ -9,12 +9,14 @@ from services.containers.host import systemd
 from services.containers.lifecycle import clean as cleaning
 from services.containers.lifecycle import environments, status, store
 from services.containers.model import documents, environment
+from services.containers.trust import admission
 
 _GEARD_LOG_S = 30
 
 
 def list_containers(request: Request) -> Response:
-    return Response({"Containers": status.summaries(include_inactive=request.flag("all"))})
+    containers = status.summaries(include_inactive=request.flag("all"))
+    return Response({"Containers": containers, "Warnings": admission.warnings()})
 
 
 def container(request: Request) -> Response:

@@ -14,6 +14,7 @@ from services.containers.links import runtime as links
 from services.containers.model import documents
 from services.containers.model.container import Container
 from services.containers.model.names import service_name
+from services.containers.trust import admission
 from services.containers.units import sockets
 
 
@@ -49,6 +50,7 @@ def report(name: str, *, probe: bool) -> tuple[dict[str, Any], str]:
     document = describe(record) | _summary(name, container, states)
     document["Pid"] = network.process_of(name)
     document["RestartNeeded"] = has_newer_variables(name)
+    document["Warnings"] = admission.warnings()
     link_lines = list(map(str, container.links))
     if probe:
         link_states = links.probe(container.podman_name, container.links)

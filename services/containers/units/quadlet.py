@@ -34,6 +34,7 @@ def text(container: Container) -> str:
     sections = {
         "Unit": [
             f"Description=Container {container.name}",
+            f"X-ContainerImage={container.image}",
             "StartLimitIntervalSec=0",
             *(f"RequiresMountsFor={syntax.word(path)}" for path in (str(paths.STATE), *host_paths)),
         ],
