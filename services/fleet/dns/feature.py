@@ -8,6 +8,7 @@ import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 from services.fleet.agent import features
 from services.fleet.agent.containers import Containers
@@ -23,6 +24,7 @@ from services.fleet.flannel import moves
 from services.fleet.registry import StoreError
 from services.lib.errors import StrakeError
 
+_RECORDS_ON_DISK = Path("/var/lib/fleet/dns-records")
 _PUBLISHER_TTL_S = 5
 _RETRY_DELAY_S = 0.5
 _RESOLVER_WAIT_S = 5.0
@@ -47,7 +49,9 @@ class ServiceDiscovery:
         self._host, self._settings = host, host.settings()
         self._store = PagedStore(host.etcd, self._settings.etcd_key_prefix)
         self._zone = Zone(self._settings.dns_domain)
-        self._mirror = Mirror(self._store, self._zone, STATE_DIR / "dns-records")
+        self._mirror = Mirror(
+            self._store, self._zone, host.machine_id, STATE_DIR / "dns-records", _RECORDS_ON_DISK
+        )
         self._sockets: list[socket.socket] = []
         if not self._settings.disable_dns:
             with suppress(StrakeError):  # `_serve` tries again, and reports it.
@@ -94,7 +98,8 @@ class ServiceDiscovery:
                 await resolver.undo()
             else:
                 await resolver.maintain(
- self._zone.domain, STATE_DIR / "dns-upstream", self._resolves)
+                    self._zone.domain, STATE_DIR / "dns-upstream", self._resolves
+                )
         finally:
             self._resolves.set()
 

@@ -1,4 +1,4 @@
-"""A machine's copy of the records, which outlasts fleetd's restarts and the absence of etcd.
+"""A machine's copy of the records, which outlasts restarts, reboots and the absence of etcd.
 
 A registry that is new or was restored knows too few records at first. The former ones are then
 *held* until their units are published again, or until the machines have had time to report.
@@ -28,22 +28,33 @@ HOLD_S = 60.0
 _RETRY_DELAY_S = 0.5
 _SAVE_DELAY_S, _SAVE_DELAY_PER_RECORD_S = 0.2, 0.002
 """The pause between two saves. It grows with the zone, which bounds their share of the CPU."""
+_COPY_DELAY_S = 10.0
+"""The pause between two copies to the disk."""
 
 
 class Mirror:
-    """Keeps `zone` equal to the records in etcd, and saves it to `path`."""
+    """Keeps `zone` equal to the records in etcd.
 
-    def __init__(self, store: PagedStore, zone: Zone, path: Path) -> None:
+    It saves the zone to `path` for the next process, and less often to `on_disk` for the next boot.
+    """
+
+    def __init__(
+        self, store: PagedStore, zone: Zone, machine_id: str, path: Path, on_disk: Path
+    ) -> None:
         self.is_current = asyncio.Event()
         """Set while the zone follows etcd."""
-        self._store, self._zone, self._path = store, zone, path
+        self._store, self._zone, self._path, self._on_disk = store, zone, path, on_disk
         self._marker, self._revision = "", 0
         self._held: dict[str, set[str]] = {}
         """The keys of the held records, by unit."""
         self._former: list[tuple[str, str]] = []
         self._hold_until = 0.0
-        self._unsaved, self._holding = asyncio.Event(), asyncio.Event()
-        self._load()
+        self._unsaved, self._uncopied = asyncio.Event(), asyncio.Event()
+        self._holding = asyncio.Event()
+        if path.exists():
+            self._load()
+        else:
+            self._load_after_boot(machine_id)
 
     def former(self) -> list[tuple[str, str]]:
         """Return the units and machines of the records in a registry that has just been lost."""
@@ -52,10 +63,14 @@ class Mirror:
     async def run(self) -> None:
         """Follow etcd until cancelled."""
         try:
-            await until_first_error(self._follow(), self._release_held(), self._keep_saved())
+            await until_first_error(
+                self._follow(), self._release_held(), self._keep_saved(), self._keep_copied()
+            )
         finally:
             if self._unsaved.is_set():
                 self._save()
+            if self._uncopied.is_set():
+                self._copy()
 
     async def _follow(self) -> None:
         while True:
@@ -135,9 +150,22 @@ class Mirror:
             await self._unsaved.wait()
             await asyncio.sleep(_SAVE_DELAY_S + _SAVE_DELAY_PER_RECORD_S * self._save())
 
+    async def _keep_copied(self) -> None:
+        while True:
+            await self._uncopied.wait()
+            self._uncopied.clear()
+            await asyncio.to_thread(self._copy)  # The disk may be slow.
+            await asyncio.sleep(_COPY_DELAY_S)
+
+    def _copy(self) -> None:
+        with suppress(OSError):  # Without the file, the next boot only has to wait for etcd.
+            self._on_disk.parent.mkdir(exist_ok=True)
+            files.write(self._on_disk, self._path.read_bytes(), mode=0o600)
+
     def _save(self) -> int:
         """Write a header and a line for each record, and return the number of records."""
         self._unsaved.clear()
+        self._uncopied.set()
         header = {"marker": self._marker, "revision": self._revision, "held": bool(self._held)}
         count = 0
         # Without the file, the next process only has to wait for etcd.
@@ -157,6 +185,15 @@ class Mirror:
             self._zone.is_loaded = True
             if header["held"]:
                 self._hold()
+
+    def _load_after_boot(self, machine_id: str) -> None:
+        """Load the records of the other machines. This one's units have ended with the reboot."""
+        with suppress(OSError, *DECODE_ERRORS), self._on_disk.open("rb") as file:
+            json.loads(file.readline())
+            for record in map(records.decode, file):
+                if record.machine != machine_id:
+                    self._zone.put(record)
+            self._zone.is_loaded = True
 
 
 def _decode(item: Item) -> Record | None:

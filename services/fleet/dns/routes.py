@@ -19,7 +19,8 @@ def create(zone: Zone) -> list[Route]:
             raise RequestError(503, message, "see `journalctl -u fleet` for why it has no registry")
         unit = request.parameter("unitName")
         found = sorted(record for record in zone if unit in ("", record.unit))
-        return reply({"endpoints": [_endpoint(record, zone.domain) for record in found]})
+        endpoints = [_endpoint(record, zone.domain) for record in found]
+        return reply({"domain": zone.domain, "endpoints": endpoints})
 
     return [Route("GET", "endpoints", Role.VIEWER, list_endpoints, local=True)]
 
