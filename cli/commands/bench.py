@@ -231,8 +231,8 @@ def update(old: Path | None, commit: str | None, as_json: bool) -> None:
 @bench.command()
 @click.option(
     "--only",
-    type=click.Choice(["made-up", "real"]),
-    help="Run only the simulated (made-up) or only the real cluster.",
+    type=click.Choice(["made-up", "real", "secure"]),
+    help="Run only the simulated (made-up) clusters, both real ones, or the real secure one.",
 )
 @click.option(
     "--machines", type=click.IntRange(1), help="Run only one simulated cluster of this size."
@@ -251,21 +251,25 @@ def fleet(only: str | None, machines: int | None, units: int, as_json: bool) -> 
     \b
     ./strake bench fleet
     ./strake bench fleet --only real
+    ./strake bench fleet --only secure
     ./strake bench fleet --machines 1000 --units 10000
 
     In the simulated clusters, placements are written to a real etcd, whose CPU time is included,
-    but no units are started. The real cluster is five systemd instances in namespaces on this host,
-    which requires root.
+    but no units are started. The real clusters are systemd instances in namespaces on this host,
+    which requires root. An open one of five starts units. A secure one of three measures DNS, the
+    container network, and the agent's memory with all of its features in use.
     """
-    if machines and only == "real":
+    if machines and only in ("real", "secure"):
         raise click.UsageError(
-            "--machines applies to simulated clusters, which --only real excludes"
+            f"--machines applies to simulated clusters, which --only {only} excludes"
         )
     results: list[Row] = []
-    if only != "real":
+    if only in (None, "made-up"):
         results += _simulated_fleet_rows(machines, units)
-    if only != "made-up" and not machines:
+    if only in (None, "real") and not machines:
         results += _real_fleet_rows()
+    if only != "made-up" and not machines:
+        results += _secure_fleet_rows()
     if as_json:
         click.echo(json.dumps([row.as_dict() for row in results], indent=2))
     else:
@@ -296,6 +300,15 @@ def _real_fleet_rows() -> list[Row]:
         config = cluster.fleet_config(cluster_bench.SYSTEMS)
         systems = cluster.start(lab, cluster_bench.SYSTEMS, config, _log).systems
         return list(cluster_bench.measure(systems, _log))
+
+
+def _secure_fleet_rows() -> list[Row]:
+    from cli.commands.try_setup import containers
+    from qa.bench import features
+    from tools.lab import Lab
+
+    with Lab(containers()) as lab:
+        return list(features.measure(lab, _log))
 
 
 def _log(text: str) -> None:

@@ -4,6 +4,7 @@
 - `updates`: download size, time and memory of an update.
 - `etcd`: the etcd server, compared with upstream etcd.
 - `fleet`, `cluster`: fleet on simulated machines and on real ones.
+- `features`: a secure cluster, with `discovery` for DNS and `overlay` for the container network.
 
 `mvcc`, `raft` and `transport` are micro-benchmarks of single components of the etcd server.
 """

@@ -13,7 +13,7 @@ from qa.scenarios.cluster import POWER_OFF, TTL_S, wait_for_fleet
 from tools.lab import System
 
 SYSTEMS = 5
-_UNITS_PER_SYSTEM = 200
+UNITS_PER_SYSTEM = 200
 _STARTS = 15
 _IDLE_S = 60
 _HEARTBEAT_S = 10
@@ -37,7 +37,7 @@ def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator
     log(f"starting {_STARTS} units sequentially")
     delays = [_start(systems, [f"one@{index}.service"]) for index in range(_STARTS)]
     yield Row("start to running", 1000 * median(delays), "ms", 300, f"max {max(delays):.2f} s")
-    count = _UNITS_PER_SYSTEM * len(systems)
+    count = UNITS_PER_SYSTEM * len(systems)
     log(f"starting {count} units at once")
     units = [f"many@{index}.service" for index in range(count)]
     yield Row(f"{count} units on {len(systems)} machines", _start(systems, units), "s", 20)
@@ -80,7 +80,7 @@ def _idle_rows(systems: Sequence[System]) -> Iterator[Row]:
         (_read_int(system, _CPU_TIME) - before) / 1e9 / (time.monotonic() - began)
         for system, before in zip(systems, cpu_times, strict=True)
     ]
-    memory = [_read_int(system, _MEMORY) / 1000 for system in systems]
+    memory = list(map(agent_memory, systems))
     heartbeats = len(systems) * _IDLE_S / _HEARTBEAT_S
     yield Row("idle: etcd writes per machine in 10 s", writes / heartbeats, "", 1)
     note = "leader: {:.2f}"
@@ -88,6 +88,11 @@ def _idle_rows(systems: Sequence[System]) -> Iterator[Row]:
         "idle: agent CPU", 100 * median(cpu_shares), "%", 0.1, note.format(100 * max(cpu_shares))
     )
     yield Row("agent memory", median(memory), "MB", 45, f"max {max(memory):.0f}")
+
+
+def agent_memory(system: System) -> float:
+    """Return the resident memory of fleetd in MB."""
+    return _read_int(system, _MEMORY) / 1000
 
 
 def _read_int(system: System, command: str) -> int:

@@ -1,0 +1,36 @@
+"""Measure a secure cluster: DNS, the container network and the memory of the agent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from qa.bench import Row, discovery, overlay
+from qa.bench.cluster import UNITS_PER_SYSTEM, agent_memory
+from qa.scenarios import secure_cluster, secure_services
+from tools.lab import Lab
+
+_MEMORY_LIMIT_MB = 55
+_UNIT = "[Service]\nExecStart=/usr/bin/sleep infinity\n[X-Fleet]\nPortNames=http:80\n"
+
+
+def measure(lab: Lab, log: Callable[[str], object]) -> Iterator[Row]:
+    """Start a member and two workers in an empty lab, and yield the results.
+
+    The only member leads the engine, publishes the DNS records and rolls out the configs.
+    """
+    log("starting a secure cluster")
+    cluster = secure_cluster.start(lab, members=1, workers=2)
+    yield from discovery.measure(cluster.machines, log)
+    yield from overlay.measure(cluster.workers[0], cluster.workers[1], log)
+    log("using containers, group configs and templates")
+    secure_services.containers(cluster)
+    secure_services.group_config(cluster)
+    secure_services.template(cluster)
+    count = UNITS_PER_SYSTEM * len(cluster.machines)
+    log(f"starting {count} units")
+    cluster.admin(f"cat >many@.service; fleetctl start $(seq -f many@%g {count})", _UNIT)
+    for machine in cluster.machines:
+        secure_cluster.wait(machine, f"getent hosts {count}.many.cluster.internal")
+    member, *workers = map(agent_memory, cluster.machines)
+    note = f"member: {member:.0f}, worker: {max(workers):.0f}, with {count} units"
+    yield Row("agent memory with all features", max(member, *workers), "MB", _MEMORY_LIMIT_MB, note)
