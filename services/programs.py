@@ -29,6 +29,7 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "discovery": Program("services.etcd.discovery.__main__", "Run an etcd discovery service."),
         "fleetctl": Program("services.fleet.ctl.__main__", "The command-line client for fleet."),
         "gear": Program("services.containers.cli.__main__", "Run images as systemd services."),
+        "rkt": Program("services.containers.rkt.__main__", "Run rkt's commands on podman."),
         "locksmithctl": Program(
             "services.update.locksmith.ctl.__main__", "Manage the reboot lock."
         ),

@@ -38,8 +38,8 @@ def package(pure: bool, directory: Path | None, python: Path | None) -> None:
     """Build wheels and a source distribution of the services, and list them.
 
     \b
-    strake             etcd, its client (strake.etcd), fleetctl, and the strake command
-    strake_programs    etcd, etcdctl, etcdutl, discovery, fleetctl and locksmithctl as commands
+    strake             etcd, its client (strake.etcd), fleetctl, gear, rkt, and the strake command
+    strake_programs    etcd, etcdctl, fleetctl, gear and the other programs as commands
 
     The strake package has two wheels: a pure Python wheel, and a compiled wheel for CPython 3.11
     and 3.13 on x86-64, whose etcd server is twice as fast. The packages are reproducible, and every

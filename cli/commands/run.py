@@ -32,7 +32,7 @@ def _start(program: Program, arguments: list[str]) -> None:
 
 @click.group(cls=ProgramGroup, start=_start)
 def run() -> None:
-    """Run etcd, its tools, fleetctl or locksmithctl from the source tree.
+    """Run etcd, its tools, fleetctl, gear, rkt or locksmithctl from the source tree.
 
     \b
     ./strake run etcd --data-dir /tmp/one

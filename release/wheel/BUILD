@@ -15,6 +15,7 @@ python_tests(
                 "cli",
                 "release:version",
                 "services/containers/cli",
+                "services/containers/rkt",
                 "services/etcd/client",
                 "services/etcd/ctl",
                 "services/etcd/discovery",

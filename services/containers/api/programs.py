@@ -15,6 +15,7 @@ from services.containers.api.messages import Stream
 from services.lib import proc
 
 CHUNK_BYTES = 256 * 1024
+_ENV = {**proc.FIXED_ENV, "HOME": "/root"}
 
 
 def output_of(argv: Sequence[str], *, seconds: float | None = None) -> Stream:
@@ -62,7 +63,7 @@ def _running(
 ) -> Iterator[tuple[subprocess.Popen[bytes], IO[bytes]]]:
     with tempfile.TemporaryFile() as errors:
         try:
-            process = subprocess.Popen(argv, stderr=errors, **streams)
+            process = subprocess.Popen(argv, stderr=errors, env=_ENV, **streams)
         except FileNotFoundError:
             raise proc.ProgramNotFound(f"{argv[0]} is not installed") from None
         try:

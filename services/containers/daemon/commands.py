@@ -17,6 +17,7 @@ from services.containers.cli.parser import UsageError
 from services.containers.client import Client, parse_host
 from services.containers.client.locator import TLS_PORT
 from services.containers.client.transports import SOCKET
+from services.containers.daemon import activation
 from services.lib.systemd import passed_sockets
 
 IDLE_S = 30
@@ -52,9 +53,7 @@ def daemon(args: Namespace, client: Client) -> None:
     if os.geteuid():
         raise Forbidden("the server must run as root", "run the command with sudo")
     if args.enable:
-        from services.containers.daemon import units
-
-        units.enable_unix_socket()
+        activation.enable_unix_socket()
         print(f"The API is at {SOCKET}.")
         return
     logging.basicConfig(level=logging.INFO, format="%(message)s")

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
-
 from services.containers.api.errors import ApiError, Invalid
 from services.containers.api.messages import Request, Response, known_fields
-from services.containers.transfer.podman import checked_name
-from services.containers.trust import admission
+from services.containers.host import files, systemd
+from services.containers.host.podman import obtain_image
 from services.lib import proc
 
 
@@ -17,27 +15,26 @@ def run(request: Request) -> Response:
     job = known_fields(request.json(), "the job", **types)
     if not job.get("Image"):
         raise Invalid("the job needs an Image")
-    image = checked_name("image", job["Image"])
     words = [job["Command"]] if job.get("Command") else []
     words += job.get("Arguments", [])
     if not all(isinstance(word, str) and "\0" not in word for word in words):
         raise Invalid("the job's Command and Arguments must be strings without NUL characters")
-    admission.admit(image)
-    if proc.run(["podman", "image", "exists", image], base=os.environ, check=False).returncode:
-        admission.pull(image)
+    image = obtain_image(job["Image"], request.progress).id
+    if files.provide("slices"):
+        systemd.reload()
     name = f"job-{request.id}"
     # An empty entrypoint makes podman run the words as they are.
     entrypoint = ["--entrypoint="] if job.get("Command") else []
     podman = ["podman", "run", "--rm", "--pull=never", "--cgroups=split", f"--name={name}"]
     argv = [
         *("systemd-run", "--quiet", "--collect", f"--unit={name}", "--slice=container.slice"),
-        *("--service-type=exec", "--property=Delegate=yes", f"--description=Job of {image}"),
+        *("--service-type=exec", "--property=Delegate=yes", "--description=gear job"),
         *(("--pipe", "--wait") if request.follows else ()),
         *(*podman, "--log-driver=none", *entrypoint, image),
         *(word.replace("$", "$$") for word in words),
     ]
     try:
-        proc.run(argv, base=os.environ, on_line=request.progress, output=proc.Output.DISCARD)
+        proc.run(argv, on_line=request.progress, output=proc.Output.DISCARD)
     except proc.ProgramFailed as error:
         if not request.follows:
             raise

@@ -40,9 +40,9 @@ def _connect() -> socket.socket:
     except Unreachable:
         if os.geteuid():
             raise
-    from services.containers.daemon import units
+    from services.containers.daemon import activation
 
-    units.enable_unix_socket()
+    activation.enable_unix_socket()
     return connect_unix()
 
 

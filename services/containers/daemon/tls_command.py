@@ -5,14 +5,16 @@ from __future__ import annotations
 import getpass
 import json
 import socket
+import sys
 from argparse import ArgumentParser, Namespace
 
 from services.containers.api.messages import Response
 from services.containers.cli.output import print_json, report_errors
 from services.containers.cli.parser import UsageError
-from services.containers.client import LOCAL, Client, Host, parse_host
+from services.containers.client import LOCAL, Client, Host, Outcome, parse_host, ssh
 from services.containers.client.locator import TLS_PORT
 from services.containers.client.transports import certificates
+from services.containers.daemon.authority import open_authority
 from services.lib import proc
 
 
@@ -41,37 +43,38 @@ def tls(args: Namespace, client: Client) -> int:
     extra_names = [parse_host(name.strip()).name for text in args.san for name in text.split(",")]
     if extra_names and len(hosts) > 1:
         raise UsageError("--san applies to one host", "enable each host with its own command")
-    if args.action == "disable":
-        if args.san or args.listen:
-            raise UsageError("--san and --listen apply only to `gear tls enable`")
-        outcomes = client.each(hosts, lambda host: client.request(host, "DELETE", "/tls"))
-        summary = "the TCP port is closed"
+    if args.action == "enable":
+        outcomes = _enable(client, hosts, extra_names, args)
+    elif args.san or args.listen:
+        raise UsageError("--san and --listen apply only to `gear tls enable`")
     else:
-        from services.containers.daemon.authority import open_authority
-
-        directory = certificates(args.tls_dir)
-        authority = open_authority(directory, getpass.getuser())
-
-        def enable(host: Host) -> Response:
-            certificate, key = authority.issue_server([*_names(host), *extra_names])
-            body = {"CA": authority.pem, "Certificate": certificate, "Key": key}
-            return client.request(host, "PUT", "/tls", body | {"Listen": args.listen})
-
-        outcomes = client.each(hosts, enable)
-        summary = f"listening on {args.listen or TLS_PORT} for the certificate in {directory}"
-    done = [str(outcome.item) for outcome in outcomes if not outcome.error]
+        outcomes = client.each(hosts, lambda host: client.request(host, "DELETE", "/tls"))
+    done = {str(each.item): each.value.data or {} for each in outcomes if each.value}
     if args.json:
-        print_json({"Enabled" if args.action == "enable" else "Disabled": done})
-    for name in () if args.json else done:
-        print(f"{name}: {summary}")
+        print_json({"Hosts": done})
+    for name, state in () if args.json else done.items():
+        print(f"{name}: listening on {state['Listen']}" if state else f"{name}: the port is closed")
     return report_errors(outcomes)
+
+
+def _enable(
+    client: Client, hosts: list[Host], extra_names: list[str], args: Namespace
+) -> list[Outcome[Host, Response]]:
+    directory = certificates(args.tls_dir)
+    authority = open_authority(directory, getpass.getuser())
+    print(f"The CA and your client certificate are in {directory}.", file=sys.stderr)
+
+    def enable(host: Host) -> Response:
+        certificate, key = authority.issue_server([*_names(host), *extra_names])
+        body = {"CA": authority.pem, "Certificate": certificate, "Key": key, "Listen": args.listen}
+        return client.request(host, "PUT", "/tls", body)
+
+    return client.each(hosts, enable)
 
 
 def _names(host: Host) -> list[str]:
     """Return the names for a host's certificate. Another host is not asked: it could lie."""
     if not host.is_local:
-        from services.containers.client import ssh
-
         resolved = "" if host.scheme == "https" else ssh.configuration(host).get("hostname")
         return [host.name, resolved or host.name]
     names = ["localhost", socket.gethostname(), "127.0.0.1", "::1"]

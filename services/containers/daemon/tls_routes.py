@@ -12,9 +12,10 @@ from services.containers.api import tls
 from services.containers.api.errors import ApiError, Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.client.locator import TLS_PORT, parse_host
-from services.containers.daemon import units
-from services.containers.daemon.units import systemctl
-from services.lib import files
+from services.containers.host import files as host_files
+from services.containers.host import paths, systemd
+from services.containers.host.systemd import systemctl
+from services.lib import files, proc
 from services.lib.errors import StrakeError
 
 _SOCKET, _SERVICE = "gear-tls.socket", "gear-tls.service"
@@ -31,11 +32,11 @@ def enable(request: Request) -> Response:
     listen = _parse_listen(fields["Listen"]) if "Listen" in fields else ""
     if listen:
         wanted[drop_in] = f"[Socket]\nListenStream=\nListenStream={listen}\n".encode()
-    was_active = systemctl("is-active", _SOCKET, check=False).returncode == 0
+    was_active = systemctl("is-active", _SOCKET, check=False).strip() == "active"
     must_bind = not was_active or wanted.get(drop_in, previous[drop_in]) != previous[drop_in]
     if must_bind and _serves_tls():
         raise Invalid("the port cannot be changed through itself", "use --transport ssh")
-    units.install()
+    host_files.provide("api-tls")
     try:
         _write(wanted)
         if must_bind and not _bind():
@@ -47,18 +48,18 @@ def enable(request: Request) -> Response:
     except (OSError, StrakeError):
         _write(previous)
         if not was_active:
-            systemctl("stop", _SOCKET, check=False)
-            systemctl("reset-failed", _SOCKET, check=False)
+            systemd.stop([_SOCKET])
         elif must_bind:
             _bind()
         raise
-    return Response()
+    bound = systemctl("show", "--property=Listen", "--value", _SOCKET).partition(" ")[0]
+    return Response({"Listen": bound})
 
 
 def disable(request: Request) -> Response:
     # Without the CA's file, the connections that are still open get no further answers.
     _write(dict.fromkeys(tls.DIRECTORY / name for name in _FILES.values()))
-    if any((directory / _SOCKET).exists() for directory in (units.SHIPPED, units.LOCAL)):
+    if host_files.has_unit(_SOCKET):
         # The service waits for its jobs when it stops, and this may be one of them.
         systemctl("stop", *(["--no-block"] if _serves_tls() else []), _SOCKET, _SERVICE)
         _write({_drop_in_path(): None})
@@ -67,7 +68,7 @@ def disable(request: Request) -> Response:
 
 
 def _drop_in_path() -> Path:
-    return units.LOCAL / f"{_SOCKET}.d" / "listen.conf"
+    return paths.real(paths.UNITS / f"{_SOCKET}.d/listen.conf")
 
 
 def _check_certificates(pem: Mapping[str, bytes]) -> None:
@@ -101,9 +102,13 @@ def _write(contents: Mapping[Path, bytes | None]) -> None:
 
 
 def _bind() -> bool:
-    systemctl("stop", _SOCKET, _SERVICE)
-    systemctl("daemon-reload")
-    return systemctl("start", _SOCKET, check=False).returncode == 0
+    systemd.stop([_SOCKET, _SERVICE])
+    systemd.reload()
+    try:
+        systemctl("start", _SOCKET)
+    except proc.ProgramFailed:
+        return False
+    return True
 
 
 def _serves_tls() -> bool:

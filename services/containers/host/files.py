@@ -39,7 +39,37 @@ def _slice(name: str, description: str, memory: str) -> HostFile:
     return HostFile(f"{paths.UNITS}/{name}.slice", text)
 
 
+def _api_units(name: str, description: str, socket: str) -> tuple[HostFile, HostFile]:
+    socket_text = (
+        f"[Unit]\nDescription=Socket of {description}\n\n[Socket]\n{socket}\n"
+        "[Install]\nWantedBy=sockets.target\n"
+    )
+    service_text = f"""\
+[Unit]
+Description={description}
+Requires={name}.socket
+After={name}.socket
+
+[Service]
+Type=exec
+ExecStart=@GEAR@ daemon
+SyslogIdentifier=gear
+# On a stop, the server waits for its jobs, whose programs must keep running until then.
+KillMode=mixed
+# A build that runs out of memory must not take the other jobs with it.
+OOMPolicy=continue
+"""
+    return (
+        HostFile(f"{paths.UNITS}/{name}.socket", socket_text),
+        HostFile(f"{paths.UNITS}/{name}.service", service_text),
+    )
+
+
 HOST_FILES: Mapping[str, Sequence[HostFile]] = {
+    "api": _api_units(
+        "gear", "gear's API", "ListenStream=/run/gear.sock\nSocketMode=0660\nSocketGroup=docker\n"
+    ),
+    "api-tls": _api_units("gear-tls", "gear's API over TLS", "ListenStream=43273\nFreeBind=yes\n"),
     "slices": (
         _slice("container", "Containers", "infinity"),
         _slice("container-small", "Small containers", "512M"),

@@ -16,7 +16,7 @@ from services.containers.api.errors import Forbidden, Invalid
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
 from services.containers.transfer import checksum
-from services.containers.transfer.podman import checked_name, inspect, podman
+from services.containers.transfer.podman import inspect, podman
 from services.containers.trust import admission
 
 SPOOL = "/var/tmp"
@@ -83,8 +83,8 @@ def receive(request: Request) -> Response:
     image_id, name = request.query.get("id", ""), request.query.get("name", "")
     if not _ID.fullmatch(image_id):
         raise Invalid("the query parameter id must be the image's full ID")
-    if name != image_id and not _TAGGED_NAME.fullmatch(checked_name("image", name)):
-        raise Invalid(f"{name} is not a full name of the form REGISTRY/NAME:TAG")
+    if name != image_id and not _TAGGED_NAME.fullmatch(name):
+        raise Invalid(f"{name!r} is not a full name of the form REGISTRY/NAME:TAG")
     admission.admit_archive()
     if "/" in name and not name.startswith("localhost/") and admission.requires_signature(name):
         raise Forbidden(

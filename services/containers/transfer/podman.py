@@ -3,34 +3,32 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 from typing import Any
 
 from services.containers.api.errors import Invalid, NotFound
+from services.containers.host import podman as host_podman
+from services.containers.model.names import check_image
 from services.lib import proc
 
-_NAMES = {
-    "image": re.compile(r"[a-zA-Z0-9\[][\w.:/@\[\]-]*", re.ASCII),
-    "volume": re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII),
-}
 _MISSING = re.compile(r"image not known|no such (volume|object)")
 
 
 def podman(*arguments: str) -> str:
-    return proc.run(["podman", *arguments], base=os.environ).text
+    return host_podman.podman(*arguments, timeout=None).text
 
 
-def checked_name(kind: str, name: str) -> str:
-    if not _NAMES[kind].fullmatch(name):
-        raise Invalid(f"{name!r} is not a valid {kind} name")
+def check_volume(name: str) -> str:
+    if not re.fullmatch(r"[a-zA-Z0-9][\w.-]*", name, re.ASCII):
+        raise Invalid(f"{name!r} is not a valid volume name")
     return name
 
 
 def inspect(kind: str, name: str) -> dict[str, Any]:
     """Return what podman knows about an `image` or a `volume`. Raises NotFound."""
+    check = check_image if kind == "image" else check_volume
     try:
-        found: dict[str, Any] = json.loads(podman(kind, "inspect", checked_name(kind, name)))[0]
+        found: dict[str, Any] = json.loads(podman(kind, "inspect", check(name)))[0]
     except proc.ProgramFailed as error:
         # podman also finds a volume by the start of its name, and fails if several match.
         if not _MISSING.search(error.tail) and "more than one result" not in error.tail:

@@ -20,7 +20,7 @@ from services.containers.api.errors import Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
 from services.containers.transfer import checksum
-from services.containers.transfer.podman import checked_name, inspect, podman
+from services.containers.transfer.podman import check_volume, inspect, podman
 from services.lib import files
 
 _TAR = ("tar", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*", "--file=-")
@@ -44,7 +44,7 @@ def send(request: Request) -> Response:
 
 
 def receive(request: Request) -> Response:
-    name, replace = checked_name("volume", request.params["name"]), request.flag("replace")
+    name, replace = check_volume(request.params["name"]), request.flag("replace")
     labels = [
         f"--label={key.removeprefix('label.')}={value}"
         for key, value in request.query.items()
