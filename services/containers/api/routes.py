@@ -42,6 +42,7 @@ class Route:
 
 
 _CHANGES = "services.containers.lifecycle.routes"
+_REPOSITORIES = "services.containers.repositories.routes"
 _REPORTS = "services.containers.lifecycle.report_routes"
 
 ROUTES: Sequence[Route] = (
@@ -66,6 +67,16 @@ ROUTES: Sequence[Route] = (
     # Links and deployments
     #
     # Builds, repositories and keys
+    Route("POST", "/build-image", "services.containers.build.routes", "build_image"),
+    Route("GET", "/builds", "services.containers.build.routes", "list_builds"),
+    Route("PUT", "/repository/{id}", _REPOSITORIES, "create"),
+    Route("DELETE", "/repository/{id}", _REPOSITORIES, "delete"),
+    Route("GET", "/repository/{id}/archive/{ref...}", _REPOSITORIES, "archive"),
+    Route("GET", "/repositories", _REPOSITORIES, "list_repositories"),
+    Route("PUT", "/keys", "services.containers.ssh.routes", "add_keys"),
+    Route("POST", "/keys", "services.containers.ssh.routes", "add_keys"),
+    Route("DELETE", "/keys", "services.containers.ssh.routes", "remove_keys"),
+    Route("GET", "/keys", "services.containers.ssh.routes", "list_keys"),
     #
     # Image trust
     Route("GET", "/trust", "services.containers.trust.routes", "list_rules"),

@@ -22,6 +22,9 @@ class Command(NamedTuple):
 _INSTALL = "services.containers.lifecycle.install_command"
 _LIFECYCLE = "services.containers.lifecycle.commands"
 
+_BUILD = "services.containers.build.commands"
+_GIT = "services.containers.repositories.commands"
+_KEYS = "services.containers.ssh.commands"
 COMMANDS: Sequence[Command] = (
     # Containers and environments
     Command("install", _INSTALL, "install", "Install an image as a service, or replace it.", True),
@@ -41,6 +44,17 @@ COMMANDS: Sequence[Command] = (
     # Links and deployments
     #
     # Builds, repositories and keys
+    Command("build", _BUILD, "build", "Build an image from source code.", True),
+    Command("list-builds", _BUILD, "list_builds", "List running and recent builds.", True),
+    Command("create-repo", _GIT, "create_repo", "Create a Git repository to push to.", True),
+    Command("init-repo", _GIT, "create_repo", json=True),
+    Command("delete-repo", _GIT, "delete_repo", "Delete a Git repository."),
+    Command("list-repos", _GIT, "list_repos", "List the Git repositories.", True),
+    Command("receive-push", "services.containers.repositories.push", "receive_push"),
+    Command("add-keys", _KEYS, "add_keys", "Allow ssh into a container or a repository.", True),
+    Command("remove-keys", _KEYS, "remove_keys", "Take ssh keys away.", True),
+    Command("list-keys", _KEYS, "list_keys", "List the ssh keys.", True),
+    Command("ssh-session", "services.containers.ssh.session", "ssh_session"),
     #
     # Image trust
     Command(

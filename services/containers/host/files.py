@@ -65,11 +65,34 @@ OOMPolicy=continue
     )
 
 
+_SSHD_CONFIG = """\
+# The accounts of `gear add-keys` log in only with gear's keys, which each force one command.
+Match Group gear-ssh
+    AuthorizedKeysFile .ssh/authorized_keys
+    AuthorizedKeysCommand none
+    TrustedUserCAKeys none
+    HostbasedAuthentication no
+    GSSAPIAuthentication no
+    PasswordAuthentication no
+    DisableForwarding yes
+    PermitTunnel no
+    PermitUserRC no
+"""
+_SUDOERS = """\
+# Lets the accounts of `gear add-keys` reach their own container or repository.
+Defaults:%gear-ssh !requiretty, !use_pty, env_keep += "GEAR_KEY SSH_ORIGINAL_COMMAND"
+%gear-ssh ALL=(root) NOPASSWD: @GEAR@ ssh-session
+"""
+
 HOST_FILES: Mapping[str, Sequence[HostFile]] = {
     "api": _api_units(
         "gear", "gear's API", "ListenStream=/run/gear.sock\nSocketMode=0660\nSocketGroup=docker\n"
     ),
     "api-tls": _api_units("gear-tls", "gear's API over TLS", "ListenStream=43273\nFreeBind=yes\n"),
+    "ssh": (
+        HostFile("/etc/ssh/sshd_config.d/gear.conf", _SSHD_CONFIG),
+        HostFile("/etc/sudoers.d/gear", _SUDOERS, 0o440),
+    ),
     "slices": (
         _slice("container", "Containers", "infinity"),
         _slice("container-small", "Small containers", "512M"),

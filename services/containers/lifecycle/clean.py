@@ -23,7 +23,11 @@ from services.containers.model.container import Container
 from services.containers.units import sockets
 from services.lib.errors import StrakeError
 
-CLEAN_HOOKS: Sequence[tuple[str, str]] = ()
+CLEAN_HOOKS: Sequence[tuple[str, str]] = (
+    ("services.containers.build.routes", "findings"),
+    ("services.containers.repositories.routes", "findings"),
+    ("services.containers.ssh.routes", "findings"),
+)
 """More modules and functions that return findings. They take no arguments and change nothing."""
 
 

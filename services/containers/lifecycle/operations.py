@@ -27,7 +27,7 @@ from services.containers.units import quadlet, sockets, syntax
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
 
-DELETE_HOOKS: Sequence[tuple[str, str]] = ()
+DELETE_HOOKS: Sequence[tuple[str, str]] = (("services.containers.ssh.access", "revoke_container"),)
 """The modules and functions that are called with the name of each deleted container."""
 
 

@@ -1,0 +1,217 @@
+"""A build from start to end: fetch, prepare, build, test, tag."""
+
+from __future__ import annotations
+
+import json
+import re
+import tarfile
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from services.containers.api.errors import Invalid
+from services.containers.api.messages import Progress
+from services.containers.build import engine, history, s2i, source, urls
+from services.containers.build.spec import Spec, full_tag
+from services.containers.build.steps import StepFailed, Steps
+from services.containers.host import podman
+from services.containers.trust import admission
+from services.lib import files
+from services.lib.errors import StrakeError
+
+CONTAINERFILES = ("Containerfile", "Dockerfile")
+_TEST_PATH = "/.gear-test"
+_FROM = re.compile(r"^[ \t]*FROM\s+(?:--\S+\s+)*(\S+)(?:[ \t]+AS\s+(\S+))?", re.I | re.MULTILINE)
+
+
+class NothingToBuild(Invalid):
+    """The source has no Containerfile, and no builder is named."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Plan:
+    containerfile: Path
+    context: Path
+    arguments: Mapping[str, str]
+    test: s2i.Script | None
+    uses_cache: bool
+    labels: Mapping[str, str] = field(default_factory=dict)
+
+
+def build(
+    spec: Spec, origin: str, fetch: source.Fetch, progress: Progress, build_id: str
+) -> history.Entry:
+    """Build an image, and return the build's entry in the history.
+
+    Args:
+        origin: where the source comes from, without secrets.
+    """
+    steps = Steps(progress, spec.timeout_s)
+    entry = {"Id": build_id, "Tag": full_tag(spec.tag), "Source": origin, "Builder": spec.builder}
+    try:
+        with history.recorded(entry) as work:
+            _build(spec, fetch, steps, work, entry)
+    except (StrakeError, OSError) as error:
+        steps.log.append(f"error: {error}")
+        _call_back(spec, steps, success=False)
+        raise
+    _call_back(spec, steps, success=True)
+    return entry
+
+
+def _build(spec: Spec, fetch: source.Fetch, steps: Steps, work: Path, entry: history.Entry) -> None:
+    (work / "context").mkdir()
+    entry["Commit"] = fetch(steps, work / "context/src")
+    plan = _plan(spec, steps, work / "context")
+    if spec.verbose:
+        for line in plan.containerfile.read_text(errors="replace").splitlines():
+            steps.say(f"| {line}")
+    labels = {"source-location": entry["Source"], "commit.id": entry["Commit"], **plan.labels}
+    options = [f"--label={s2i.LABELS}build.{name}={text}" for name, text in labels.items() if text]
+    options += [f"--build-arg={name}={value}" for name, value in plan.arguments.items()]
+    options += ["--layers"] if plan.uses_cache else ["--layers=false", "--no-cache"]
+    with engine.built(steps, plan.containerfile, plan.context, work, options) as image:
+        _test(spec, plan, steps, work, image)
+        previous = engine.image_id(entry["Tag"])
+        engine.tag(image, entry["Tag"])
+    entry["Image"] = image
+    removes = spec.remove_previous and previous not in ("", image)
+    if removes and (engine.has_names(previous) or not engine.remove(previous)):
+        steps.say(f"The previous image {previous[:12]} stays, because it is still in use")
+
+
+def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
+    code = context / "src"
+    containerfile = source.find(code, *CONTAINERFILES)
+    own = s2i.scripts_in(code)
+    if spec.builder:
+        builder = engine.describe(podman.obtain_image(spec.builder, steps.say).id)
+        scripts = _scripts(spec, builder, own)
+        if "assemble" in scripts or not containerfile:
+            return _plan_s2i(spec, steps, context, builder, scripts)
+        steps.say(
+            f"{spec.builder} has no s2i scripts, so the source's {containerfile.name} is used"
+        )
+        own = {"test": scripts["test"]} if isinstance(scripts.get("test"), bytes) else {}
+    if not containerfile:
+        raise NothingToBuild(
+            "the source has no Containerfile or Dockerfile", "add one, or name a builder image"
+        )
+    # podman would follow a symbolic link to a file of the host.
+    for name in (containerfile.name, ""):
+        for suffix in (".containerignore", ".dockerignore"):
+            source.find(code, name + suffix)
+    stages = {"scratch"}
+    for base, stage in _FROM.findall(containerfile.read_text("utf-8-sig", "replace")):
+        if base.lower() not in stages and "$" not in base:
+            admission.admit(base)
+        stages.add(stage.lower())
+    return _Plan(containerfile, code, spec.environment, own.get("test"), not spec.clean)
+
+
+def _scripts(
+    spec: Spec, builder: s2i.Builder, own: Mapping[str, s2i.Script]
+) -> dict[str, s2i.Script]:
+    """Take each script from `--scripts`, else from the source, else from the builder."""
+    with engine.mounted(builder.id) as root:
+        given = s2i.scripts_at(spec.scripts_url, root) if spec.scripts_url else {}
+        if spec.scripts_url and not given:
+            raise Invalid(f"{urls.shown(spec.scripts_url)} has none of {', '.join(s2i.SCRIPTS)}")
+        scripts = {**own, **given}
+        missing = [name for name in s2i.SCRIPTS if name not in scripts]
+        try:
+            scripts |= s2i.scripts_at(builder.scripts_url, root, missing)
+        except StrakeError:
+            # The builder's URL may be long dead. That matters only for the required scripts.
+            if {"assemble", "run"} & set(missing):
+                raise
+    if builder.declared_scripts_url and "assemble" not in scripts:
+        raise Invalid(f"{spec.builder} has no assemble script at {urls.shown(builder.scripts_url)}")
+    return scripts
+
+
+def _plan_s2i(
+    spec: Spec, steps: Steps, context: Path, builder: s2i.Builder, scripts: dict[str, s2i.Script]
+) -> _Plan:
+    variables = {**s2i.environment(context / "src"), **spec.environment}
+    s2i.remove_ignored(context / "src")
+    for name, script in scripts.items():
+        if isinstance(script, bytes) and name != "test":
+            (context / "scripts").mkdir(exist_ok=True)
+            s2i.write_script(context / "scripts" / name, script)
+    for directory in context.iterdir():
+        directory.chmod(0o755)
+    if "assemble" not in scripts:
+        steps.say(f"{spec.builder} has no s2i scripts, so gear's own rules are used")
+    elif "save-artifacts" in scripts and not spec.clean:
+        _save_artifacts(spec, steps, context, builder, scripts["save-artifacts"])
+    text, arguments = s2i.containerfile(builder, context, scripts, variables)
+    (context / "Containerfile").write_text(text)
+    labels = {"image": spec.builder}
+    return _Plan(context / "Containerfile", context, arguments, scripts.get("test"), False, labels)
+
+
+def _save_artifacts(
+    spec: Spec, steps: Steps, context: Path, builder: s2i.Builder, script: s2i.Script
+) -> None:
+    """Put what the previous image saves into the context. Without it, the build is a clean one.
+
+    The script writes a tar archive to stdout, or, in older builders, fills the artifacts directory.
+    """
+    if not (previous := engine.image_id(spec.previous or full_tag(spec.tag))):
+        return
+    steps.say(f"Saving artifacts from the previous image {previous[:12]}")
+    archive, directory = context / "artifacts.tar", context / "artifacts"
+    directory.mkdir()
+    directory.chmod(0o777)
+    path = s2i.script_path(builder, "save-artifacts", script)
+    mounts = {directory: f"{builder.destination}/artifacts"}
+    if isinstance(script, bytes):
+        mounts[copy := context.with_name("save-artifacts")] = path
+        s2i.write_script(copy, script)
+    try:
+        with archive.open("wb") as file:
+            user = builder.assemble_user
+            engine.run_once(
+                steps, "save-artifacts", previous, [path], mounts, user=user, stdout=file
+            )
+        if any(directory.iterdir()):
+            archive.unlink()
+            return
+        if archive.stat().st_size:
+            with tarfile.open(archive) as saved:
+                saved.getmembers()
+            return
+    except StepFailed as error:
+        steps.say(f"warning: {error.message}; this is a clean build")
+    except (tarfile.TarError, EOFError):
+        steps.say("warning: save-artifacts did not write a tar archive; this is a clean build")
+    archive.unlink()
+    files.remove_tree(directory)
+
+
+def _test(spec: Spec, plan: _Plan, steps: Steps, work: Path, image: str) -> None:
+    mounts = {}
+    if spec.test:
+        command = ["/bin/sh", "-c", spec.test]
+    elif isinstance(plan.test, bytes):
+        s2i.write_script(work / "test", plan.test)
+        command, mounts = [_TEST_PATH], {work / "test": _TEST_PATH}
+    elif plan.test:
+        command = [plan.test]
+    else:
+        return
+    steps.say("Running the test")
+    engine.run_once(steps, "the test", image, command, mounts)
+    steps.say("The test passed")
+
+
+def _call_back(spec: Spec, steps: Steps, *, success: bool) -> None:
+    if not spec.callback_url:
+        return
+    body = json.dumps({"payload": "".join(f"{line}\n" for line in steps.log), "success": success})
+    try:
+        if urls.download(spec.callback_url, body.encode()) is None:
+            raise Invalid(f"{urls.shown(spec.callback_url)}: HTTP status 404")
+    except StrakeError as error:
+        steps.say(f"warning: the callback failed: {error.message}")

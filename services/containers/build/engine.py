@@ -1,0 +1,107 @@
+"""The podman commands of a build."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+from services.containers.build.s2i import Builder
+from services.containers.build.steps import Steps
+from services.containers.host.podman import podman
+
+_STORED = re.compile(r"--> ([0-9a-f]{11,64})")
+
+
+def image_id(name: str) -> str:
+    """Return the ID of a stored image, or an empty string."""
+    return podman("image", "inspect", "--format={{.Id}}", name, check=False).text.strip()
+
+
+def describe(name: str) -> Builder:
+    image = json.loads(podman("image", "inspect", name).stdout)[0]
+    config = image.get("Config") or {}
+    environment = dict(pair.partition("=")[::2] for pair in config.get("Env") or ())
+    return Builder(image["Id"], config.get("User", ""), config.get("Labels") or {}, environment)
+
+
+@contextmanager
+def mounted(image: str) -> Iterator[Path]:
+    """Yield the directory with an image's files."""
+    root = Path(podman("image", "mount", image).text.strip())
+    try:
+        yield root
+    finally:
+        podman("image", "unmount", image, check=False)
+
+
+def tag(image: str, name: str) -> None:
+    podman("tag", image, name)
+
+
+def remove(image: str) -> bool:
+    """Remove a name, or an image that no container uses. Return whether it is gone."""
+    return podman("rmi", "--ignore", image, check=False).returncode == 0
+
+
+def has_names(image: str) -> bool:
+    return bool(json.loads(podman("image", "inspect", image).stdout)[0].get("RepoTags"))
+
+
+@contextmanager
+def built(
+    steps: Steps, containerfile: Path, context: Path, work: Path, options: Sequence[str]
+) -> Iterator[str]:
+    """Build an image without a name, and yield its ID.
+
+    If the build or the block fails, the images that the build has stored are removed.
+    """
+    before = podman("images", "--all", "--quiet", "--no-trunc").text
+    stored: list[str] = []
+
+    def report(line: str) -> None:
+        if match := _STORED.fullmatch(line):
+            stored.append(match[1])
+        if not re.fullmatch(r"[0-9a-f]{64}", line):
+            steps.say(line)
+
+    id_file = work / "image-id"
+    # The OCI format has no HEALTHCHECK, on which a deployment relies.
+    argv = ["podman", "build", "--format=docker", "--force-rm", f"--iidfile={id_file}", *options]
+    try:
+        command = [*argv, f"--file={containerfile}", str(context)]
+        steps.run("the build", command, env={"TMPDIR": str(work)}, on_line=report)
+        yield id_file.read_text().strip().removeprefix("sha256:")
+    except BaseException:
+        # podman refuses to remove by ID an image with children, which another build may need.
+        unnamed = podman("images", "--all", "--format={{.Id}} {{.Repository}}", check=False).text
+        for prefix in reversed(stored):
+            if prefix not in before and re.search(rf"^{prefix}\w* <none>", unnamed, re.MULTILINE):
+                podman("rmi", "--no-prune", prefix, check=False)
+        raise
+
+
+def run_once(
+    steps: Steps,
+    what: str,
+    image: str,
+    command: Sequence[str],
+    mounts: Mapping[Path, str],
+    *,
+    user: str = "",
+    stdout: IO[bytes] | None = None,
+) -> None:
+    """Run a command in a container that is removed afterwards."""
+    name = f"gear-build-{os.urandom(6).hex()}"
+    argv = ["podman", "run", "--rm", f"--name={name}", "--pull=never", "--no-healthcheck"]
+    argv += ["--log-driver=none", f"--entrypoint={json.dumps(command)}"]
+    argv += [f"--volume={outside}:{inside}:Z" for outside, inside in mounts.items()]
+    try:
+        steps.run(what, [*argv, *([f"--user={user}"] if user else []), image], stdout=stdout)
+    except BaseException:
+        podman("rm", "--force", "--time=0", "--volumes", "--ignore", name, check=False)
+        raise

@@ -1,0 +1,115 @@
+"""The record and the work directory of each build.
+
+A running build holds a lock on its work directory, so a record that says "running" without that
+lock belongs to a build that was killed.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from services.containers.host import paths
+from services.lib import files
+from services.lib.errors import StrakeError
+
+FORMAT = 1
+DIRECTORY = paths.STATE / "builds"
+_KEPT = 50
+_RUNNING = {"ActiveState": "active", "SubState": "running"}
+_SUCCEEDED = {"ActiveState": "inactive", "SubState": "exited"}
+_FAILED = {"ActiveState": "failed", "SubState": "failed"}
+_INTERRUPTED = "the build was interrupted"
+
+Entry = dict[str, Any]
+
+
+def _now() -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+@contextmanager
+def _locked(directory: Path, operation: int) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, operation)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _is_running(work: Path) -> bool:
+    try:
+        with _locked(work, fcntl.LOCK_SH | fcntl.LOCK_NB):
+            return False
+    except BlockingIOError:
+        return True
+    except FileNotFoundError:
+        return False
+
+
+@contextmanager
+def recorded(entry: Entry) -> Iterator[Path]:
+    """Yield a new work directory. Record `entry` now, and again with the outcome."""
+    paths.make_directory(DIRECTORY)
+    top = paths.real(DIRECTORY)
+    for leftover in leftovers():
+        shutil.rmtree(leftover, ignore_errors=True)
+    for old in sorted(top.glob("*.json"))[: 1 - _KEPT]:
+        if not old.with_suffix("").exists():
+            old.unlink(missing_ok=True)
+    work = top / str(time.time_ns())
+
+    def save() -> None:
+        files.write(work.with_suffix(".json"), json.dumps({"Format": FORMAT, **entry}).encode())
+
+    with ExitStack() as stack:
+        with _locked(top, fcntl.LOCK_SH):
+            work.mkdir()
+            stack.enter_context(_locked(work, fcntl.LOCK_EX))
+        try:
+            entry.update(_RUNNING, Started=_now())
+            save()
+            yield work
+            entry.update(_SUCCEEDED)
+        except BaseException as error:
+            message = error.message if isinstance(error, StrakeError) else str(error)
+            entry.update(_FAILED, Error=message or _INTERRUPTED)
+            raise
+        finally:
+            entry["Finished"] = _now()
+            for child in work.iterdir():
+                files.remove_tree(child) if child.is_dir() else child.unlink()
+            # A full disk must not hide the build's own outcome.
+            with suppress(OSError):
+                save()
+            work.rmdir()
+
+
+def entries() -> list[Entry]:
+    """Return the recent builds, oldest first."""
+    found = []
+    for path in sorted(paths.real(DIRECTORY).glob("*.json")):
+        running = _is_running(path.with_suffix(""))
+        with suppress(FileNotFoundError, ValueError):
+            entry = json.loads(path.read_bytes())
+            entry.pop("Format", None)
+            if entry["SubState"] == _RUNNING["SubState"] and not running:
+                entry.update(_FAILED, Error=_INTERRUPTED)
+            found.append(entry)
+    return found
+
+
+def leftovers() -> list[Path]:
+    """Return the work directories of builds that were killed."""
+    if not (top := paths.real(DIRECTORY)).is_dir():
+        return []
+    with _locked(top, fcntl.LOCK_EX):
+        return [path for path in top.iterdir() if path.is_dir() and not _is_running(path)]

@@ -1,0 +1,149 @@
+"""Run the programs of a build, with live output and one deadline for all of them."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+import time
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+
+from services.containers.api.errors import ApiError
+from services.containers.api.messages import Progress
+from services.containers.build.urls import redact
+from services.lib import proc
+
+DEFAULT_TIMEOUT_S = 3600
+_KEPT_LINES = 1000
+_MAX_LINE_BYTES = 1 << 14
+_STOP_S = 10
+
+
+class StepFailed(ApiError):
+    """A program of the build exited with an error."""
+
+
+class Steps:
+    """Runs programs and reports their output. `log` holds the last lines that were reported."""
+
+    def __init__(self, progress: Progress, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
+        self.log: deque[str] = deque(maxlen=_KEPT_LINES)
+        self._progress = progress
+        self._timeout_s = timeout_s
+        self._deadline = time.monotonic() + timeout_s
+
+    def say(self, line: str) -> None:
+        line = redact(line)
+        self.log.append(line)
+        self._progress(line)
+
+    def run(
+        self,
+        what: str,
+        argv: Sequence[str | Path],
+        *,
+        env: Mapping[str, str] | None = None,
+        stdout: IO[bytes] | None = None,
+        on_line: Progress | None = None,
+    ) -> None:
+        """Run a program to its end.
+
+        Args:
+            what: the subject of the error message, such as "the test".
+            on_line: receives the output in place of `say`.
+
+        Raises:
+            StepFailed: the exit status is not 0.
+            ApiError: the deadline has passed.
+        """
+        reader, writer = os.pipe()
+        with open(reader, "rb", buffering=0) as output:
+            try:
+                process = subprocess.Popen(
+                    argv,
+                    env={
+                        **proc.FIXED_ENV,
+                        "HOME": str(Path.home()),
+                        **proc.network_env(),
+                        **(env or {}),
+                    },
+                    cwd="/",
+                    stdin=subprocess.DEVNULL,
+                    stdout=stdout or writer,
+                    stderr=writer,
+                    start_new_session=True,
+                )
+            except FileNotFoundError:
+                raise ApiError(f"{argv[0]} is not installed", "install it on this host") from None
+            finally:
+                os.close(writer)
+            recent: deque[str] = deque(maxlen=5)
+            try:
+                for line in self._lines(what, process, output):
+                    if line.strip():
+                        recent.append(line.strip())
+                    (on_line or self.say)(line)
+            except BaseException:
+                _stop(process)
+                raise
+        if status := process.returncode:
+            causes = [line for line in recent if line.startswith(("fatal: ", "Error: "))]
+            cause = causes[0].partition(" ")[2] if causes else f"exit status {status}"
+            raise StepFailed(f"{what} failed: {redact(cause)}")
+
+    def _lines(self, what: str, process: subprocess.Popen[bytes], pipe: IO[bytes]) -> Iterator[str]:
+        """Yield the output until the program exits, even if its child keeps the pipe open."""
+        poll, partial = select.poll(), b""
+        poll.register(pipe, select.POLLIN)
+        while time.monotonic() < self._deadline:
+            exited = process.poll() is not None
+            chunk = pipe.read(1 << 16) if poll.poll(0 if exited else 200) else None
+            if chunk:
+                *lines, partial = (partial + chunk).split(b"\n")
+                if len(partial) > _MAX_LINE_BYTES:
+                    lines, partial = [*lines, partial], b""
+                yield from (line.decode(errors="replace").rstrip("\r") for line in lines)
+            elif exited:
+                if partial:
+                    yield partial.decode(errors="replace")
+                return
+            elif chunk is not None:
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(0.2)
+        raise ApiError(f"{what} was stopped after {self._timeout_s:g} s", "raise --timeout")
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """End a program, its descendants first.
+
+    If podman itself gets a signal, it leaves the build's container behind, and the command in it
+    keeps running. If only that command dies, podman cleans up as after any failed step.
+    """
+    descendants = _descendants(process.pid)
+    for pid in descendants:
+        with suppress(OSError):
+            if not _descendants(pid):
+                os.kill(pid, signal.SIGKILL)
+    for number in (0, signal.SIGTERM, signal.SIGKILL)[0 if descendants else 1 :]:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, number)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(_STOP_S)
+            return
+
+
+def _descendants(ancestor: int) -> list[int]:
+    children: dict[int, list[int]] = {}
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            parent = int(path.read_bytes().rpartition(b")")[2].split()[1])
+            children.setdefault(parent, []).append(int(path.parent.name))
+    found = list(children.get(ancestor, []))
+    for pid in found:
+        found += children.get(pid, [])
+    return found

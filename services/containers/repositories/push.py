@@ -1,0 +1,124 @@
+"""`gear receive-push`: the pre-receive hook (githooks(5)) that builds and deploys a commit."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from argparse import Namespace
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from services.containers.api.errors import Conflict
+from services.containers.api.messages import Progress, new_request_id
+from services.containers.build import builder, engine, source
+from services.containers.build.spec import Spec
+from services.containers.build.steps import Steps
+from services.containers.client import Client
+from services.containers.host import podman
+from services.containers.lifecycle import operations, store
+from services.containers.model import documents
+from services.containers.model.container import Container, Health, parse_ports
+from services.containers.repositories import repository
+from services.containers.repositories.repository import Repository
+
+_BRANCHES = "refs/heads/"
+_TAG_LENGTH = 12
+
+
+def receive_push(args: Namespace, client: Client) -> None:
+    """Build and deploy what is being pushed. Git runs this command."""
+    record = repository.get(Path.cwd().stem)
+    updates = {
+        ref: new
+        for _, new, ref in (line.split(maxsplit=2) for line in sys.stdin.read().splitlines())
+    }
+    # Until the hook succeeds, the new objects are only in a quarantine directory.
+    objects = ["objects", *filter(None, [os.environ.get("GIT_QUARANTINE_PATH")])]
+    receive(record, updates, [Path(path).resolve() for path in objects], _tell_pusher)
+
+
+def _tell_pusher(line: str) -> None:
+    with suppress(OSError):  # A pusher who has left must not abort a change halfway.
+        os.write(2, f"{line}\n".encode(errors="replace"))
+
+
+def deployed_branch(record: Repository, branches: Sequence[str]) -> str:
+    """Return the record's branch. Without one, main or master comes before other pushed ones."""
+    usual = [name for name in ("main", "master") if name in branches]
+    return record.branch or next(iter([*usual, *branches]), "")
+
+
+def receive(
+    record: Repository, updates: Mapping[str, str], objects: Sequence[Path], say: Progress
+) -> None:
+    """Act on a push, given as the new commit of each ref. An error refuses the whole push."""
+    pushed = {
+        ref.removeprefix(_BRANCHES): new
+        for ref, new in updates.items()
+        if ref.startswith(_BRANCHES)
+    }
+    branch = deployed_branch(record, [name for name, new in pushed.items() if new.strip("0")])
+    if not (commit := pushed.get(branch)):
+        say(f"Nothing is deployed, because the push does not change {branch or 'a branch'}")
+        return
+    if not commit.strip("0"):
+        raise Conflict(f"the branch {branch} is the deployed one, and cannot be deleted")
+    tag = f"{record.image}:{commit[:_TAG_LENGTH]}"
+    spec = Spec(tag, record.builder, test=record.test, previous=f"{record.image}:latest")
+    say(f"Building {tag} from {branch}")
+    try:
+        fetch = partial(_check_out, objects, commit)
+        builder.build(spec, f"repo://{record.name}", fetch, say, new_request_id())
+    except builder.NothingToBuild as error:
+        if record.commit or record.container or record.ports or record.test:
+            raise
+        say(f"Nothing is deployed: {error.message}, and the repository has no --builder")
+        repository.save(replace(record, branch=branch))
+        return
+    try:
+        with store.locked(say):
+            container = _deploy(record, tag, say)
+        engine.tag(tag, spec.previous)
+    finally:
+        _remove_unused_images(record)
+    repository.save(replace(record, branch=branch, commit=commit))
+    ports = "".join(f", port {port.external}" for port in container.ports)
+    say(f"Deployed {commit[:_TAG_LENGTH]} as the container {container.name}{ports}")
+
+
+def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path) -> str:
+    steps.run(
+        "the checkout", ["git", "init", "--quiet", "--template=", "--initial-branch=main", target]
+    )
+    (target / ".git/objects/info/alternates").write_text("".join(f"{path}\n" for path in objects))
+    # The pusher names the submodules, so they are fetched without root's keys and passwords.
+    env = {"HOME": "/nonexistent", "GIT_ALLOW_PROTOCOL": "https:http:git"}
+    source.check_out(steps, target, commit, env)
+    return commit
+
+
+def _deploy(record: Repository, image: str, say: Progress) -> Container:
+    """Run the image in the repository's container, or leave the container as it was."""
+    name = record.target
+    say(f"Deploying {name}")
+    if store.find(name):
+        return operations.replace_image(name, image, say, watch=True).container
+    ports = parse_ports([record.ports] if record.ports else [])
+    check = Health(port=ports[0].internal) if ports else Health()
+    body = documents.to_request(Container(name, image, ports, health=check, started=True))
+    return operations.install(documents.install_request(name, body), say, watch=True).container
+
+
+def _remove_unused_images(record: Repository) -> None:
+    """Remove the images of commits that no container runs, or would return to in a rollback."""
+    used = set().union(*(it.image_ids for it in store.records()))
+    template = "--format={{.Repository}}:{{.Tag}} {{.Id}}"
+    listed = podman.podman("images", "--no-trunc", template, record.image, check=False).text
+    for name, image_id in map(str.split, listed.splitlines()):
+        is_ours = re.fullmatch(rf"{record.image}:[0-9a-f]{{{_TAG_LENGTH}}}", name)
+        if is_ours and image_id.removeprefix("sha256:") not in used:
+            engine.remove(name)

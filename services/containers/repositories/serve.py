@@ -1,0 +1,47 @@
+"""Run Git for a client that has logged in to a repository's account."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from contextlib import nullcontext
+
+from services.containers.api.errors import Forbidden, NotFound
+from services.containers.repositories import repository
+from services.lib import proc
+
+
+def service_for(name: str, command: str, *, write: bool) -> str:
+    """Return the Git command that a client asks for, if it may run it.
+
+    The account alone selects the repository. The path is checked only to catch mistakes.
+    """
+    match = re.fullmatch(r"git[- ](upload-pack|upload-archive|receive-pack) (.*)", command)
+    if not match:
+        raise Forbidden(
+            "this account serves only Git", command=f"git clone git-{name}@HOST:~ {name}"
+        )
+    service, path = match[1], match[2].strip("'")
+    if path.removeprefix("/").removeprefix("~").strip("/") not in ("", ".", name, f"{name}.git"):
+        raise NotFound(f"this account has only the repository {name}", f"use git-{name}@HOST:~")
+    if service == "receive-pack" and not write:
+        hint = f"ask the host's administrator for `gear add-keys --write repo://{name}`"
+        raise Forbidden(f"this key may only read {name}", hint)
+    return service
+
+
+def serve(name: str, command: str, *, write: bool) -> int:
+    """Run Git on this process's input and output, and return its exit status."""
+    service, path = service_for(name, command, write=write), repository.get(name).path
+    # The lock is taken before Git tells the client its branches. Otherwise, the second of two
+    # pushes would be deployed, and then be refused because the branch has moved.
+    is_push = service == "receive-pack"
+    with (
+        repository.locked(path, lambda line: print(line, file=sys.stderr))
+        if is_push
+        else nullcontext()
+    ):
+        # The hook is named here too, so that no setting of the host can turn it off.
+        argv = ["git", "-c", f"core.hooksPath={path / 'hooks'}", service, str(path)]
+        return subprocess.run(argv, env=dict(proc.FIXED_ENV), cwd="/", check=False).returncode

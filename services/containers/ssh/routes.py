@@ -1,0 +1,169 @@
+"""PUT, GET and DELETE /keys, and the findings of `gear clean`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from services.containers.api.errors import Invalid, NotFound
+from services.containers.api.messages import Request, Response, known_fields
+from services.containers.lifecycle import store
+from services.containers.lifecycle.clean import Finding
+from services.containers.lifecycle.transaction import uninterrupted
+from services.containers.model.names import check_name
+from services.containers.repositories import repository
+from services.containers.ssh import access, keys
+from services.containers.ssh.access import CONTAINER, REPOSITORY, Grant, Target
+
+
+def add_keys(request: Request) -> Response:
+    """Add every key to every target. A key that a target has already gets the new settings."""
+    fields = known_fields(
+        request.json(), "the request", Keys=list, Permissions=list, Containers=list
+    )
+    new, permissions = _keys(fields), _permissions(fields)
+    if not new:
+        raise Invalid("the request has no keys")
+    with store.locked(request.progress):
+        wanted = {}
+        for target, write in permissions.items():
+            _require(target)
+            access.check_account(target)
+            by_data = {grant.key.data: grant for grant in access.grants(target)}
+            wanted[target] = list((by_data | {key.data: Grant(key, write) for key in new}).values())
+        _save_all(wanted)
+    return _report(wanted)
+
+
+def remove_keys(request: Request) -> Response:
+    types = {"Keys": list, "Permissions": list, "Containers": list}
+    fields = known_fields(request.json(), "the request", **types, Fingerprints=list, All=bool)
+    unwanted = [*map(str, fields.get("Fingerprints", ())), *(k.fingerprint for k in _keys(fields))]
+    if bool(unwanted) == fields.get("All", False):
+        raise Invalid("name the keys to remove, or ask for all of them")
+    with store.locked(request.progress):
+        wanted: dict[Target, list[Grant]] = {}
+        present: set[str] = set()
+        for target in _permissions(fields):
+            _require(target)
+            grants = access.grants(target) if unwanted else []
+            present |= {grant.key.fingerprint for grant in grants}
+            wanted[target] = [it for it in grants if it.key.fingerprint not in unwanted]
+        # A mistyped fingerprint must not look like a key that was removed.
+        if unknown := [it for it in fields.get("Fingerprints", ()) if str(it) not in present]:
+            raise NotFound(f"there is no key {unknown[0]}", "list them", command="gear list-keys")
+        for fingerprint in sorted(set(unwanted) - present):
+            request.progress(f"The key {fingerprint} had no access")
+        with uninterrupted():
+            for target, grants in wanted.items():
+                access.save(target, grants)
+    return _report(wanted)
+
+
+def list_keys(request: Request) -> Response:
+    """List all keys, or those of `?container=NAME` or `?repository=NAME`."""
+    named = [
+        Target(kind, request.query[kind])
+        for kind in (CONTAINER, REPOSITORY)
+        if kind in request.query
+    ]
+    for target in named:
+        _require(target)
+    return Response(_document({it: access.grants(it) for it in named or access.targets()}))
+
+
+def findings() -> Iterator[Finding]:
+    for target in sorted({*access.targets(), *access.accounts()}):
+        try:
+            grants = access.grants(target) if _exists(target) else []
+        except store.Damaged as error:
+            yield Finding(f"{error.message}; {error.hint}")
+            continue
+        if not grants:
+            yield Finding(f"the account {target.account} is unused", partial(access.revoke, target))
+        elif not access.is_intact(target):
+            problem = f"the account {target.account} or its authorized_keys differ from its record"
+            yield Finding(problem, partial(access.save, target, grants), needs_repair=True)
+
+
+def _save_all(wanted: Mapping[Target, Sequence[Grant]]) -> None:
+    done = []
+    with uninterrupted():
+        try:
+            for target, grants in wanted.items():
+                before = access.grants(target)
+                access.save(target, grants)
+                done.append((target, before))
+        except Exception:
+            for target, before in done:
+                access.save(target, before)
+            raise
+
+
+def _exists(target: Target) -> bool:
+    return target.name in (store.names() if target.kind == CONTAINER else repository.names())
+
+
+def _require(target: Target) -> None:
+    (store.get if target.kind == CONTAINER else repository.get)(target.name)
+
+
+def _keys(fields: Mapping[str, Any]) -> list[keys.Key]:
+    found = []
+    for number, entry in enumerate(fields.get("Keys", ()), 1):
+        key = known_fields(entry, f"key {number}", Type=str, Value=str)
+        if key.get("Type") != "authorized_keys":
+            raise Invalid(f"the Type of key {number} must be authorized_keys")
+        found += keys.parse(key.get("Value", ""), f"key {number}")
+    return found
+
+
+def _permissions(fields: Mapping[str, Any]) -> dict[Target, bool]:
+    """Return each target, and whether write access is asked for."""
+    found = {}
+    for entry in fields.get("Containers", ()):
+        found[Target(CONTAINER, known_fields(entry, "a container", Id=str).get("Id", ""))] = False
+    for entry in fields.get("Permissions", ()):
+        kinds = (
+            [v for k, v in entry.items() if k.lower() == "type"] if isinstance(entry, dict) else []
+        )
+        if kinds == [REPOSITORY]:
+            subject = known_fields(entry, "a permission", Type=str, With=dict).get("With")
+            details = known_fields(subject, "With", Id=str, Write=bool)
+            found[Target(REPOSITORY, details.get("Id", ""))] = details.get("Write", False)
+        elif kinds in ([], [""], [CONTAINER]):
+            name = known_fields(entry, "a permission", Type=str, With=str).get("With", "")
+            found[Target(CONTAINER, name)] = False
+        else:
+            raise Invalid(f"the Type of a permission must be {CONTAINER} or {REPOSITORY}")
+    if not found:
+        raise Invalid("the request has no Permissions")
+    for target in found:
+        check_name(target.name, f"{target.kind} name")
+    return found
+
+
+def _document(by_target: Mapping[Target, Sequence[Grant]]) -> dict[str, Any]:
+    entries = [
+        {
+            "Type": target.kind,
+            "Id": target.name,
+            "User": target.account,
+            "Write": write,
+            "Fingerprint": key.fingerprint,
+            "Comment": key.comment,
+            "Value": str(key),
+        }
+        for target, grants in by_target.items()
+        for key, write in grants
+    ]
+    return {"Keys": entries}
+
+
+def _report(by_target: Mapping[Target, Sequence[Grant]]) -> Response:
+    lines = (
+        f"{target.account} has {len(grants) or 'no'} key{'' if len(grants) == 1 else 's'}\n"
+        for target, grants in by_target.items()
+    )
+    return Response(_document(by_target), "".join(lines), prefer_text=True)

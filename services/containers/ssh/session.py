@@ -1,0 +1,101 @@
+"""`gear ssh-session`: what a login of ctr-NAME or git-NAME runs, as root.
+
+The client controls only its command and its terminal type. Neither is interpreted on the host.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+from argparse import Namespace
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from services.containers.api.errors import Conflict, Forbidden
+from services.containers.client import Client
+from services.containers.host import network, systemd
+from services.containers.lifecycle import store
+from services.containers.repositories import serve
+from services.containers.ssh import access
+from services.containers.ssh.keys import KEY_VARIABLE
+from services.lib import proc
+
+_SESSION_VARIABLE = "GEAR_SESSION"
+# Not a login shell, because /etc/profile would replace the image's PATH.
+_SHELL = 'SHELL=$(command -v bash || echo /bin/sh); export SHELL; exec "$SHELL" "$@"'
+_SFTP = """
+for directory in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec /usr/lib; do
+    [ -x $directory/sftp-server ] && exec $directory/sftp-server
+done
+command -v sftp-server >/dev/null && exec sftp-server
+echo 'error: the container has no sftp-server' >&2
+echo 'hint: use scp -O if it has scp, or pipe the file through ssh' >&2
+exit 127
+"""
+
+
+def ssh_session(args: Namespace, client: Client) -> int:
+    """Serve an ssh login of a container's or a repository's account. sshd runs this command."""
+    target, grant = authorize(os.environ)
+    command = os.environ.get("SSH_ORIGINAL_COMMAND", "")
+    if target.kind == access.REPOSITORY:
+        return serve.serve(target.name, command, write=grant.write)
+    container = store.get(target.name).container
+    if container.started and container.socket_activated:
+        systemd.systemctl("start", container.service)
+    if not network.process_of(container.name):
+        raise Conflict(f"the container {container.name} is not running")
+    terminal = (os.environ.get("TERM") or "xterm") if os.isatty(0) else ""
+    token = f"{_SESSION_VARIABLE}={os.urandom(8).hex()}"
+    return _supervise(exec_command(container.podman_name, command, terminal, token), token)
+
+
+def authorize(environment: Mapping[str, str]) -> tuple[access.Target, access.Grant]:
+    """Return what the login may reach. A connection can outlive its key, so sshd is not enough."""
+    if target := access.target_of(environment.get("SUDO_USER", "")):
+        for grant in access.grants(target):
+            if grant.key.fingerprint == environment.get(KEY_VARIABLE):
+                return target, grant
+    raise Forbidden("this key has no access", "ask the host's administrator to add it")
+
+
+def exec_command(container: str, command: str, terminal: str, token: str) -> list[str]:
+    """Return the podman command for the client's command, which is empty for a shell."""
+    argv = ["podman", "exec", "--interactive", "--detach-keys=", f"--env={token}"]
+    argv += ["--tty", f"--env=TERM={terminal}"] if terminal else []
+    # For the sftp subsystem, sshd reports the host's own server as the client's command.
+    program = "".join(command.split()[:1])
+    if program == "internal-sftp" or program.endswith("/sftp-server"):
+        return [*argv, container, "/bin/sh", "-c", _SFTP]
+    return [*argv, container, "/bin/sh", "-c", _SHELL, "sh", *(["-c", command] if command else [])]
+
+
+def _supervise(argv: list[str], token: str) -> int:
+    """Run podman. If the client goes away, hang up its command, which podman leaves running."""
+    process = subprocess.Popen(argv, env={**proc.FIXED_ENV, "HOME": "/root"}, cwd="/")
+    poll = select.poll()
+    poll.register(exited := os.pidfd_open(process.pid), select.POLLIN)
+    poll.register(1, select.POLLHUP)
+    try:
+        if exited in dict(poll.poll()):
+            status = process.wait()
+            return status if status >= 0 else 128 - status
+        return 128 + signal.SIGHUP
+    finally:
+        if process.returncode != 0:
+            _hang_up(token)
+            process.kill()
+
+
+def _hang_up(token: str) -> None:
+    """Send SIGHUP to the session's own process group. Daemons that it has started stay."""
+    for directory in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            parent = int((directory / "stat").read_bytes().rpartition(b")")[2].split()[1])
+            if Path(f"/proc/{parent}/comm").read_bytes() == b"conmon\n" and (
+                token.encode() in (directory / "environ").read_bytes().split(b"\0")
+            ):
+                os.killpg(int(directory.name), signal.SIGHUP)
