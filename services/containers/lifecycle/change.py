@@ -97,11 +97,11 @@ class Change:
         if new.links:
             links.prepare()
         if old and replaces and self._keeps_sockets(old):
-            from services.containers.lifecycle.handover import diverted
-
-            if diversion.enter_context(diverted(old, new, self.variables, ports, self.progress)):
-                settle = 0
-        self._write_units()
+            self._hand_over(old, ports, diversion)
+            # Connections are waiting, or the stand-in has shown that this version keeps running.
+            settle = 0 if ports else settle
+        else:
+            self._write_units()
         # Without a check to run, a socket-activated container waits for its first connection.
         gated = self.check_health and new.has_health_check
         starts = new.started and not self._was_up and (gated or not new.socket_activated)
@@ -117,6 +117,17 @@ class Change:
         if listeners:
             systemd.systemctl("start", *listeners)
         return self._launched or any(unit not in self._was_up for unit in listeners)
+
+    def _hand_over(self, old: Container, ports: Collection[int], diversion: ExitStack) -> None:
+        """Write the units, and keep connections away from the container until `diversion` ends."""
+        from services.containers.lifecycle import handover
+
+        new, address = self.new, ""
+        if network.process_of(old.name) and all(mount.read_only for mount in new.mounts):
+            self.progress(f"Checking the new {new.name} beside the running one")
+            address = diversion.enter_context(handover.stand_in(new, self.variables, ports))
+        self._write_units()
+        diversion.enter_context(handover.diverted(old, new, address))
 
     def _required_ports(self) -> set[int]:
         """Return the ports on which a replacement must listen."""

@@ -14,12 +14,11 @@ import fcntl
 import subprocess
 import time
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import replace
 
 from services.containers import units
 from services.containers.api.errors import ApiError
-from services.containers.api.messages import Progress
 from services.containers.host import network, paths, podman, systemd
 from services.containers.lifecycle import health
 from services.containers.lifecycle.transaction import Transaction, uninterrupted
@@ -40,24 +39,17 @@ nft "$1" 2>&1 && echo && read -r _
 
 
 @contextmanager
-def diverted(
-    old: Container, new: Container, variables: Variables, ports: Collection[int], progress: Progress
-) -> Iterator[bool]:
-    """Keep connections away from a container during the block. Yield whether a stand-in serves.
+def diverted(old: Container, new: Container, address: str) -> Iterator[None]:
+    """Keep connections away from a container during the block, and keep its proxies running.
 
-    Raises Unhealthy before the block if the stand-in does not listen on `ports` or fails its check.
+    Args:
+        address: the stand-in's. If it is empty, connections wait.
     """
-    pid = network.process_of(old.name)
-    with ExitStack() as stack:
-        address = ""
-        if pid and all(mount.read_only for mount in new.mounts):
-            progress(f"Checking the new {new.name} beside the running one")
-            address = stack.enter_context(_stand_in(new, variables, ports))
-        lock = stack.enter_context(paths.real(paths.handover_lock(new.name)).open("w"))
+    with paths.real(paths.handover_lock(new.name)).open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        stack.enter_context(_applied(rules(new.ports, address)))
-        _drain(pid, old.ports)
-        yield bool(address)
+        with _applied(rules(new.ports, address)):
+            _drain(network.process_of(old.name), old.ports)
+            yield
 
 
 def rules(ports: Sequence[Port], address: str) -> str:
@@ -101,8 +93,11 @@ def _applied(commands: str) -> Iterator[None]:
 
 
 @contextmanager
-def _stand_in(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
-    """Run a healthy copy of a container without published ports, and yield its address."""
+def stand_in(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
+    """Run a healthy copy of a container without published ports, and yield its address.
+
+    Raises Unhealthy if it does not listen on `ports` or fails its check.
+    """
     copy = replace(
         new,
         name=stand_in_name(new.name),
@@ -112,7 +107,7 @@ def _stand_in(new: Container, variables: Variables, ports: Collection[int]) -> I
         started=False,
     )
     files = units.variable_files(copy.name, variables)
-    files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = quadlet.text(copy)
+    files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = quadlet.text(copy, "--stop-timeout=2")
     transaction = Transaction()
     try:
         transaction.replace({}, files)

@@ -22,7 +22,7 @@ from services.containers.links.link import Link
 from services.containers.model.container import Container, Port, checked_volumes
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
-from services.containers.model.names import check_name
+from services.containers.model.names import check_name, volume_owner
 from services.containers.units import quadlet, sockets, syntax
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
@@ -45,9 +45,9 @@ def install(request: InstallRequest, progress: Progress) -> Result:
     Returns when the container is healthy. On any failure, the host is left as it was.
     """
     wanted = request.container
-    _check_host(wanted)
+    check_host(wanted)
     variables = environments.requested(request.environment, progress)
-    image = podman.obtain_image(wanted.image, progress, pull=request.pull)
+    image = _image_for(request, progress)
     if request.simple and not wanted.ports:
         wanted = replace(wanted, ports=tuple(map(Port, image.exposed_ports)))
     with store.locked(progress):
@@ -76,7 +76,7 @@ def roll_back(name: str, progress: Progress) -> Result:
         if not (image := podman.find_image(previous.image_id)):
             raise NotFound(f"the previous image of {name}, {previous.image}, has been removed")
         wanted = replace(previous, links=current.links, started=current.started)
-        _check_host(wanted)
+        check_host(wanted)
         return _install(before, wanted, image, variables, progress)
 
 
@@ -173,14 +173,33 @@ def _install(
     if old and (definition(old) != definition(new) or variables != stored):
         overwrites = old.environment_id == new.environment_id and variables != stored
         record = Record(new, old, stored if overwrites else None)
+    created = _missing_volumes(new)
     try:
         if not image.is_pinned:
             podman.pin(image.id)
         started = Change(old, record, variables, progress).apply()
+    except BaseException:
+        # What a failed version has put into new volumes must not meet the next attempt.
+        if created and store.find(new.name) == before:
+            podman.podman("volume", "rm", *created, check=False)
+        raise
     finally:
         with uninterrupted():
             _unpin_unused({image.id, *(before.image_ids if before else ())})
     return Result(new, started or record != before, started)
+
+
+def _image_for(request: InstallRequest, progress: Progress) -> podman.Image:
+    wanted = request.container
+    # A version that the container has had passed the signature policy then, as for a rollback.
+    record = store.find(wanted.name)
+    if (
+        record
+        and wanted.image_id in record.image_ids
+        and (own := podman.find_image(wanted.image_id))
+    ):
+        return own
+    return podman.obtain_image(wanted.image_id or wanted.image, progress, pull=request.pull)
 
 
 def _completed(
@@ -195,7 +214,7 @@ def _completed(
     return allocation.assign_ports(new, old, others, network.is_port_free)
 
 
-def _check_host(container: Container) -> None:
+def check_host(container: Container) -> None:
     """Check that the host has what a container names, and that its unit is gear's to write."""
     builtin = [PurePosixPath(file.path).stem for file in HOST_FILES["slices"]]
     if container.slice not in builtin and not has_unit(f"{container.slice}.slice"):
@@ -219,6 +238,12 @@ def _save_without_restart(before: Record, new: Container) -> None:
         transaction.write(store.record_path(new.name), store.record_text(record))
         if changed:
             systemd.reload()
+
+
+def _missing_volumes(container: Container) -> set[str]:
+    """Return gear's volumes that podman will create when the container starts."""
+    own = {mount.source for mount in container.mounts if volume_owner(mount.source)}
+    return own.difference(podman.volumes()) if own else own
 
 
 def _unpin_unused(image_ids: set[str]) -> None:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from services.containers.api.messages import Request, Response, known_fields
+from services.containers.host import paths
 from services.containers.lifecycle import environments, inventory, operations, store
 from services.containers.lifecycle.change import has_newer_variables
 from services.containers.lifecycle.operations import Result
 from services.containers.model import documents
+from services.lib import files
 
 
 def install(request: Request) -> Response:
@@ -53,6 +55,8 @@ def purge(request: Request) -> Response:
     with store.locked(request.progress):
         for name in sorted({*store.names(), *(inventory.volumes_by_owner() if volumes else ())}):
             operations.delete(name, request.progress, volumes=volumes)
+        if (deployments := paths.real(paths.DEPLOYMENTS)).exists():
+            files.remove_tree(deployments)
     return Response()
 
 

@@ -69,9 +69,10 @@ class Container:
     health: Health = Health()
     started: bool = False
     """Whether the container, or its socket, runs now and after a reboot."""
+    image_id: str = ""
+    """The image that runs. A request may set it, to ask for that one whatever `image` means now."""
 
     # The remaining fields are filled in when the container is installed.
-    image_id: str = ""
     image_volumes: tuple[str, ...] = ()
     """The paths that the image declares as volumes."""
     image_has_check: bool = False

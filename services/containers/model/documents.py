@@ -31,6 +31,7 @@ from services.containers.model.names import check_image, check_name
 _REQUEST_FIELDS: Mapping[str, type] = {
     "Id": str,
     "Image": str,
+    "ImageId": str,
     "Started": bool,
     "Ports": list,
     "NetworkLinks": list,
@@ -88,6 +89,7 @@ def install_request(name: str, document: object) -> InstallRequest:
         socket_activated=fields.get("SocketActivation", False),
         health=checked_health(_health(fields.get("HealthCheck", {})), ports),
         started=fields.get("Started", False),
+        image_id=_image_id(fields.get("ImageId", "")),
     )
     pull, simple = fields.get("Pull", False), fields.get("Simple", False)
     return InstallRequest(container, variables, "NetworkLinks" not in fields, pull, simple)
@@ -192,6 +194,12 @@ def _volumes(document: object) -> tuple[Volume, ...]:
 def _health(document: object) -> Health:
     fields = known_fields(document, "HealthCheck", Command=str, Path=str, Port=int, Timeout=int)
     return Health(**{name.lower(): value for name, value in fields.items()})
+
+
+def _image_id(text: str) -> str:
+    if not re.fullmatch(r"|(sha256:)?[0-9a-f]{64}", text):
+        raise Invalid(f"{text!r} is not a full image ID")
+    return text.removeprefix("sha256:")
 
 
 def _slice(text: str) -> str:

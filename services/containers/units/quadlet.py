@@ -28,7 +28,8 @@ def variable_paths(name: str) -> tuple[PurePosixPath, PurePosixPath]:
     return paths.VARIABLE_FILES / f"{name}.env", paths.VARIABLE_FILES / f"{name}.multiline"
 
 
-def text(container: Container) -> str:
+def text(container: Container, *more_options: str) -> str:
+    options = (*_options(container), *more_options)
     host_paths = [mount.source for mount in container.mounts if mount.source.startswith("/")]
     at_boot = container.started and not container.socket_activated
     sections = {
@@ -47,7 +48,7 @@ def text(container: Container) -> str:
                 else f"PublishPort={port.external}:{port.internal}"
                 for port in container.ports
             ),
-            *(f"PodmanArgs={syntax.argument(option)}" for option in _options(container)),
+            *(f"PodmanArgs={syntax.argument(option)}" for option in options),
         ],
         "Service": [
             f"Slice={container.slice}.slice",
