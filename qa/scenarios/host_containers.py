@@ -56,7 +56,7 @@ ExecStart=/usr/bin/rkt run --insecure-options=image --uuid-file-save=/run/pod.uu
   --volume shared,kind=empty --mount volume=shared,target=/shared --port=80-tcp:8041 \\
   docker://{_REGISTRY}/open/base --name=writer --exec=/bin/sh -- \\
     -c 'echo $$GREETING >/shared/file; exec sleep infinity' --- \\
-  docker://{_REGISTRY}/open/base --name=reader --exec=/bin/sh -- \\
+  docker://{_REGISTRY}/gpg/unsigned --name=reader --exec=/bin/sh -- \\
     -c 'until cat /shared/file 2>/dev/null; do sleep 1; done; exec sleep infinity'
 ExecStopPost=/usr/bin/rkt gc --mark-only
 KillMode=mixed
@@ -130,7 +130,7 @@ _RKT = (
     ),
     Step(
         "a unit runs a pod of two apps",
-        f"sudo systemctl start pod\n{_logged('pod', 'inherited')}\nrkt list",
+        f"sudo systemctl start pod && {_logged('pod', 'inherited')}\nrkt list",
         r"^\w{8}\s+writer\s+\S+\s+running\s.*default:ip4=10\.(?s:.*)^\s+reader",
         ("/run/systemd/system/pod.service", _RKT_UNIT),
     ),

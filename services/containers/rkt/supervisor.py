@@ -23,8 +23,7 @@ stop() {
     sleep "$timeout" {lock}<&- &
     timer=$!
 }
-trap 'stop TERM' TERM
-trap 'stop INT' INT
+for signal in TERM INT QUIT; do trap "stop $signal" $signal; done
 for signal in HUP USR1 USR2; do trap "forward $signal" $signal; done
 
 # podman forwards signals to the app. If this script is killed, podman gets SIGTERM.
@@ -38,7 +37,7 @@ done
 record() {
     echo "$2" >"$pod/status/${app_of[$1]}"
     unset "app_of[$1]"
-    case $stopping:$2 in *:0 | yes:130 | yes:143) return ;; esac
+    case $stopping:$2 in *:0 | yes:130 | yes:131 | yes:143) return ;; esac
     [ $result != 0 ] || result=$2
     [ -n "$stopping" ] || stop TERM
 }
@@ -56,7 +55,7 @@ while [ ${#app_of[@]} != 0 ]; do
     fi
 done
 
-trap '' TERM INT HUP
+trap '' TERM INT QUIT HUP
 [ -z "$timer" ] || kill "$timer" 2>/dev/null
 # With KillMode=mixed, systemd would kill podman's own cleanup before it has released the ports.
 {
