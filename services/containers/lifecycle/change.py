@@ -38,6 +38,8 @@ class Change:
     restart: bool = False
     """Whether to restart a running container even if nothing differs."""
     check_health: bool = True
+    watch: bool = False
+    """Whether a first start without a health check must also keep running for a moment."""
 
     _files: Transaction = field(default_factory=Transaction, init=False)
     _was_up: Collection[str] = field(default=(), init=False)
@@ -93,7 +95,7 @@ class Change:
     def _switch(self, replaces: bool, diversion: ExitStack) -> bool:
         old, new = self.old, self.new
         ports = self._required_ports() if replaces else set()
-        settle = health.SETTLE_S if replaces else 0
+        settle = health.SETTLE_S if replaces or self.watch else 0
         if new.links:
             links.prepare()
         if old and replaces and self._keeps_sockets(old):
@@ -103,7 +105,7 @@ class Change:
         else:
             self._write_units()
         # Without a check to run, a socket-activated container waits for its first connection.
-        gated = self.check_health and new.has_health_check
+        gated = self.check_health and (new.has_health_check or self.watch)
         starts = new.started and not self._was_up and (gated or not new.socket_activated)
         if replaces or starts:
             self._launched = True

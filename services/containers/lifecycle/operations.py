@@ -39,10 +39,11 @@ class Result(NamedTuple):
     """Whether the container or its sockets were started or restarted."""
 
 
-def install(request: InstallRequest, progress: Progress) -> Result:
+def install(request: InstallRequest, progress: Progress, *, watch: bool = False) -> Result:
     """Install a container or replace it. One that was started stays started.
 
-    Returns when the container is healthy. On any failure, the host is left as it was.
+    Returns when the container is healthy. On any failure, the host is left as it was. With
+    `watch`, a first start must keep running for a moment, as a replacement must.
     """
     wanted = request.container
     check_host(wanted)
@@ -55,16 +56,16 @@ def install(request: InstallRequest, progress: Progress) -> Result:
             links = before.container.links if request.keep_links else wanted.links
             started = wanted.started or before.container.started
             wanted = replace(wanted, links=links, started=started)
-        return _install(before, wanted, image, variables, progress)
+        return _install(before, wanted, image, variables, progress, watch=watch)
 
 
-def replace_image(name: str, image: str, progress: Progress) -> Result:
+def replace_image(name: str, image: str, progress: Progress, *, watch: bool = False) -> Result:
     """Give a container another image and start it. Its other settings stay."""
     found = podman.obtain_image(image, progress)
     with store.locked(progress):
         before = store.get(name)
         wanted = replace(before.container, image=image, started=True)
-        return _install(before, wanted, found, None, progress)
+        return _install(before, wanted, found, None, progress, watch=watch)
 
 
 def roll_back(name: str, progress: Progress) -> Result:
@@ -159,6 +160,8 @@ def _install(
     image: podman.Image,
     variables: Variables | None,
     progress: Progress,
+    *,
+    watch: bool = False,
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old = before.container if before else None
@@ -177,7 +180,7 @@ def _install(
     try:
         if not image.is_pinned:
             podman.pin(image.id)
-        started = Change(old, record, variables, progress).apply()
+        started = Change(old, record, variables, progress, watch=watch).apply()
     except BaseException:
         # What a failed version has put into new volumes must not meet the next attempt.
         if created and store.find(new.name) == before:
