@@ -84,26 +84,37 @@ def contact(
 
 
 class Watch:
-    """Follows units from the moment at which they have been started."""
+    """Follows units from the moment at which they have been started.
 
-    def __init__(self, system: System, before: Baseline, names: Iterable[str]) -> None:
+    An essential unit that the trial has not `touched` may go down once for reasons of its own.
+    """
+
+    def __init__(
+        self, system: System, before: Baseline, names: Iterable[str], touched: Iterable[str]
+    ) -> None:
         self._system, self._before = system, before
         self._start = system.units(names)
+        self._bystanders = set(ESSENTIAL_UNITS).difference(touched)
 
     def settle(self) -> None:
         """Raise ConfigError if a unit fails within the settle time."""
         deadline = self._system.now() + SETTLE_S
         while self._system.now() < deadline:
-            self.check()
+            self._judge(name for name in self._start if name not in self._bystanders)
             self._system.sleep(_POLL_S)
 
     def check(self) -> list[str]:
         """Raise ConfigError if a unit is newly failing. Return notes on those that still are."""
-        states = self._system.units(self._start)
+        return self._judge(self._start)
+
+    def _judge(self, names: Iterable[str]) -> list[str]:
+        states = self._system.units(names)
         problems = failing_units(states, self._system.now())
         for name, state in states.items():
-            restarts = int(state.get("NRestarts") or 0)
-            if restarts > int(self._start[name].get("NRestarts") or 0):
+            now, then = (int(each.get("NRestarts") or 0) for each in (state, self._start[name]))
+            if name in self._bystanders and now <= then + 1 and is_running(state):
+                problems.pop(name, None)
+            elif now > then:
                 problems.setdefault(name, f"{name} has ended and was restarted")
             must_run = name in ESSENTIAL_UNITS and is_running(self._before.units[name])
             if must_run and not is_running(state):

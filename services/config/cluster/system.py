@@ -33,7 +33,8 @@ _PROPERTIES = (
 )
 _REBOOTING = Path("/run/strake/rebooting")
 _SHUTDOWN_DELAY_S = 600
-_INHIBIT = ("systemd-inhibit", "--what=shutdown", "--who=fleet", "--why=A config is being applied")
+_INHIBIT = ("systemd-inhibit", "--what=shutdown", "--mode=block-weak", "--who=fleet")
+"""A weak lock holds off the reboot for an update, but not an administrator's."""
 
 UnitState = Mapping[str, str]
 """The properties of a unit, as `systemctl show` prints them."""
@@ -154,7 +155,10 @@ class System:
     def inhibiting_shutdown(self) -> Iterator[None]:
         """Postpone the reboot for an update. Without logind, the undo record has to do."""
         with subprocess.Popen(
-            (*_INHIBIT, "cat"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+            (*_INHIBIT, "--why=A config is being applied", "cat"),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            bufsize=0,
         ) as holder:
             if holder.stdin and holder.stdout:
                 with suppress(OSError):  # the echo shows that the lock is held

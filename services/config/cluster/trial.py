@@ -120,7 +120,7 @@ class _Trial:
         self._reload(changes)
         for command in actions.commands:
             self._command_units(command, before)
-        watch = health.Watch(self._system, before, watched)
+        watch = health.Watch(self._system, before, watched, actions.started)
         if actions.commands and templates:
             self._system.sleep(1)  # a signal to reload would end a program that is still starting
         self._renderer.reload(templates)

@@ -177,6 +177,22 @@ def test_what_was_failing_before_is_not_blamed(system):
     assert [note.startswith("as before") for note in result.notes] == [True, True]
 
 
+@pytest.mark.parametrize(("crashes", "outcome"), [(1, "applied"), (2, "failed")])
+def test_one_crash_of_fleetd_is_not_blamed(system, monkeypatch, crashes, outcome):
+    units = system.units
+
+    def crashing(names):
+        states = units(names)
+        if "fleet.service" in states and system.time:
+            states["fleet.service"] |= {"NRestarts": str(crashes)}
+            if system.time < 2:
+                states["fleet.service"] |= {"ActiveState": "activating", "SubState": "auto-restart"}
+        return states
+
+    monkeypatch.setattr(system, "units", crashing)
+    assert system.apply(config({"/etc/a": "1"})).state == outcome
+
+
 def test_a_full_disk_is_not_the_configs_fault(system, monkeypatch):
     monkeypatch.setattr(system.store, "free_bytes", lambda: 0)
     assert system.apply(config({"/etc/a": "1"})).state == "postponed"
