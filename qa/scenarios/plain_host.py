@@ -84,7 +84,7 @@ def write_root(path: Path, debs: Iterable[Path]) -> None:
     """Write a root file system for `ContainerBackend`."""
     with tarfile.open(path, "w") as root:
         for deb in debs:
-            for name, member, source in members(Deb.open(deb)):
+            for name, member, source in members(Deb(deb)):
                 if name in _LINKS or name.startswith(layout.SKIPPED):
                     continue
                 content = source.extractfile(member) if member.isreg() else None

@@ -151,7 +151,9 @@ class Jobs:
             return result
 
     def _forget_oldest(self) -> None:
-        paths = [path for path in self._directory.iterdir() if path.name not in self._active]
+        with self._lock:
+            active = set(self._active)
+        paths = [path for path in self._directory.iterdir() if path.name not in active]
         if len(paths) > KEPT_RESULTS * 1.1:
             for path in sorted(paths, key=lambda path: path.stat().st_mtime_ns)[:-KEPT_RESULTS]:
                 path.unlink(missing_ok=True)
