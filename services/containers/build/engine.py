@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import resource
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +15,7 @@ from services.containers.build.s2i import Builder
 from services.containers.build.steps import Steps
 from services.containers.host.podman import podman
 
+_PODMAN_LIMIT = 1 << 20
 _STORED = re.compile(r"--> ([0-9a-f]{11,64})")
 
 
@@ -66,14 +68,15 @@ def built(
     def report(line: str) -> None:
         if match := _STORED.fullmatch(line):
             stored.append(match[1])
-        if not re.fullmatch(r"[0-9a-f]{64}", line):
+        # The image's ID and podman's error are reported later, as the outcome.
+        if not re.fullmatch(r"[0-9a-f]{64}|Error: building at STEP .*", line):
             steps.say(line)
 
     id_file = work / "image-id"
     # The OCI format has no HEALTHCHECK, on which a deployment relies.
     argv = ["podman", "build", "--format=docker", "--force-rm", f"--iidfile={id_file}", *options]
     try:
-        command = [*argv, f"--file={containerfile}", str(context)]
+        command = [*argv, *_limits(), f"--file={containerfile}", str(context)]
         steps.run("the build", command, env={"TMPDIR": str(work)}, on_line=report)
         yield id_file.read_text().strip().removeprefix("sha256:")
     except BaseException:
@@ -83,6 +86,16 @@ def built(
             if prefix not in before and re.search(rf"^{prefix}\w* <none>", unnamed, re.MULTILINE):
                 podman("rmi", "--no-prune", prefix, check=False)
         raise
+
+
+def _limits() -> Iterator[str]:
+    """Yield options that give a build this process's hard limits.
+
+    podman would try to raise them, which fails on a host that is itself a container.
+    """
+    for name, kind in (("nofile", resource.RLIMIT_NOFILE), ("nproc", resource.RLIMIT_NPROC)):
+        if 0 < (limit := resource.getrlimit(kind)[1]) < _PODMAN_LIMIT:
+            yield f"--ulimit={name}={limit}:{limit}"
 
 
 def run_once(

@@ -18,29 +18,30 @@ from services.containers.build.source import find, read_text
 DIRECTORY = "/app"
 ENVIRONMENT = {"PORT": "8080", "PYTHONUNBUFFERED": "1"}
 _PYTHON = '"$(command -v python3 || echo python)"'
+_PYTHONS = ("python3", "python")
 _PIP = f"{_PYTHON} -m pip install --no-cache-dir"
 
 
 class Start(NamedTuple):
-    """A command that starts the application. `program` is what it needs from the builder."""
+    """A command that starts the application. The builder must have one of `programs`."""
 
     command: str
-    program: str = ""
+    programs: tuple[str, ...] = ()
 
 
 _START_FILES = {
     "app.sh": Start("if [ -x app.sh ]; then exec ./app.sh; else exec sh app.sh; fi"),
-    "app.py": Start(f"exec {_PYTHON} app.py", _PYTHON),
-    "main.py": Start(f"exec {_PYTHON} main.py", _PYTHON),
-    "server.py": Start(f"exec {_PYTHON} server.py", _PYTHON),
-    "manage.py": Start(f'exec {_PYTHON} manage.py runserver --noreload "0.0.0.0:$PORT"', _PYTHON),
-    "wsgi.py": Start('exec gunicorn --bind "0.0.0.0:$PORT" wsgi', "gunicorn"),
+    "app.py": Start(f"exec {_PYTHON} app.py", _PYTHONS),
+    "main.py": Start(f"exec {_PYTHON} main.py", _PYTHONS),
+    "server.py": Start(f"exec {_PYTHON} server.py", _PYTHONS),
+    "manage.py": Start(f'exec {_PYTHON} manage.py runserver --noreload "0.0.0.0:$PORT"', _PYTHONS),
+    "wsgi.py": Start('exec gunicorn --bind "0.0.0.0:$PORT" wsgi', ("gunicorn",)),
     "go.mod": Start("exec ./.bin/app"),
-    "config.ru": Start('exec bundle exec rackup --host 0.0.0.0 --port "$PORT"', "bundle"),
-    "package.json": Start("exec npm start", "npm"),
-    "server.js": Start("exec node server.js", "node"),
-    "index.js": Start("exec node index.js", "node"),
-    "app.rb": Start("exec ruby app.rb", "ruby"),
+    "config.ru": Start('exec bundle exec rackup --host 0.0.0.0 --port "$PORT"', ("bundle",)),
+    "package.json": Start("exec npm start", ("npm",)),
+    "server.js": Start("exec node server.js", ("node",)),
+    "index.js": Start("exec node index.js", ("node",)),
+    "app.rb": Start("exec ruby app.rb", ("ruby",)),
 }
 
 
@@ -79,9 +80,9 @@ def start(source: Path) -> Start:
             return found
     scripts = [path.name for path in source.glob("*.py") if not re.search("test|setup", path.name)]
     if len(scripts) == 1:
-        return Start(f"exec {_PYTHON} {shlex.quote(f'./{scripts[0]}')}", _PYTHON)
+        return Start(f"exec {_PYTHON} {shlex.quote(f'./{scripts[0]}')}", _PYTHONS)
     if find(source, "index.html"):
-        return Start(f'exec {_PYTHON} -m http.server "$PORT"', _PYTHON)
+        return Start(f'exec {_PYTHON} -m http.server "$PORT"', _PYTHONS)
     raise Invalid(
         "the builder has no s2i scripts, and the source does not say how to start it",
         "add a Procfile with a line `web: COMMAND`, an app.py, .s2i/bin/run or a Containerfile",

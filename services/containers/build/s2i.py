@@ -189,9 +189,11 @@ def containerfile(
         if not command:
             start = recipes.start(source)
             command = ["/bin/sh", "-c", start.command]
-            if start.program:
-                missing = f"echo The builder has no {start.program}. >&2; exit 1"
-                steps.append(f"command -v {start.program} >/dev/null || {{ {missing}; }}")
+            if start.programs:
+                checks = [f"command -v {program}" for program in start.programs]
+                steps.append(
+                    " || ".join([*checks, f"! echo The builder has no {start.programs[0]}"])
+                )
         lines += [f"RUN {json.dumps(['/bin/sh', '-c', step])}" for step in steps]
         if (port := {**builder.environment, **variables}["PORT"]).isdecimal():
             lines.append(f"EXPOSE {port}")

@@ -14,6 +14,7 @@ from services.containers.build import urls
 from services.containers.build.steps import StepFailed, Steps
 from services.lib import proc, textfile
 
+CLONE = ("git", "-c", "init.defaultBranch=master", "clone", "--quiet", "--no-local", "--template=")
 _GIT_URL = re.compile(r"(https?|git|ssh|file)://.+|[\w.@\[][\w.@\[\]:-]*:(?![:/]/|:).+", re.I)
 _GIT_ENV = {
     "GIT_TERMINAL_PROMPT": "0",
@@ -110,7 +111,7 @@ def _clone(location: str, ref: str, steps: Steps, target: Path) -> str:
     steps.say(f"Cloning {shown}")
 
     def clone(*options: str) -> None:
-        argv = ["git", "clone", "--quiet", "--no-checkout", "--no-local", *options, "--", url]
+        argv = [*CLONE, "--no-checkout", *options, "--", url]
         steps.run(f"cloning {shown}", [*argv, target], env=env)
 
     try:

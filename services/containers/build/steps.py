@@ -77,6 +77,7 @@ class Steps:
                     stdout=stdout or writer,
                     stderr=writer,
                     start_new_session=True,
+                    umask=0o022,
                 )
             except FileNotFoundError:
                 raise ApiError(f"{argv[0]} is not installed", "install it on this host") from None

@@ -149,7 +149,7 @@ def create(repository: Repository, location: str, progress: Progress) -> Reposit
         if location:
             url, env = source.remote(location)
             steps.say(f"Cloning {urls.shown(location)}")
-            argv = ["git", "clone", "--quiet", "--bare", "--no-local", "--template=", "--", url]
+            argv = [*source.CLONE, "--bare", "--", url]
             steps.run(f"cloning {urls.shown(location)}", [*argv, new], env=env)
             git(new, "config", "--remove-section", "remote.origin")
         else:
