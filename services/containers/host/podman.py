@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, NotFound
@@ -13,6 +15,7 @@ from services.containers.model.container import normal_path
 from services.containers.model.names import check_image
 from services.containers.trust import admission
 from services.lib import proc
+from services.lib.errors import StrakeError
 
 PINNED = "localhost/gear-pinned"
 """Images that gear needs have a tag here, so that `podman image prune` leaves them alone."""
@@ -76,6 +79,25 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
 
 def pin(image_id: str) -> None:
     podman("tag", image_id, _pin_name(image_id))
+
+
+@contextmanager
+def pinning(image: Image, progress: Progress) -> Iterator[None]:
+    """Pin an image while the block runs, which saves the time of one podman command."""
+
+    def work() -> None:
+        try:
+            if not image.is_pinned:
+                pin(image.id)
+        except StrakeError as error:
+            progress(f"warning: cannot protect the image from pruning: {error.message}")
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        yield
+    finally:
+        thread.join()
 
 
 def unpin(image_ids: Iterable[str]) -> None:

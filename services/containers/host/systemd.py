@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError
+from services.containers.host import paths
 from services.lib import proc
 
+_QUADLET = "/usr/libexec/podman/quadlet"
+_GENERATED = PurePosixPath("/run/systemd/generator")
 _TIMEOUT_S = 600
 """Longer than any job of a container's unit may take."""
 
@@ -30,6 +36,27 @@ def systemctl(*words: str, check: bool = True) -> str:
 
 def reload() -> None:
     systemctl("daemon-reload")
+
+
+def load_new(service: str) -> None:
+    """Make systemd know the service of a new Quadlet file.
+
+    A reload takes as long as starting a container, and more with every unit of the host. systemd
+    needs none for a unit that it has never loaded, so this puts Quadlet's output where the next
+    reload will put it again. If systemd does not take it from there, this reloads after all.
+    """
+    with suppress(OSError, proc.ProgramError):
+        output = proc.run([_QUADLET, "-dryrun"], check=False, timeout=_TIMEOUT_S).text
+        _, *parts = re.split(r"^---(\S+)---\n", output, flags=re.MULTILINE)
+        if text := dict(zip(parts[::2], parts[1::2], strict=True)).get(service):
+            paths.real(_GENERATED / service).write_text(text)
+            paths.real(_GENERATED / service).chmod(0o644)
+            # systemd looks for new files when one of the directories for units has a new time.
+            paths.real(_GENERATED.with_name("system")).touch()
+            state = systemctl("show", "--property=LoadState,NeedDaemonReload", service)
+            if set(state.split()) == {"LoadState=loaded", "NeedDaemonReload=no"}:
+                return
+    reload()
 
 
 def stop(units: Iterable[str], *, wait: bool = True) -> None:

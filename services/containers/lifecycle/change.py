@@ -154,7 +154,10 @@ class Change:
         if provided or any(paths.STATE not in path.parents for path in changed):
             self._reloaded = True
             systemd.stop(_obsolete_units(old, self.new))
-            systemd.reload()
+            if old or provided:
+                systemd.reload()
+            else:
+                systemd.load_new(self.new.service)
 
     def _save(self) -> None:
         identifier = self.new.environment_id

@@ -111,7 +111,7 @@ def stand_in(new: Container, variables: Variables, ports: Collection[int]) -> It
     transaction = Transaction()
     try:
         transaction.replace({}, files)
-        systemd.reload()
+        systemd.load_new(copy.service)
         health.launch(copy)
         health.wait(copy, ports, health.SETTLE_S)
         yield podman.address(copy.podman_name)

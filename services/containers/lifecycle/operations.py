@@ -178,9 +178,8 @@ def _install(
         record = Record(new, old, stored if overwrites else None)
     created = _missing_volumes(new)
     try:
-        if not image.is_pinned:
-            podman.pin(image.id)
-        started = Change(old, record, variables, progress, watch=watch).apply()
+        with podman.pinning(image, progress):
+            started = Change(old, record, variables, progress, watch=watch).apply()
     except BaseException:
         # What a failed version has put into new volumes must not meet the next attempt.
         if created and store.find(new.name) == before:

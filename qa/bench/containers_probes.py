@@ -1,0 +1,134 @@
+"""The measurements of `containers`. This script runs on the machine, and prints JSON.
+
+Its arguments are the name of a measurement and the number of installs.
+"""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection, HTTPException
+from statistics import median
+
+_PORT = 8080
+_CLIENTS = 4
+_READS = 200
+_INSTALL = f"gear install localhost/web:{{}} web -p 80:{_PORT} -v /usr:/usr:ro --start"
+_QUADLET = "/etc/containers/systemd/by-hand.container"
+_BY_HAND = f"""\
+cat >{_QUADLET} <<END
+[Container]
+Image=localhost/web:1
+PublishPort={_PORT}:80
+Volume=/usr:/usr:ro
+[Install]
+WantedBy=multi-user.target
+END
+systemctl daemon-reload && systemctl start by-hand
+"""
+_PATHS = ("/containers", "/container/web/status", "/container/web/ports", "/environment/web")
+
+
+def install(rounds: int) -> tuple[float, float]:
+    """Return the median seconds of an install by gear, and of one by hand."""
+    gear, by_hand = [], []
+    for _ in range(rounds + 1):
+        gear.append(_run(_INSTALL.format(1)))
+        _wait_for_server()
+        _run("gear delete web")
+        by_hand.append(_run(_BY_HAND))
+        _wait_for_server()
+        _run(f"systemctl stop by-hand && rm {_QUADLET} && systemctl daemon-reload")
+    return median(gear[1:]), median(by_hand[1:])  # The first round fills the caches.
+
+
+def read() -> dict[str, float]:
+    """Return the median seconds of each read, on a new connection."""
+    _run(_INSTALL.format(1))
+    _wait_for_server()
+    medians = {path: median(_read(path) for _ in range(_READS)) for path in _PATHS}
+    _run("gear delete web")
+    return medians
+
+
+def replace() -> tuple[int, int, float]:
+    """Return the numbers of answered and of lost requests, and the slowest one's seconds."""
+    _run(_INSTALL.format(1) + " --socket-activated")
+    _wait_for_server()
+    done = threading.Event()
+
+    def client() -> list[tuple[bytes, float]]:
+        results = []
+        while not done.wait(0.005):
+            began = time.monotonic()
+            results.append((_page(), time.monotonic() - began))
+        return results
+
+    with ThreadPoolExecutor(_CLIENTS) as pool:
+        clients = [pool.submit(client) for _ in range(_CLIENTS)]
+        try:
+            for version in (2, 1):
+                _run(_INSTALL.format(version) + " --socket-activated --health-path /")
+                if _page().strip() != b"%d" % version:
+                    sys.exit(f"version {version} does not answer after its install")
+        finally:
+            done.set()
+    _run("gear delete web")
+    results = [result for future in clients for result in future.result()]
+    lost = sum(not page for page, _ in results)
+    return len(results) - lost, lost, max(seconds for _, seconds in results)
+
+
+def _run(command: str) -> float:
+    began = time.monotonic()
+    subprocess.run(["sh", "-c", command], check=True, stdout=sys.stderr)
+    return time.monotonic() - began
+
+
+def _page() -> bytes:
+    """Return the container's page, or nothing if the request fails."""
+    connection = HTTPConnection("127.0.0.1", _PORT, timeout=30)
+    try:
+        connection.request("GET", "/")
+        response = connection.getresponse()
+        return response.read() if response.status == 200 else b""
+    except (OSError, HTTPException):
+        return b""
+    finally:
+        connection.close()
+
+
+def _wait_for_server() -> None:
+    deadline = time.monotonic() + 60
+    while not _page():
+        if time.monotonic() > deadline:
+            sys.exit("the container does not answer")
+        time.sleep(0.1)
+
+
+def _read(path: str) -> float:
+    began = time.monotonic()
+    connection = HTTPConnection("localhost")
+    with socket.socket(socket.AF_UNIX) as connection.sock:
+        connection.sock.connect("/run/gear.sock")
+        connection.request("GET", path)
+        response = connection.getresponse()
+        body = response.read()
+    if response.status != 200:
+        sys.exit(f"GET {path} failed: {body!r}")
+    return time.monotonic() - began
+
+
+if __name__ == "__main__":
+    measurements: dict[str, Callable[[], object]] = {
+        "install": lambda: install(int(sys.argv[2])),
+        "read": read,
+        "replace": replace,
+    }
+    print(json.dumps(measurements[sys.argv[1]]()))
