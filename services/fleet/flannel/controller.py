@@ -109,6 +109,7 @@ class Controller:
         while not follower.done():
             self._changed.clear()
             notes: list[str] = []
+            began = loop.time()  # A deadline may be reached after this pass has checked it.
             try:
                 succeeded = await self._pass(notes)
             except (StrakeError, OSError) as error:
@@ -119,7 +120,7 @@ class Controller:
                 succeeded = False
             if self._snapshot or self._etcd_error or not succeeded:
                 self._report(notes)
-            deadlines = [at for at in (self._renew_at, self._keep_peers_until) if at > loop.time()]
+            deadlines = [at for at in (self._renew_at, self._keep_peers_until) if at > began]
             deadline = min(deadlines, default=math.inf) if succeeded else loop.time() + delay
             delay = _MIN_RETRY_S if succeeded else min(2 * delay, _MAX_RETRY_S)
             with suppress(TimeoutError):

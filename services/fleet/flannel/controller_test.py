@@ -249,6 +249,7 @@ async def test_a_lease_is_renewed_and_a_reservation_stays_one(network):
 
     async def renew(lease_id):
         renewals.append(lease_id)
+        await asyncio.sleep(0.05)  # The next renewal is due before this pass ends.
         return 0.05
 
     network.subnets.renew = renew
