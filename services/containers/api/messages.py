@@ -65,7 +65,8 @@ class Response:
     text: str | None = None
     """The result for people. If there is also `data`, the client's Accept header chooses."""
     prefer_text: bool = False
-    """Whether a client that accepts anything gets `text` and not `data`."""
+    """Whether geard answers with text. A client that accepts anything then gets `text` for a read,
+    and no content for a change."""
     headers: Mapping[str, str] = field(default_factory=dict)
     stream: Stream | None = None
     """A long or endless body, for GET routes. While it waits, it yields `b""` about once a

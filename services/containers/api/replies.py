@@ -41,6 +41,8 @@ class Reply:
             self._start(response.content_type)
             return
         media_type, body = self._represent(response)
+        if self.follows and media_type == _TEXT:
+            self._start(_TEXT)
         if self._started:
             self._write(body)
             self.end()
@@ -64,8 +66,11 @@ class Reply:
             self._write(_encode(f"{error.render()}\n"))
 
     def _represent(self, response: Response) -> tuple[str, bytes]:
-        default = _TEXT if response.prefer_text else _JSON
-        wanted = next((kind for kind in self._accepted if kind in (_JSON, _TEXT)), default)
+        wanted = next((kind for kind in self._accepted if kind in (_JSON, _TEXT)), "")
+        if response.prefer_text and (self.follows or not wanted):
+            if not self.follows and self._http.command != "GET":
+                return "", b""  # geard reports on a change only in a stream.
+            wanted = _TEXT
         if response.text is not None and (wanted == _TEXT or response.data is None):
             return _TEXT, _encode(response.text)
         return ("", b"") if response.data is None else (_JSON, events.encode(response.data))

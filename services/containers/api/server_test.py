@@ -61,6 +61,7 @@ def upload(request):
 
 TABLE = [
     route("PUT", "/job", job),
+    route("PUT", "/started", lambda request: Response({"A": 1}, "a\n", prefer_text=True)),
     route("GET", "/both", lambda request: Response({"A": 1}, "a\n", request.flag("text"))),
     route("GET", "/defect", lambda request: 1 / 0),
     route("GET", "/endless", endless),
@@ -100,7 +101,7 @@ def send(running, *arguments, **options):
         ("/both", {"Accept": "text/plain"}, b"a\n"),
         ("/both", {"Accept": "application/json", "X-Accept": "text/plain"}, b"a\n"),
         ("/both?text=1", {}, b"a\n"),
-        ("/both?text=1", {"Accept": "application/json; stream=true"}, b'{"A": 1}\n'),
+        ("/both?text=1", {"Accept": "application/json"}, b'{"A": 1}\n'),
     ],
 )
 def test_the_client_chooses_the_form(running, path, headers, body):
@@ -114,6 +115,12 @@ def test_geards_statuses_and_headers(running):
         assert response.headers["X-Portmapping"].startswith("80:8080")
         assert "X-Evil" not in response.headers
     assert call(running, "PUT", "/job", headers=STREAM) == (202, b"first\nsecond\n")
+    for accept, expected in {
+        "*/*": (204, b""),
+        "application/json; stream=true": (202, b"a\n"),
+        "application/json": (200, b'{"A": 1}\n'),
+    }.items():
+        assert call(running, "PUT", "/started", headers={"Accept": accept}) == expected
     status, body = call(running, "PUT", "/job?fail")
     assert status == 404
     assert json.loads(body) == {"Message": "it is missing", "Hint": "look", "Command": "ls"}

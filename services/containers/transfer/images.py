@@ -15,6 +15,7 @@ from typing import IO, Any
 from services.containers.api.errors import Forbidden, Invalid
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import output_of
+from services.containers.host.podman import PINNED
 from services.containers.transfer import checksum
 from services.containers.transfer.podman import inspect, podman
 from services.containers.trust import admission
@@ -46,7 +47,13 @@ def _images(index_version: object) -> list[dict[str, Any]]:
     """The cache keeps podman's start, which takes longer than a read may, off most requests."""
     listed = {image["Id"]: image for image in json.loads(podman("images", "--format", "json"))}
     return [
-        {"Id": image_id, "Names": image.get("Names") or [], "Size": image["Size"]}
+        {
+            "Id": image_id,
+            "Names": [
+                name for name in image.get("Names") or () if not name.startswith(f"{PINNED}:")
+            ],
+            "Size": image["Size"],
+        }
         for image_id, image in listed.items()
     ]
 
