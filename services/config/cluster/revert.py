@@ -30,10 +30,11 @@ def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = Fa
         store.save_result(Result(undo.serial, "applied", notes=state.notes))
     elif undo:
         store.release_reserve()
-        cause = "the machine restarted" if at_boot else "the attempt was stopped or took too long"
+        restarts = at_boot or system.is_stopping()
+        cause = "the machine restarted" if restarts else "the attempt was stopped or took too long"
         reason = reason or f"{cause} before the config had proved healthy"
         try:
-            if at_boot or system.is_stopping():
+            if restarts:
                 restored = _restore_files(undo, store)
             else:
                 restored = _revert(undo, store, system, reason.startswith(health.NO_CONTACT))

@@ -175,6 +175,18 @@ def test_templates_follow_their_keys(tmp_path, monkeypatch):
     asyncio.run(scenario())
 
 
+def test_a_job_that_a_shutdown_cancels_has_no_result_yet(tmp_path, monkeypatch):
+    async def systemctl(*args):
+        return 1, state
+
+    monkeypatch.setattr(jobs, "_systemctl", systemctl)
+    state = "degraded"
+    assert asyncio.run(jobs.Jobs(tmp_path).apply(1))["state"] == "failed"
+    state = "stopping"
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(jobs.Jobs(tmp_path).apply(1), 0.05))
+
+
 def test_a_burst_of_changes_stays_below_the_start_limit_of_units(monkeypatch):
     clock, times, sleep = [0.0], [], asyncio.sleep
 

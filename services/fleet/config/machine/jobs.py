@@ -63,6 +63,8 @@ class Jobs:
         for directory in (self.runtime, self.directory):
             if (result := _read(directory / "result.json")).get("serial") == serial:
                 return result
+        if await self.is_stopping():
+            await asyncio.Event().wait()  # the next boot knows what has become of the job
         detail = f"{APPLY} has failed: see `journalctl -u {APPLY}`"
         return {} if succeeded else {"state": "failed", "detail": detail}
 
@@ -83,14 +85,25 @@ class Jobs:
 
     async def start(self, unit: str) -> bool:
         """Start a oneshot unit, wait until it has ended, and return whether it has succeeded."""
-        process = await asyncio.create_subprocess_exec(
-            "systemctl", "start", unit, stderr=asyncio.subprocess.DEVNULL
-        )
-        try:
-            return await process.wait() == 0
-        finally:
-            with suppress(ProcessLookupError):
-                process.kill()  # the unit goes on
+        status, _ = await _systemctl("start", unit)
+        return status == 0
+
+    async def is_stopping(self) -> bool:
+        """Return whether the machine is shutting down, which cancels all jobs."""
+        _, state = await _systemctl("is-system-running")
+        return state == "stopping"
+
+
+async def _systemctl(*args: str) -> tuple[int | None, str]:
+    process = await asyncio.create_subprocess_exec(
+        "systemctl", *args, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
+    )
+    try:
+        output, _ = await process.communicate()
+        return process.returncode, output.decode().strip()
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()  # a unit that it has started goes on
 
 
 def _read(path: Path) -> dict[str, Any]:
