@@ -43,6 +43,8 @@ class Route:
 
 _CHANGES = "services.containers.lifecycle.routes"
 _REPOSITORIES = "services.containers.repositories.routes"
+_LINKS = "services.containers.links.routes"
+_DEPLOYMENTS = "services.containers.deploy.routes"
 _REPORTS = "services.containers.lifecycle.report_routes"
 
 ROUTES: Sequence[Route] = (
@@ -65,6 +67,17 @@ ROUTES: Sequence[Route] = (
     Route("POST", "/clean", _REPORTS, "clean"),
     #
     # Links and deployments
+    Route("POST", "/containers/links", _LINKS, "set_links"),
+    Route("GET", "/container/{id}/links", _LINKS, "get_links"),
+    Route("GET", "/deployments", _DEPLOYMENTS, "survey"),
+    Route("POST", "/deployments/inspect", _DEPLOYMENTS, "inspect"),
+    Route("POST", "/deployments/check", _DEPLOYMENTS, "check"),
+    Route("POST", "/deployments/pull", _DEPLOYMENTS, "pull"),
+    Route("POST", "/deployments/verify", _DEPLOYMENTS, "verify"),
+    Route("PUT", "/deployment/{name}", _DEPLOYMENTS, "save"),
+    Route("DELETE", "/deployment/{name}", _DEPLOYMENTS, "forget"),
+    Route("PUT", "/deployment/{name}/lease", _DEPLOYMENTS, "take_lease"),
+    Route("DELETE", "/deployment/{name}/lease", _DEPLOYMENTS, "release_lease"),
     #
     # Builds, repositories and keys
     Route("POST", "/build-image", "services.containers.build.routes", "build_image"),

@@ -42,6 +42,11 @@ COMMANDS: Sequence[Command] = (
     Command("clean", _LIFECYCLE, "clean", "Clean up after interrupted changes.", True),
     #
     # Links and deployments
+    Command("link", "services.containers.links.commands", "link", "Set or test links.", True),
+    Command(
+        "deploy", "services.containers.deploy.commands", "deploy", "Deploy linked containers.", True
+    ),
+    Command("prepare-unit", "services.containers.deploy.unit_command", "prepare_unit"),
     #
     # Builds, repositories and keys
     Command("build", _BUILD, "build", "Build an image from source code.", True),

@@ -10,7 +10,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from services.containers.links.hook import SCRIPT
-from services.containers.links.link import ANNOTATION, HOOK_DIRECTORY, Link, LinkError, compact
+from services.containers.links.link import (
+    ANNOTATION,
+    HOOK_DIRECTORY,
+    Link,
+    LinkError,
+    compact,
+    parse_links,
+)
 from services.lib import files, proc
 
 STATE = Path("/run/gear-links")
@@ -38,16 +45,16 @@ class LinkState(NamedTuple):
         return {**self.link.to_json(), **state}
 
 
-def missing_package() -> str:
-    """Return a package that links need and this host lacks, or an empty string."""
-    lacking = (name for tool, name in _PACKAGES.items() if not shutil.which(tool, path=_PATH))
-    return next(lacking, "")
+def check_host() -> None:
+    """Raise LinkError if this host lacks a program that links need."""
+    for program, package in _PACKAGES.items():
+        if not shutil.which(program, path=_PATH):
+            raise LinkError(f"links need the program {program}", f"install the package {package}")
 
 
 def prepare() -> None:
     """Install the hook, unless it is up to date. Raises LinkError and OSError."""
-    if package := missing_package():
-        raise LinkError(f"links need {package}, which is not installed", "install that package")
+    check_host()
     script = HOOKS / "hook.sh"
     wanted = {script: SCRIPT}
     for stage, verb in (("createRuntime", "create"), ("poststart", "started")):
@@ -91,6 +98,13 @@ def probe(container: str, links: Sequence[Link]) -> list[LinkState]:
     # The threads enter the container's namespace, and end with the pool.
     with ThreadPoolExecutor(min(len(links), 32)) as pool:
         return list(pool.map(lambda link: _probe(pid, link, addresses.get(link.compact)), links))
+
+
+def annotated(container: str) -> tuple[Link, ...]:
+    """Return the links with which a podman container was started."""
+    template = f'--format={{{{index .Config.Annotations "{ANNOTATION}"}}}}'
+    argv = ["podman", "container", "inspect", template, "--", container]
+    return parse_links(proc.run(argv, check=False, timeout=_TIMEOUT_S).text.split("+"))
 
 
 def _running(container: str) -> tuple[str, str] | None:

@@ -1,0 +1,142 @@
+"""`gear deploy`."""
+
+from __future__ import annotations
+
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+
+from services.containers.cli import output
+from services.containers.cli.parser import UsageError
+from services.containers.client import Client, Host, parse_host
+from services.containers.deploy import description, on_hosts, plan, result, source
+from services.containers.deploy.order import Order, Report
+from services.containers.model.names import check_name
+
+
+def deploy_arguments(parser: ArgumentParser) -> None:
+    add = parser.add_argument
+    add("source", metavar="FILE|URL")
+    add("hosts", nargs="*", metavar="HOST")
+    add("--dry-run", action="store_true", help="check and show the changes, but make none")
+    add("--isolate", action="store_true", help="give each container its own user namespace")
+    add("--move", action="append", metavar="INSTANCE=HOST", help="put an instance on this host")
+    add("--abandon", action="append", metavar="HOST", help="go on without a host that is gone")
+    add("--rollback", action="store_true", help="return to the deployment's previous version")
+    add("--remove", action="store_true", help="delete all its containers; their volumes stay")
+    add("--fleet", action="store_true", help="run fleet units, and let fleet choose the machines")
+    add("--name", default="", help="the deployment's name, if the file should not decide it")
+    add(
+        "--timeout",
+        type=int,
+        default=300,
+        metavar="SECONDS",
+        help="how long to wait for the URL, and for each fleet unit (default: 300)",
+    )
+    add("-k", "--insecure", action="store_true", help="do not verify the URL's certificate")
+
+
+def deploy(args: Namespace, client: Client) -> int:
+    """Run the linked containers that a JSON file describes, on one or more hosts.
+
+    A later run changes only what differs. If a container does not become healthy, every change is
+    undone. Without a HOST, a deployment stays on the hosts that it has, and a new one runs here.
+
+    The result is written to FILE.DATE-TIME in the working directory. You can deploy that file
+    again, or pass it to other commands with --with.
+    """
+    order = _order(args)
+
+    def say(line: str) -> None:
+        with suppress(OSError):  # A closed terminal must not stop a rollback.
+            print(f"==> {line}", file=sys.stderr if args.json else sys.stdout, flush=True)
+
+    if args.fleet:
+        # Imported lazily, because fleet's client is large.
+        from services.containers.deploy import on_fleet
+
+        report = on_fleet.deploy(order, say)
+    else:
+        report = on_hosts.deploy(client, order, say)
+        for name, component in report.deployed.components.items():
+            if component.fleet_options:
+                _warn(f"the field Fleet of {name} has no effect without --fleet")
+    for warning in report.warnings:
+        _warn(warning)
+    path = ""
+    if not (order.dry_run or order.remove):
+        try:
+            path = str(result.write(report.deployed, args.source))
+        except OSError as error:
+            _warn(f"cannot write the result file {error.filename}: {error.strerror}")
+    if args.json:
+        document = description.to_json(report.deployed)
+        output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
+    else:
+        _print(order, report, path)
+    return 0
+
+
+def _order(args: Namespace) -> Order:
+    if args.rollback + args.remove + bool(args.move or args.isolate) > 1:
+        raise UsageError("--rollback and --remove go neither together nor with --move or --isolate")
+    if args.fleet and (args.hosts or args.move or args.abandon):
+        hint = "to choose the cluster, set FLEETCTL_ENDPOINT or FLEETCTL_TUNNEL"
+        raise UsageError("with --fleet, fleet chooses the machines", hint)
+    if args.timeout < 1 or "" in args.hosts:
+        raise UsageError("a host is empty" if "" in args.hosts else "--timeout must be at least 1")
+    moves = _moves(args.move or ())
+    wanted = source.load(args.source, args.timeout, args.insecure)
+    return Order(
+        replace(wanted, name=check_name(args.name, "deployment name")) if args.name else wanted,
+        source.default_name(args.source),
+        list(map(parse_host, args.hosts)),
+        moves,
+        list(map(parse_host, args.abandon or ())),
+        args.isolate,
+        args.rollback,
+        args.remove,
+        args.dry_run,
+        args.timeout,
+    )
+
+
+def _moves(values: Iterable[str]) -> dict[str, Host]:
+    moves = {}
+    for value in values:
+        instance, _, host = value.partition("=")
+        if not (instance and host) or instance in moves:
+            raise UsageError(
+                f"--move {value!r} is invalid", "write INSTANCE=HOST, once per instance"
+            )
+        moves[instance] = parse_host(host)
+    return moves
+
+
+def _warn(text: str) -> None:
+    print(f"warning: {text}", file=sys.stderr)
+
+
+def _print(order: Order, report: Report, path: str) -> None:
+    changes = [step for step in report.steps if step["Action"] != plan.Action.KEEP.value]
+    for step in changes if order.dry_run else ():
+        print(f"==> would {plan.describe(step)}")
+    if not changes:
+        print("==> Nothing to change")
+    rows = [
+        (
+            instance.id,
+            instance.on,
+            ",".join(f"{port.internal}:{port.external}" for port in instance.ports) or "-",
+            ",".join(f"{it.target.host}:{it.target.port}" for it in instance.ports if it.target)
+            or "-",
+        )
+        for instance in report.deployed.instances
+    ]
+    if rows:
+        print(output.table(("INSTANCE", "HOST", "PORTS", "LINKED AS"), rows), end="")
+    if not order.dry_run:
+        name = report.deployed.name
+        print(f"==> Removed {name}" if order.remove else f"==> Deployed as {path or name}")

@@ -1,0 +1,157 @@
+"""The fleet units of a deployment: one for each instance, and one that holds the record.
+
+There is no I/O.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import shlex
+import zlib
+from collections.abc import Iterator
+
+from services.containers.api.errors import ApiError, Invalid
+from services.containers.deploy import record as records
+from services.containers.deploy.description import Component, Instance, PortMapping
+from services.containers.deploy.record import Record
+from services.containers.links.link import podman_arguments
+from services.containers.model.container import Container
+from services.containers.model.environment import Variables
+from services.containers.units import syntax
+from services.containers.units.quadlet import UID_COUNT
+from services.fleet.client import dns_label
+
+FIRST_UIDS = range(0x78000000, 0x7FFE0000, UID_COUNT)
+"""The upper half of the range from which `gear install --isolate` takes the lowest free part."""
+_RECORD_UNIT = re.compile(r"gear-deployment-(.+)\.target")
+_CHUNK_CHARS = 1000
+_HEALTH_INTERVAL_S = 2
+
+
+def name_of(instance: str) -> str:
+    return f"{instance}.service"
+
+
+def service_record(target: Instance, port: PortMapping, domain: str) -> str:
+    """Return the SRV name of a port. It gives the right port with and without flannel."""
+    return f"_port{port.internal}._tcp.{dns_label(target.id)}.{domain}"
+
+
+def text(deployment: str, component: Component, container: Container, variables: Variables) -> str:
+    """Return the unit of an instance. Raises Invalid."""
+    if container.socket_activated:
+        raise Invalid(f"container {component.name}: --fleet does not support SocketActivation")
+    words = (*_options(container, variables), container.image)
+    name = container.name
+    sections = {
+        "Unit": [
+            f"Description=Container {name} of the deployment {deployment}",
+            "Wants=network-online.target",
+            "After=network-online.target",
+        ],
+        "Service": [
+            "Type=notify",
+            "NotifyAccess=all",
+            "Delegate=yes",
+            "KillMode=mixed",
+            "TasksMax=2048",
+            f"Slice={container.slice}.slice",
+            "Restart=always",
+            "RestartSec=1",
+            "TimeoutStartSec=15min",
+            f"ExecStartPre=/usr/bin/gear prepare-unit {container.image}",
+            f"ExecStart=/usr/bin/podman run {' '.join(map(_argument, words))}",
+            f"ExecStop=/usr/bin/podman stop --ignore --time=10 {name}",
+            f"ExecStopPost=/usr/bin/podman rm --force --ignore {name}",
+        ],
+        "X-Fleet": [*_fleet_options(container), *_own_options(component)],
+    }
+    return "\n".join(
+        f"[{key}]\n" + "\n".join(lines) + "\n" for key, lines in sections.items() if lines
+    )
+
+
+def first_uid(unit: str) -> int:
+    """Return the host's ID for root in a unit's user namespace, or 0."""
+    match = re.search(r"--uidmap=0:([0-9]+):", unit)
+    return int(match[1]) if match else 0
+
+
+def record_name(deployment: str) -> str:
+    return f"gear-deployment-{deployment}.target"
+
+
+def record_text(record: Record) -> str:
+    """Return a unit that is never loaded. fleet has no other place for a client's data."""
+    data = base64.b64encode(zlib.compress(json.dumps(records.to_json(record)).encode())).decode()
+    chunks = (data[at : at + _CHUNK_CHARS] for at in range(0, len(data), _CHUNK_CHARS))
+    head = f"[Unit]\nDescription=The record of the deployment {record.name}\n\n[X-Gear]\n"
+    return head + "".join(f"Record={chunk}\n" for chunk in chunks)
+
+
+def deployment_of(unit_name: str) -> str:
+    """Return the deployment whose record a unit holds, or an empty string."""
+    match = _RECORD_UNIT.fullmatch(unit_name)
+    return match[1] if match else ""
+
+
+def read_record(unit_name: str, unit: str) -> Record:
+    """The inverse of `record_text`. Raises ApiError."""
+    data = "".join(re.findall(r"^Record=(.*)", unit, re.MULTILINE))
+    try:
+        return records.from_json(json.loads(zlib.decompress(base64.b64decode(data))))
+    except (ValueError, zlib.error):
+        message = f"the unit {unit_name} is not the record of a deployment"
+        raise ApiError(message, "choose another name with --name") from None
+
+
+def _argument(word: str) -> str:
+    """Quote an argument that may have line breaks and other control characters."""
+    return re.sub(r"[\x00-\x1f\x7f]", lambda it: f"\\x{ord(it[0]):02x}", syntax.argument(word))
+
+
+def _options(container: Container, variables: Variables) -> Iterator[str]:
+    yield f"--name={container.name}"
+    yield from ("--rm", "--replace", "--detach", "--sdnotify=conmon", "--pull=never")
+    # In the unit's cgroup, fleet can measure the container, and TasksMax= limits it.
+    yield from ("--cgroups=split", "--pids-limit=0")
+    yield from (f"--publish={port.external}:{port.internal}" for port in container.ports)
+    yield from (f"--env={name}={value}" for name, value in variables.items())
+    if container.isolate:
+        yield from (f"--{kind}map=0:{container.first_uid}:{UID_COUNT}" for kind in ("uid", "gid"))
+    for path, source, read_only in container.mounts:
+        mode = ("ro" if read_only else "rw") + (",idmap" if container.isolate else "")
+        yield f"--volume={source}:{path}:{mode}"
+    if command := container.health.command:
+        yield f"--health-cmd={json.dumps(['CMD-SHELL', command])}"
+        yield f"--health-interval={_HEALTH_INTERVAL_S}s"
+        yield f"--health-start-period={container.health.timeout}s"
+    yield from podman_arguments(container.links)
+
+
+def _fleet_options(container: Container) -> Iterator[str]:
+    if container.ports:
+        yield f"Ports={' '.join(str(port.external) for port in container.ports)}"
+        yield f"PortNames={' '.join(f'port{it.internal}:{it.internal}' for it in container.ports)}"
+    if any(not volume.read_only for volume in container.volumes):
+        yield "SingleWriter=true"  # fleet does not move data, so the unit stays with it.
+    if port := container.health.port:
+        # The container's own address reaches ports that are not published, too.
+        template = "{{.NetworkSettings.IPAddress}}"
+        address = f"$(podman container inspect --format '{template}' {container.name})"
+        if path := container.health.path:
+            url = f"http://{address}:{port}{shlex.quote(path)}"
+            check = f"curl -fsSg --noproxy '*' -o /dev/null -H 'Host: localhost:{port}' {url}"
+        else:
+            check = f'bash -c ": </dev/tcp/{address}/{port}"'
+        yield f"HealthCheck={check.replace('%', '%%')}"
+
+
+def _own_options(component: Component) -> Iterator[str]:
+    for option in component.fleet_options:
+        if not re.fullmatch(r"[A-Za-z]+=.*[^\\]", option) or not option.isprintable():
+            message = f"container {component.name}: {option!r} is not an option of [X-Fleet]"
+            raise Invalid(message, 'write one like "MachineMetadata=disk=ssd"')
+        yield option

@@ -1,0 +1,80 @@
+"""Decide which image each host runs, and bring it there before any container is changed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from services.containers.api.errors import Forbidden, NotFound
+from services.containers.api.messages import Progress
+from services.containers.client import LOCAL, Client, Host
+from services.containers.deploy.survey import Machine, each
+from services.containers.transfer.copy import copy_image
+from services.lib.errors import StrakeError
+
+
+class Supply(NamedTuple):
+    """How a machine gets an image. `name` is an ID in a rollback."""
+
+    machine: Machine
+    name: str
+    id: str = ""
+    """It is empty if the image has to be pulled."""
+    source: Host | None = None
+    """The host to copy it from."""
+
+    @property
+    def host(self) -> Host:
+        return self.machine.host
+
+
+def supply(machine: Machine, name: str, machines: Iterable[Machine]) -> Supply:
+    """Choose the image for a name. Of those that were built on the hosts, the newest wins."""
+    own = machine.images.get(name)
+    others = [
+        (other.images[name], other.host)
+        for other in machines
+        if name in other.images and other.architecture == machine.architecture and "@" not in name
+    ]
+    image, host = max(others, key=lambda it: (it[0].built, it[0].created), default=(None, None))
+    if own and not (image and image.built and (True, image.created) > (own.built, own.created)):
+        return Supply(machine, name, own.id)
+    return Supply(machine, name, image.id, host) if image else Supply(machine, name)
+
+
+def deliver(client: Client, supplies: Sequence[Supply], exact: bool, say: Progress) -> list[Supply]:
+    """Copy and pull images, and return the supplies with their IDs.
+
+    Args:
+        exact: whether the names are IDs of images that have run before.
+    """
+
+    def pull(item: Supply) -> Supply:
+        body = {"Images": [item.name]}
+        ids = client.request(item.host, "POST", "/deployments/pull", body).data
+        return item._replace(id=ids[item.name])
+
+    def bring(item: Supply) -> Supply:
+        source = item.source or (None if item.id or exact else _own_build(client, item))
+        if source:
+            say(f"copy the image {item.name} from {source} to {item.host}")
+            try:
+                copy_image(client, source, item.host, item.name)
+            except Forbidden:
+                # A host with a signature policy takes a signed image only from its registry.
+                if exact or item.id and item.name in item.machine.images:
+                    raise
+        if exact and not item.id:
+            raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
+        return item if exact else pull(item)
+
+    return each(client, supplies, bring)
+
+
+def _own_build(client: Client, item: Supply) -> Host | None:
+    """Return this machine if it has built the image, which may be anywhere gear runs."""
+    try:
+        found = client.request(LOCAL, "GET", "/image", query={"name": item.name}).data
+    except StrakeError:
+        return None
+    return LOCAL if found["Name"].startswith("localhost/") else None

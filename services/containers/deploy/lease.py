@@ -1,0 +1,40 @@
+"""Keep two commands from changing one deployment at the same time."""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+from services.containers.client import Client, Host
+
+LEASE_S = 20
+"""A host ends a lease that is not renewed for this long, so a killed command blocks nobody."""
+
+
+@contextmanager
+def held(client: Client, name: str, serials: Mapping[Host, int]) -> Iterator[None]:
+    """Hold a lease on each host, provided that its record still has the given serial number.
+
+    Leases are taken in the order of `serials`, so that one of two commands gets all of them.
+    """
+    path, token, done = f"/deployment/{name}/lease", os.urandom(16).hex(), threading.Event()
+    taken: list[Host] = []
+
+    def take(host: Host) -> None:
+        client.request(host, "PUT", path, {"Token": token, "Serial": serials[host]})
+
+    def renew(host: Host) -> None:
+        while not done.wait(LEASE_S / 4):
+            client.each([host], take)  # A host that is away also fails the change itself.
+
+    try:
+        for host in serials:
+            take(host)
+            taken.append(host)
+            threading.Thread(target=renew, args=[host], daemon=True).start()
+        yield
+    finally:
+        done.set()
+        client.each(taken, lambda it: client.request(it, "DELETE", path, query={"token": token}))

@@ -1,0 +1,214 @@
+"""Deploy to a fleet cluster. fleet chooses the machines, and links follow DNS."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from services.containers.api.errors import ApiError, Conflict, Invalid
+from services.containers.api.messages import Progress
+from services.containers.deploy import fleet_unit, placement, plan, wiring
+from services.containers.deploy import record as records
+from services.containers.deploy.description import Description
+from services.containers.deploy.order import Order, Report, explain_rollback
+from services.containers.deploy.plan import Action
+from services.containers.deploy.record import Record, Revision
+from services.containers.deploy.result import FLEET
+from services.containers.lifecycle.transaction import uninterrupted
+from services.fleet.client import Cluster, FleetError, Unit, normalized
+from services.lib.errors import StrakeError
+
+
+class _Step(NamedTuple):
+    action: Action
+    id: str
+    text: str = ""
+
+    @property
+    def unit(self) -> str:
+        return fleet_unit.name_of(self.id)
+
+    def summary(self) -> dict[str, object]:
+        return {"Action": self.action.value, "Id": self.id, "On": FLEET, "Changes": []}
+
+
+def deploy(order: Order, say: Progress, cluster: Cluster | None = None) -> Report:
+    """Carry out an order. On any error, the cluster gets back the units that it had."""
+    cluster = cluster or Cluster()
+    units = cluster.units()
+    record = _find_record(order, units)
+    wanted = _placed(order.target(record), record, units, cluster.machine_count())
+    has_links = any(component.links for component in wanted.components.values())
+    steps = _steps(wanted, record, units, cluster.domain() if has_links else "")
+    if not order.dry_run:
+        _roll_out(cluster, order, record, wanted, steps, units, say)
+    return Report(wanted, [step.summary() for step in steps], list(order.ignored_images(record)))
+
+
+def _find_record(order: Order, units: Mapping[str, Unit]) -> Record:
+    stored = []
+    for unit_name, unit in units.items():
+        if name := fleet_unit.deployment_of(unit_name):
+            stored.append(Record(name))
+            with suppress(ApiError):  # A damaged record must not block other deployments.
+                stored[-1] = fleet_unit.read_record(unit_name, unit.text)
+    alive = {
+        record.name
+        for record in stored
+        if any(fleet_unit.name_of(instance) in units for _, instance in record.containers)
+    }
+    name = records.find_name(order.description, order.file_name, stored, alive)
+    if (unit_name := fleet_unit.record_name(name)) in units:
+        return fleet_unit.read_record(unit_name, units[unit_name].text)
+    return Record(name)
+
+
+def _placed(
+    wanted: Description, record: Record, units: Mapping[str, Unit], machines: int
+) -> Description:
+    """Choose ports that no other unit reserves, so that they keep no unit off a machine."""
+    if elsewhere := [instance for instance in wanted.instances if instance.on not in ("", FLEET)]:
+        message = f"the file puts {elsewhere[0].id} on {elsewhere[0].on}, but fleet places units"
+        raise Invalid(message, "remove its Instances")
+    own = {fleet_unit.name_of(name): name for _, name in record.containers}
+    taken = {port: own.get(name, "") for name, unit in units.items() for port in unit.ports}
+    sites = {FLEET: placement.Site("the cluster", taken, is_cluster=True)}
+    wanted = placement.choose_instances(wanted, record.deployed.instances, sites)
+    wanted = replace(wanted, instances=tuple(replace(it, on=FLEET) for it in wanted.instances))
+    wanted = wiring.assign_addresses(placement.assign_ports(wanted, sites))
+    others = (unit for name, unit in units.items() if name not in own)
+    reserved = [port for unit in others if unit.desired_state != "inactive" for port in unit.ports]
+    for instance in wanted.instances:
+        for port in instance.ports:
+            reserved.append(port.external)
+            if reserved.count(port.external) > machines:
+                message = f"no machine is left for {instance.id}: port {port.external} is taken"
+                raise Conflict(message, "add a machine, or set External to 0")
+    return wanted
+
+
+def _steps(
+    wanted: Description, record: Record, units: Mapping[str, Unit], domain: str
+) -> list[_Step]:
+    owned = {name for _, name in record.containers if fleet_unit.name_of(name) in units}
+    used_uids = {fleet_unit.first_uid(unit.text) for unit in units.values()}
+    free_uids = (uid for uid in fleet_unit.FIRST_UIDS if uid not in used_uids)
+    steps = []
+    for name in wanted.start_order():
+        for instance in wanted.instances_of(name):
+            old = units.get(unit_name := fleet_unit.name_of(instance.id))
+            if old and instance.id not in owned:
+                message = f"the cluster has a unit {unit_name} that is not in the deployment"
+                raise Conflict(message, "destroy it, or set an IdPrefix in the file")
+            container, variables = plan.definition(
+                wanted,
+                instance,
+                lambda _, to, port: (fleet_unit.service_record(to, port, domain), 0),
+            )
+            if container.isolate:
+                uid = (old and fleet_unit.first_uid(old.text)) or next(free_uids)
+                container = replace(container, first_uid=uid)
+            text = fleet_unit.text(wanted.name, wanted.components[name], container, variables)
+            text = normalized(unit_name, text)
+            steps.append(_Step(_action(old, text), instance.id, text))
+    gone = owned - {instance.id for instance in wanted.instances}
+    return steps + [_Step(Action.DELETE, name) for name in sorted(gone)]
+
+
+def _action(old: Unit | None, text: str) -> Action:
+    if not old:
+        return Action.CREATE
+    if old.text != text:
+        return Action.UPDATE
+    return Action.KEEP if old.is_up else Action.START
+
+
+def _roll_out(
+    cluster: Cluster,
+    order: Order,
+    record: Record,
+    wanted: Description,
+    steps: Sequence[_Step],
+    units: Mapping[str, Unit],
+    say: Progress,
+) -> None:
+    def save(version: Record) -> None:
+        name = fleet_unit.record_name(record.name)
+        if version.current or version.claims:
+            cluster.put(name, fleet_unit.record_text(replace(version, serial=record.serial + 1)))
+        else:
+            cluster.destroy([name], order.timeout)
+
+    needed = {port.external for instance in wanted.instances for port in instance.ports}
+    deletions = [step for step in steps if step.action is Action.DELETE]
+    # A unit that is on its way out goes first if it reserves a port that another needs.
+    early = [step for step in deletions if not needed.isdisjoint(units[step.unit].ports)]
+    changes = [step for step in steps if step.action not in (Action.KEEP, Action.DELETE)]
+    claims = frozenset((FLEET, step.id) for step in steps)
+    after = replace(record, claims=frozenset((FLEET, step.id) for step in deletions))
+    after = after.advanced(Revision(wanted)) if not order.remove else replace(after, current=None)
+    begun: list[_Step] = []
+    try:
+        if not claims <= record.containers:
+            save(replace(record, claims=record.claims | claims))
+        for step in (*early, *changes):
+            say(plan.describe(step.summary()))
+            begun.append(step)
+            _apply(cluster, step, order.timeout)
+        if after != record:
+            save(after)
+    except BaseException as error:
+        with uninterrupted():
+            if not (failures := _undo(cluster, begun, units, order.timeout, say)):
+                with suppress(FleetError):
+                    save(record)
+        explain_rollback(error, failures)
+        raise
+    for step in deletions:
+        if step not in early:
+            say(plan.describe(step.summary()))
+            _apply(cluster, step, order.timeout)
+    if deletions:
+        save(replace(after, claims=frozenset()))
+
+
+def _apply(cluster: Cluster, step: _Step, timeout: float) -> None:
+    if step.action is Action.DELETE:
+        cluster.destroy([step.unit], timeout)
+        return
+    try:
+        cluster.start(step.unit, step.text, timeout)
+    except FleetError as error:
+        # The rollback removes the unit, and with it fleetctl's way to its journal.
+        lines = cluster.journal(step.unit) if step.action is Action.CREATE else ()
+        if causes := [line for line in lines if line.lower().startswith("error: ")]:
+            raise FleetError(f"{step.id} did not start: {causes[-1][7:]}") from error
+        if step.action is Action.CREATE:
+            error.hint = f"see `journalctl -u {step.unit}` on that machine" if lines else ""
+        raise
+
+
+def _undo(
+    cluster: Cluster,
+    begun: Sequence[_Step],
+    units: Mapping[str, Unit],
+    timeout: float,
+    say: Progress,
+) -> list[StrakeError]:
+    """Destroy the new units, and then restore the old ones in start order."""
+    failures: list[StrakeError] = []
+    for step in sorted(begun, key=lambda step: step.unit in units):
+        old = units.get(step.unit)
+        say(f"undo: {'restore' if old else 'delete'} {step.id}")
+        try:
+            if not old:
+                cluster.destroy([step.unit], timeout)
+            elif old.is_up:
+                cluster.start(step.unit, old.text, timeout)
+            else:
+                cluster.put(step.unit, old.text, old.desired_state)
+        except FleetError as error:
+            failures.append(error)
+    return failures

@@ -1,0 +1,75 @@
+"""What the user asks of `gear deploy`, and what came of it, whether on hosts or with fleet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from services.containers.api.errors import ApiError
+from services.containers.client import Host
+from services.containers.deploy import record as records
+from services.containers.deploy.description import Description
+from services.containers.deploy.record import Record
+from services.lib.errors import StrakeError
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    description: Description
+    file_name: str
+    """The name for a new deployment whose description has none."""
+    hosts: Sequence[Host] = ()
+    moves: Mapping[str, Host] = field(default_factory=dict)
+    abandoned: Sequence[Host] = ()
+    isolate: bool = False
+    rollback: bool = False
+    remove: bool = False
+    dry_run: bool = False
+    timeout: float = 300
+
+    def target(self, record: Record) -> Description:
+        """Return the description to deploy. Raises ApiError if there is nothing to go back to."""
+        if (self.rollback or self.remove) and not record.serial:
+            raise records.unknown(record.name)
+        if self.remove:
+            return Description(name=record.name)
+        if self.rollback:
+            return record.rollback_target().description
+        # Forgetting the flag on a later run must not take a container out of its user namespace.
+        old = record.deployed.components
+        isolated = (
+            name
+            for name, it in self.description.components.items()
+            if self.isolate
+            or (not it.states_isolation and name in old and old[name].template.isolate)
+        )
+        return replace(self.description.isolated(isolated), name=record.name)
+
+    def ignored_images(self, record: Record) -> Iterator[str]:
+        """Yield a warning for each instance whose `Image` seems to have been edited."""
+        old = record.deployed.components
+        for instance in () if self.rollback or self.remove else self.description.instances:
+            name = instance.component
+            known = [
+                it[name].template.image for it in (self.description.components, old) if name in it
+            ]
+            if instance.image and known and instance.image not in known:
+                yield f"{instance.id} runs the Image of its container {name}, not {instance.image}"
+
+
+class Report(NamedTuple):
+    deployed: Description
+    """With a locator in each instance's `on`."""
+    steps: Sequence[Mapping[str, Any]]
+    warnings: Sequence[str] = ()
+
+
+def explain_rollback(error: BaseException, failures: Sequence[StrakeError]) -> None:
+    """Add to an error that the deployment was undone. Raises ApiError if that has failed too."""
+    cause = error.message if isinstance(error, StrakeError) else "the command was interrupted"
+    if failures:
+        message = f"{cause}; the rollback failed too: {failures[0].message}"
+        raise ApiError(message, "repair that, and deploy again") from error
+    if isinstance(error, StrakeError):
+        error.message = f"{cause}; the deployment was rolled back"

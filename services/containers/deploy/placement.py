@@ -1,0 +1,202 @@
+"""Decide which instances exist, and give each a host and its ports. There is no I/O.
+
+What is deployed stays as it is wherever the description allows that.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import count, islice
+from typing import NamedTuple
+
+from services.containers.api.errors import Conflict, Invalid
+from services.containers.deploy.description import (
+    DISTRIBUTE,
+    Component,
+    Description,
+    Instance,
+    PortMapping,
+)
+from services.containers.model.names import check_name
+
+_EXTERNAL_PORTS = tuple(port for port in range(4000, 30000) if port not in (4001, 7001))
+"""As for `gear install`, these leave out etcd's legacy ports."""
+
+
+class Site(NamedTuple):
+    """A host on which instances can run."""
+
+    label: str
+    ports: Mapping[int, str]
+    """The ports that are taken, each with the name of its container if it has one."""
+    is_cluster: bool = False
+    """Whether it is a fleet cluster, where each machine has every port."""
+
+
+def choose_instances(
+    wanted: Description, deployed: Sequence[Instance], sites: Mapping[str, Site]
+) -> Description:
+    """Return the description with `count` instances of each component.
+
+    The file's own instances come before the deployed ones. An instance that has no place on one of
+    the `sites` gets an empty `on`.
+    """
+    known = {it.id: it for it in deployed if it.id.startswith(wanted.id_prefix)}
+    for instance in wanted.instances:
+        old = known.get(instance.id, instance)
+        on = instance.on if instance.on in sites else old.on
+        known[instance.id] = replace(instance, on=on, ports=instance.ports or old.ports)
+    listed = {instance.id for instance in wanted.instances}
+    kept: dict[str, list[Instance]] = {}
+    for name, component in wanted.components.items():
+        candidates = [
+            replace(
+                it,
+                on=it.on if it.on in sites else "",
+                variables=_own_variables(it, component) if it.id in listed else {},
+            )
+            for it in known.values()
+            if it.component == name
+        ]
+        candidates.sort(key=lambda it: (not it.on, it.id not in listed, _rank(it)))
+        kept[name] = candidates[: component.count]
+    taken = {instance.id for instances in kept.values() for instance in instances}
+    chosen: list[Instance] = []
+    for name, component in wanted.components.items():
+        free = (identifier for identifier in _ids(wanted, name) if identifier not in taken)
+        added = [Instance(it, name) for it in islice(free, component.count - len(kept[name]))]
+        taken.update(instance.id for instance in added)
+        chosen += sorted(kept[name] + added, key=_rank)
+    return replace(wanted, instances=tuple(chosen))
+
+
+def assign_hosts(
+    wanted: Description, sites: Mapping[str, Site], moves: Mapping[str, str]
+) -> Description:
+    """Give every instance a host. `moves` has the hosts that the user has chosen, by instance."""
+    if unknown := moves.keys() - {instance.id for instance in wanted.instances}:
+        names = ", ".join(instance.id for instance in wanted.instances)
+        raise Invalid(f"the deployment has no instance {min(unknown)}", f"use one of {names}")
+    on = {instance.id: moves.get(instance.id, instance.on) for instance in wanted.instances}
+    for name, component in wanted.components.items():
+        if component.affinity == DISTRIBUTE:
+            ids = [instance.id for instance in wanted.instances_of(name)]
+            on |= dict.fromkeys(_surplus(ids, on, moves, len(sites)), "")
+    for instance in wanted.instances:
+        if not on[instance.id]:
+            on[instance.id] = _best_host(wanted, instance, on, sites)
+    instances = (replace(instance, on=on[instance.id]) for instance in wanted.instances)
+    return replace(wanted, instances=tuple(instances))
+
+
+def assign_ports(
+    wanted: Description, sites: Mapping[str, Site], leaving: Collection[tuple[str, str]] = ()
+) -> Description:
+    """Give every published port an external one. Raises Conflict if a fixed port is taken.
+
+    A fixed port may be taken over from a container that is `leaving`, by machine and name.
+    """
+    owners = {machine: dict(site.ports) for machine, site in sites.items()}
+    chosen: dict[tuple[str, int], int] = {}
+    mine: set[tuple[str, int]] = set()
+
+    def take(instance: Instance, internal: int, external: int) -> None:
+        owners[instance.on][external] = instance.id
+        chosen[instance.id, internal] = external
+        mine.add((instance.on, external))
+
+    for instance in wanted.instances:
+        for internal, external, _ in wanted.components[instance.component].template.ports:
+            if not external:
+                continue
+            owner = owners[instance.on].get(external, instance.id)
+            is_free = owner == instance.id or (instance.on, owner) in leaving
+            if not (is_free or sites[instance.on].is_cluster):
+                user = f"the container {owner}" if owner else "another program"
+                message = f"port {external} on {sites[instance.on].label} is taken by {user}"
+                raise Conflict(message, f"give {instance.component} another External port, or 0")
+            take(instance, internal, external)
+    open_ports = [
+        (instance, port.internal)
+        for instance in wanted.instances
+        for port in wanted.components[instance.component].template.ports
+        if not port.external
+    ]
+    for instance, internal in open_ports:
+        old = _mapping(instance, internal).external
+        is_own = owners[instance.on].get(old, instance.id) == instance.id
+        is_own |= sites[instance.on].is_cluster
+        if old and is_own and (instance.on, old) not in mine:
+            take(instance, internal, old)
+    for instance, internal in open_ports:
+        if (instance.id, internal) not in chosen:
+            free = next((port for port in _EXTERNAL_PORTS if port not in owners[instance.on]), 0)
+            if not free:
+                raise Conflict(f"{sites[instance.on].label} has no free port")
+            take(instance, internal, free)
+
+    def with_ports(instance: Instance) -> Instance:
+        internals = (it.internal for it in wanted.components[instance.component].template.ports)
+        ports = (_mapping(instance, n)._replace(external=chosen[instance.id, n]) for n in internals)
+        return replace(instance, ports=tuple(ports))
+
+    return replace(wanted, instances=tuple(map(with_ports, wanted.instances)))
+
+
+def _rank(instance: Instance) -> tuple[int, str]:
+    """Order `web-9` before `web-10`."""
+    return len(instance.id), instance.id
+
+
+def _own_variables(instance: Instance, component: Component) -> dict[str, str]:
+    """geard's result files repeat the component's variables, which may have been edited since."""
+    return {k: v for k, v in instance.variables.items() if k not in component.variables}
+
+
+def _ids(description: Description, component: str) -> Iterator[str]:
+    for number in count(1):
+        suffix = os.urandom(4).hex() if description.randomize_ids else number
+        yield check_name(f"{description.id_prefix}{component}-{suffix}")
+
+
+def _surplus(
+    ids: Sequence[str], on: Mapping[str, str], moves: Mapping[str, str], hosts: int
+) -> Iterator[str]:
+    """Yield the instances that must move, so that no host has two more than another."""
+    share, extra = divmod(len(ids), hosts)
+    load = Counter[str]()
+    for identifier in sorted((it for it in ids if on[it]), key=lambda it: it not in moves):
+        host = on[identifier]
+        if load[host] < share or (load[host] == share and extra > 0) or identifier in moves:
+            extra -= load[host] >= share
+            load[host] += 1
+        else:
+            yield identifier
+
+
+def _best_host(
+    wanted: Description, instance: Instance, on: Mapping[str, str], sites: Mapping[str, Site]
+) -> str:
+    """Return the host with the fewest instances of the same component, and then of any."""
+
+    def fixed_ports(it: Instance) -> set[int]:
+        return {port.external for port in wanted.components[it.component].template.ports} - {0}
+
+    needed = fixed_ports(instance)
+    placed = [other for other in wanted.instances if on[other.id]]
+    blocked = {on[other.id]: other for other in placed if needed and needed & fixed_ports(other)}
+    if not (candidates := [machine for machine in sites if machine not in blocked]):
+        other = next(iter(blocked.values()))
+        port = min(needed & fixed_ports(other))
+        message = f"no host is left for {instance.id}: port {port} is taken by {other.id}"
+        raise Conflict(message, "add a host, or set External to 0")
+    siblings = Counter(on[other.id] for other in placed if other.component == instance.component)
+    total = Counter(on.values())
+    return min(candidates, key=lambda machine: (siblings[machine], total[machine]))
+
+
+def _mapping(instance: Instance, internal: int) -> PortMapping:
+    return next((it for it in instance.ports if it.internal == internal), PortMapping(internal))

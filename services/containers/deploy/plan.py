@@ -1,0 +1,224 @@
+"""Compare a placed description with what the hosts run, and list the steps. There is no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from typing import Any
+
+from services.containers.api.errors import Conflict
+from services.containers.client import Host
+from services.containers.deploy import wiring
+from services.containers.deploy.description import Description, Instance
+from services.containers.deploy.record import Record
+from services.containers.deploy.survey import Installed, Machine
+from services.containers.links.link import Link
+from services.containers.model import documents
+from services.containers.model.container import Container, Port
+from services.containers.model.environment import Variables
+
+_SETTINGS = {
+    "ports": "ports",
+    "volumes": "volumes",
+    "health": "health check",
+    "slice": "slice",
+    "isolate": "isolation",
+    "socket_activated": "socket activation",
+    "environment_id": "environment",
+}
+
+
+class Action(Enum):
+    KEEP = "keep"
+    CREATE = "create"
+    UPDATE = "update"
+    RELINK = "relink"
+    START = "start"
+    MOVE = "move"
+    DELETE = "delete"
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """What happens to one container on one machine."""
+
+    action: Action
+    machine: Machine
+    container: Container
+    """What the container will be or, for DELETE, what it is."""
+    variables: Variables = field(default_factory=dict)
+    component: str = ""
+    links_to: Collection[str] = ()
+    """The components on which the container depends."""
+    source: Machine | None = None
+    """For MOVE, the machine that the container leaves. A DELETE step removes it there."""
+    reasons: Sequence[str] = ()
+
+    @property
+    def name(self) -> str:
+        return self.container.name
+
+    @property
+    def host(self) -> Host:
+        return self.machine.host
+
+    @property
+    def before(self) -> Installed | None:
+        """What the machine has under this name."""
+        return self.machine.containers.get(self.name)
+
+    @property
+    def volumes_to_copy(self) -> list[str]:
+        mounts = self.source.containers[self.name].container.mounts if self.source else ()
+        existing = self.source.volumes if self.source else ()
+        return list(dict.fromkeys(it.source for it in mounts if it.source in existing))
+
+    def summary(self) -> dict[str, Any]:
+        """Return the step for `--json`. It holds no values of variables."""
+        fields = {"Action": self.action.value, "Id": self.name, "On": str(self.host)}
+        source = {"From": str(self.source.host)} if self.source else {}
+        return {**fields, **source, "Changes": list(self.reasons)}
+
+
+def describe(summary: Mapping[str, Any]) -> str:
+    """Return the line for a step's summary."""
+    place = f"from {summary['From']} to" if "From" in summary else "on"
+    details = f" ({', '.join(summary['Changes'])})" if summary["Changes"] else ""
+    return f"{summary['Action']} {summary['Id']} {place} {summary['On']}{details}"
+
+
+def request(container: Container, variables: Variables, exact: bool) -> dict[str, Any]:
+    """Return the body that installs a container. `exact` asks for its image by ID."""
+    body = documents.to_request(container)
+    body["Environment"]["Variables"] = documents.variables_to_json(variables)
+    return body | ({"ImageId": container.image_id} if exact else {})
+
+
+def definition(
+    description: Description, instance: Instance, locate: wiring.Locate
+) -> tuple[Container, Variables]:
+    """Return the container and the variables that a description gives an instance."""
+    component = description.components[instance.component]
+    container = replace(
+        component.template,
+        name=instance.id,
+        environment_id=instance.id,
+        ports=tuple(Port(port.internal, port.external) for port in instance.ports),
+        links=wiring.links_of(description, instance, locate),
+        started=True,
+    )
+    return container, dict(sorted({**instance.variables, **component.variables}.items()))
+
+
+def steps(
+    wanted: Description,
+    record: Record,
+    machines: Mapping[str, Machine],
+    image_ids: Mapping[str, str],
+    locate: wiring.Locate,
+) -> list[Step]:
+    """Return one step for each instance, in start order, and then the deletions.
+
+    Args:
+        image_ids: by instance. The ID is empty for an image that has yet to be pulled.
+
+    Raises:
+        Conflict: a container that is not the deployment's has the name of an instance.
+    """
+    owned = sorted(
+        (on, name)
+        for on, name in record.containers
+        if on in machines and name in machines[on].names
+    )
+    found = []
+    for component in wanted.start_order():
+        for instance in wanted.instances_of(component):
+            machine = machines[instance.on]
+            if instance.id in machine.names and (instance.on, instance.id) not in owned:
+                raise Conflict(
+                    f"{machine.host} has a container {instance.id} that is not in the deployment",
+                    "delete it, or set an IdPrefix in the file",
+                )
+            container, variables = definition(wanted, instance, locate)
+            container = replace(container, image_id=image_ids[instance.id])
+            targets = {rule.to for rule in wanted.components[component].links}
+            step = Step(Action.CREATE, machine, container, variables, component, targets)
+            holders = [machines[on] for on, name in owned if name == instance.id]
+            found.append(_compared(step, _holder(step, holders, record), record.deployed))
+    staying = {(instance.on, instance.id) for instance in wanted.instances}
+    return found + [
+        Step(Action.DELETE, machines[on], machines[on].containers[name].container)
+        for on, name in owned
+        if (on, name) not in staying
+    ]
+
+
+def check_moves(found: Sequence[Step], record: Record, requested: Collection[str]) -> Iterator[str]:
+    """Refuse a move that would lose data, and yield warnings about the others."""
+    for step in found:
+        if not step.source:
+            continue
+        for volume in step.volumes_to_copy:
+            if volume in step.machine.volumes and (step.machine.id, volume) not in record.copies:
+                raise Conflict(
+                    f"cannot move {step.name}: {step.host} has a volume {volume} already",
+                    "if you do not need it, remove it there",
+                    command=f"podman volume rm {volume}",
+                )
+        for path in step.source.containers[step.name].container.volumes:
+            if path.source.startswith("/") and not path.read_only:
+                fact = f"{step.name} keeps data in {path.source}, which stays on {step.source.host}"
+                if step.name not in requested:
+                    raise Conflict(fact, f"copy it, and pass --move {step.name}={step.host}")
+                yield fact
+
+
+def _holder(step: Step, holders: Sequence[Machine], record: Record) -> Machine | None:
+    """Return the machine with an instance's data. An unfinished move leaves two containers."""
+    recorded = {it.on for it in record.deployed.instances if it.id == step.name}
+
+    def rank(machine: Machine) -> tuple[bool, bool]:
+        return machine.containers[step.name].running, machine.id in recorded
+
+    return max(holders, key=rank) if holders else None
+
+
+def _compared(step: Step, holder: Machine | None, deployed: Description) -> Step:
+    if not holder:
+        return step
+    old, old_variables, running = holder.containers[step.name]
+    step = _with_additions(step, old, old_variables, deployed)
+    new = step.container
+    old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
+    reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
+    if old.image != new.image or old.image_id != new.image_id:
+        names = (old.image, new.image)
+        before, after = names if len(set(names)) == 2 else (old.image_id[:12], new.image_id[:12])
+        reasons.insert(0, f"image {before} -> {after or new.image}")
+    if old_variables != step.variables:
+        reasons.append("variables")
+    relinked = set(old.links) != set(new.links)
+    if holder is not step.machine:
+        return replace(step, action=Action.MOVE, source=holder, reasons=reasons)
+    if reasons:
+        return replace(step, action=Action.UPDATE, reasons=reasons + ["links"] * relinked)
+    if not (running and old.started):
+        return replace(step, action=Action.START)
+    return replace(step, action=Action.RELINK if relinked else Action.KEEP)
+
+
+def _with_additions(
+    step: Step, old: Container, variables: Variables, deployed: Description
+) -> Step:
+    """Keep the variables and links that were set with `gear set-env` and `gear link`."""
+    own_variables, own_addresses = set[str](), {link[:2] for link in step.container.links}
+    for instance in deployed.instances:
+        if instance.id == step.name:
+            container, was_set = definition(deployed, instance, lambda *_: ("", 0))
+            own_variables = set(was_set)
+            own_addresses |= {link[:2] for link in container.links}
+    added: list[Link] = [link for link in old.links if link[:2] not in own_addresses]
+    kept = {name: value for name, value in variables.items() if name not in own_variables}
+    container = replace(step.container, links=(*step.container.links, *added))
+    return replace(step, container=container, variables={**kept, **step.variables})

@@ -1,0 +1,247 @@
+"""A host's side of a deployment: it reports what it has, and keeps a copy of the record."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import socket
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path, PurePosixPath
+from typing import Any
+
+from services.containers.api.errors import Conflict, Invalid
+from services.containers.api.messages import Request, Response, known_fields
+from services.containers.deploy import record as records
+from services.containers.deploy.lease import LEASE_S
+from services.containers.host import network, paths, podman, systemd
+from services.containers.lifecycle import health, operations, store
+from services.containers.links import runtime as links
+from services.containers.model import documents
+from services.containers.model.container import Container
+from services.containers.model.names import check_image, check_name
+from services.containers.units import sockets
+from services.lib import files, proc
+from services.lib.errors import StrakeError
+
+RECORDS = paths.STATE / "deployments"
+_LEASES = PurePosixPath("/run/gear-deployments")
+_LISTEN = "0A"
+
+
+def survey(request: Request) -> Response:
+    """Report the host's identity, the names and ports that are taken, and its deployments."""
+    ports = dict.fromkeys(_listening_ports(), "")
+    for container, *_ in store.records():
+        numbers = (number for port in container.ports for number in port[1:] if number)
+        ports |= dict.fromkeys(numbers, container.name)
+    stored = sorted(paths.real(RECORDS).glob("[!.]*.json"))
+    return Response(
+        {
+            "Machine": Path("/etc/machine-id").read_text().strip(),
+            "Boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip(),
+            "Architecture": os.uname().machine,
+            "Containers": store.names(),
+            "Ports": {str(port): owner for port, owner in ports.items()},
+            "Deployments": {path.stem: _document(path) for path in stored},
+        }
+    )
+
+
+def inspect(request: Request) -> Response:
+    """Describe containers and images, and resolve host names. This changes nothing."""
+    fields = _lists(request, "Containers", "Images", "Names")
+    containers = [store.get(name).container for name in fields["Containers"]]
+    units = {it.name: [it.service, *sockets.socket_names(it)] for it in containers}
+    running = set(systemd.running([u for each in units.values() for u in each]) if units else ())
+    return Response(
+        {
+            "Containers": {
+                it.name: {
+                    "Record": documents.to_record(it),
+                    "Variables": store.find_variables(it.environment_id) or {},
+                    "Running": not running.isdisjoint(units[it.name]),
+                }
+                for it in containers
+            },
+            "Images": {name: found for name in fields["Images"] if (found := _image(name))},
+            "Names": {name: _resolve(name) for name in fields["Names"]},
+            "Addresses": _addresses(),
+            "Volumes": podman.volumes(),
+        }
+    )
+
+
+def check(request: Request) -> Response:
+    """Check that the host has the slices, paths and programs that these containers need."""
+    for body in known_fields(request.json(), "the request", Containers=list).get("Containers", ()):
+        name = body.get("Id") if isinstance(body, dict) else None
+        container = documents.install_request(str(name), body).container
+        operations.check_host(container)
+        if container.links:
+            links.check_host()
+    return Response()
+
+
+def pull(request: Request) -> Response:
+    """Pull the images that the host lacks, and apply its signature policy to all of them."""
+    names = _lists(request, "Images")["Images"]
+    return Response({name: podman.obtain_image(name, request.progress).id for name in names})
+
+
+def verify(request: Request) -> Response:
+    """Wait until the `Changed` containers are healthy, and report the problems of the `Others`."""
+    fields = _lists(request, "Changed", "Others")
+
+    def problems(name: str) -> list[str]:
+        container = store.get(name).container
+        if container.socket_activated and not network.process_of(name):
+            return []
+        found = _await_health(container) if name in fields["Changed"] else _problem(container)
+        down = (it for it in links.probe(container.podman_name, container.links) if it.problem)
+        return [found] if found else [f"the link {state}" for state in down]
+
+    names = [*fields["Changed"], *fields["Others"]]
+    with ThreadPoolExecutor(16) as pool:
+        return Response(dict(zip(names, pool.map(problems, names), strict=True)))
+
+
+def save(request: Request) -> Response:
+    path, document = paths.real(_record_path(request)), request.json()
+    try:
+        records.from_json(document)
+    except StrakeError as error:
+        raise Invalid(error.message, error.advice) from None
+    paths.make_directory(RECORDS)
+    files.write(path, json.dumps(document).encode(), mode=0o600)
+    return Response()
+
+
+def forget(request: Request) -> Response:
+    path = paths.real(_record_path(request))
+    with suppress(FileNotFoundError):
+        path.unlink()
+        files.sync_directory(path.parent)
+    return Response()
+
+
+def take_lease(request: Request) -> Response:
+    """Take or renew the right to change a deployment, if its record is the one the caller saw."""
+    fields = known_fields(request.json(), "the request", Token=str, Serial=int)
+    name, path = request.params["name"], _lease_path(request)
+    paths.make_directory(_LEASES)
+    with _leases_locked():
+        holder, renewed = _lease(path)
+        if holder != fields.get("Token"):
+            stored = _document(paths.real(_record_path(request))) or {}
+            if holder and time.monotonic() < renewed + LEASE_S:
+                hint = f"wait for it, or for {LEASE_S} seconds if it has been killed"
+                raise Conflict(f"another command is changing the deployment {name}", hint)
+            if stored.get("Serial", 0) != fields.get("Serial", 0):
+                raise Conflict(f"another command has just changed {name}", "run this one again")
+        path.write_text(json.dumps([fields.get("Token", ""), time.monotonic()]))
+    return Response()
+
+
+def release_lease(request: Request) -> Response:
+    path = _lease_path(request)
+    paths.make_directory(_LEASES)
+    with _leases_locked():
+        if _lease(path)[0] == request.query.get("token"):
+            path.unlink(missing_ok=True)
+    return Response()
+
+
+@contextmanager
+def _leases_locked() -> Iterator[None]:
+    """The lock for containers will not do, because a change may hold it for minutes."""
+    descriptor = os.open(paths.real(_LEASES), os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _lease(path: Path) -> tuple[str, float]:
+    token, renewed = _document(path) or ("", 0.0)
+    return token, renewed
+
+
+def _lease_path(request: Request) -> Path:
+    return paths.real(_LEASES / _record_path(request).name)
+
+
+def _record_path(request: Request) -> PurePosixPath:
+    return RECORDS / f"{check_name(request.params['name'], 'deployment name')}.json"
+
+
+def _document(path: Path) -> Any:
+    try:
+        return json.loads(path.read_bytes())
+    except (FileNotFoundError, ValueError):
+        return None
+
+
+def _lists(request: Request, *names: str) -> dict[str, list[str]]:
+    fields = known_fields(request.json(), "the request", **dict.fromkeys(names, list))
+    return {name: list(map(str, fields.get(name, ()))) for name in names}
+
+
+def _listening_ports() -> Iterator[int]:
+    for table in ("tcp", "tcp6"):
+        with suppress(FileNotFoundError):
+            for line in Path("/proc/net", table).read_text().splitlines()[1:]:
+                _, local, _, state, _ = line.split(None, 4)
+                if state == _LISTEN:
+                    yield int(local.partition(":")[2], 16)
+
+
+def _addresses() -> list[str]:
+    """Return the host's IPv4 addresses with their prefixes, that of the default route first."""
+
+    def ip(*words: str) -> Any:
+        return json.loads(proc.run(["ip", "-json", "-4", *words]).stdout or "[]")
+
+    uplinks = [route.get("dev") for route in ip("route", "show", "default")]
+    interfaces = [
+        interface
+        for interface in ip("address", "show", "up", "scope", "global")
+        if not interface.get("ifname", "").startswith(("podman", "docker", "flannel", "cni"))
+    ]
+    interfaces.sort(key=lambda interface: interface.get("ifname") not in uplinks)
+    entries = (entry for interface in interfaces for entry in interface.get("addr_info", ()))
+    return [f"{entry['local']}/{entry['prefixlen']}" for entry in entries if entry]
+
+
+def _resolve(name: str) -> list[str]:
+    try:
+        return socket.gethostbyname_ex(name)[2]
+    except (OSError, UnicodeError):
+        return []
+
+
+def _image(name: str) -> dict[str, Any] | None:
+    template = "--format={{.Id}} {{.Created.UnixNano}} {{range .RepoTags}}{{.}} {{end}}"
+    words = podman.podman("image", "inspect", template, check_image(name), check=False).text.split()
+    if not words:
+        return None
+    tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
+    is_built = f"localhost/{tagged.removeprefix('localhost/')}" in words[2:]
+    return {"Id": words[0], "Created": int(words[1]), "Built": is_built}
+
+
+def _await_health(container: Container) -> str:
+    try:
+        health.wait(container, settle=health.SETTLE_S)
+    except health.Unhealthy as error:
+        error.message = f"{container.name} is unhealthy: {error.message}"
+        raise
+    return ""
+
+
+def _problem(container: Container) -> str:
+    return health.problem(container) if network.process_of(container.name) else "it is not running"

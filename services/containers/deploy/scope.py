@@ -1,0 +1,146 @@
+"""Find the deployment that an order is about, and reach every machine that it involves."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import NamedTuple
+
+from services.containers.api.errors import ApiError, Conflict, Invalid, Unreachable
+from services.containers.client import LOCAL, Client, Host, parse_host
+from services.containers.deploy import record as records
+from services.containers.deploy.description import Description
+from services.containers.deploy.order import Order
+from services.containers.deploy.record import Record
+from services.containers.deploy.result import FLEET
+from services.containers.deploy.survey import Survey
+
+
+class Scope(NamedTuple):
+    survey: Survey
+    stored: Record
+    """The newest copy of the record, or a new record."""
+    record: Record
+    """The same, but it also claims the containers that the deployment takes over."""
+    wanted: Description
+    """With a machine ID, or nothing, in each instance's `on`."""
+    sites: Sequence[str]
+    """The machines on which instances may run."""
+    moves: Mapping[str, str]
+    warnings: Sequence[str]
+
+
+def find_scope(client: Client, order: Order) -> Scope:
+    """Survey the hosts. This changes nothing. Raises StrakeError."""
+    if any(instance.on == FLEET for instance in order.description.instances):
+        raise Invalid("the file is the result of a deployment with fleet", "pass --fleet")
+    if both := set(order.hosts) & set(order.abandoned):
+        raise Invalid(f"{min(both)} is both abandoned and among the hosts")
+    survey = Survey(client)
+    listed = {it.id: parse_host(it.on) for it in order.description.instances if it.on}
+    listed = {name: host for name, host in listed.items() if host not in order.abandoned}
+    named = survey.reach(order.hosts or list(listed.values()) or [LOCAL])
+    name = records.find_name(order.description, order.file_name, *_all_records(survey))
+    stored, lost = _follow_record(survey, name, order)
+    sites = [machine.id for machine in named]
+    revision = stored.rollback_target() if order.rollback and stored.serial else stored.current
+    if order.remove:
+        sites = []
+    elif revision and (order.rollback or not (order.hosts or listed)):
+        sites = [key for key in revision.machines if key not in lost]
+        if not sites:
+            raise Conflict(f"all hosts of {name} are abandoned", "name other hosts")
+    wanted = order.target(stored)
+    on = {} if order.rollback else _listed_machines(survey, listed, stored, order)
+    if not order.rollback:
+        instances = (replace(it, on=on.get(it.id, "")) for it in wanted.instances)
+        wanted = replace(wanted, instances=tuple(instances))
+    moves = {name: survey.reach([host])[0].id for name, host in order.moves.items()}
+    if order.hosts and (outside := [key for key in moves.values() if key not in sites]):
+        raise Invalid(
+            f"{survey.machines[outside[0]].host} is not among the hosts", "add it to them"
+        )
+    record = replace(stored, claims=stored.claims | _taken_over(survey, name, on))
+    warnings = [
+        f"{instance.id} is abandoned on {stored.contacts[instance.on].locator}, with its volumes"
+        for instance in stored.deployed.instances
+        if instance.on in lost
+    ]
+    sites = list(dict.fromkeys([*sites, *moves.values()]))
+    return Scope(survey, stored, record, wanted, sites, moves, warnings)
+
+
+def _all_records(survey: Survey) -> tuple[list[Record], set[str]]:
+    """Return the records that can be read, and the names of those that still have a container."""
+    found, living = list[Record](), set[str]()
+    machines = survey.machines
+    for machine in machines.values():
+        for name in machine.records:
+            record = Record(name)
+            with suppress(ApiError):  # A damaged record must not block other deployments.
+                record = machine.record(name) or record
+            found.append(record)
+            if any(on not in machines or it in machines[on].names for on, it in record.containers):
+                living.add(name)
+    return found, living
+
+
+def _follow_record(survey: Survey, name: str, order: Order) -> tuple[Record, set[str]]:
+    """Reach the machines that the record names. Return it, and the abandoned machines."""
+    while True:
+        copies = [copy for it in survey.machines.values() if (copy := it.record(name))]
+        record = records.newest(copies) if copies else Record(name)
+        needed = {machine for machine, _ in record.containers}
+        for revision in (record.current, record.previous if order.rollback else None):
+            needed.update(revision.machines if revision else ())
+        needed -= survey.machines.keys()
+        lost = {key for key in needed if _is_among(record.contacts[key], order.abandoned)}
+        if needed == lost:
+            return record, lost
+        key = min(needed - lost)
+        host = parse_host(record.contacts[key].locator)
+        if _reach_other(survey, host) != key:
+            message = f"{host} is no longer the machine on which {name} was deployed"
+            raise Conflict(message, f"if that machine is gone for good, pass --abandon {host}")
+
+
+def _is_among(contact: records.Contact, hosts: Iterable[Host]) -> bool:
+    names = (parse_host(contact.locator).name, contact.address)
+    return any(host.name in names for host in hosts)
+
+
+def _reach_other(survey: Survey, host: Host) -> str:
+    """Reach a host that has instances, but that the user has not named."""
+    try:
+        return survey.reach([host])[0].id
+    except Unreachable as error:
+        hint = f"it has part of the deployment; if it is gone for good, pass --abandon {host}"
+        raise Unreachable(error.message, hint) from None
+
+
+def _listed_machines(
+    survey: Survey, listed: Mapping[str, Host], record: Record, order: Order
+) -> dict[str, str]:
+    """Return the machine of each instance in the file.
+
+    A host that the record no longer has is not contacted, so that an old result file still works.
+    """
+    known = {parse_host(contact.locator): key for key, contact in record.contacts.items()}
+    found = {}
+    for name, host in listed.items():
+        key = known.get(host) if order.hosts and host not in order.hosts else None
+        if key is None or key in survey.machines:
+            found[name] = key or _reach_other(survey, host)
+    return found
+
+
+def _taken_over(survey: Survey, name: str, listed: Mapping[str, str]) -> set[tuple[str, str]]:
+    """Return the containers that the file lists, or that a host's outdated record has."""
+    copies = (machine.record(name) for machine in survey.machines.values())
+    owned = {it for copy in copies if copy for it in copy.containers if it[0] in survey.machines}
+    adopted = {(on, it) for it, on in listed.items() if it in survey.machines[on].names} - owned
+    for other in _all_records(survey)[0]:
+        if shared := adopted & other.containers:
+            raise Conflict(f"{min(shared)[1]} belongs to the deployment {other.name}")
+    return owned | adopted

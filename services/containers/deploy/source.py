@@ -1,0 +1,99 @@
+"""Read a deployment file from a path or a URL."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from services.containers.api.errors import Invalid
+from services.containers.deploy import description
+from services.containers.deploy.description import Description
+from services.lib import textfile
+
+_MAX_BYTES = 1 << 20
+_URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
+
+
+def load(source: str, timeout: float = 300, insecure: bool = False) -> Description:
+    """Return the description in a file. Raises Invalid."""
+    where = shown(source)
+    if source.startswith(("http://", "https://")):
+        text = textfile.decode(_download(source, timeout, insecure), where, Invalid)
+    elif source.startswith("file://") or not _URL.match(source):
+        text = textfile.read(_path(source), Invalid)
+    else:
+        raise Invalid(f"cannot read {where}", "use a path, or a file, http or https URL")
+    with description.located(where):
+        try:
+            document = json.loads(text, object_pairs_hook=_object)
+        except json.JSONDecodeError as error:
+            position = f"line {error.lineno}, column {error.colno}"
+            raise Invalid(f"not valid JSON at {position}: {error.msg.lower()}") from None
+        except (ValueError, RecursionError):
+            raise Invalid("not valid JSON: a value is too long or nested too deeply") from None
+        return description.from_json(document)
+
+
+def shown(source: str) -> str:
+    """Return a source without the password and the query of its URL, which may be secrets."""
+    return re.sub(r"(?<=//)[^/]*@|\?.*", "", source) if _URL.match(source) else source
+
+
+def base_name(source: str) -> str:
+    """Return the file's name without the time that a result file has at its end."""
+    return re.sub(r"\.\d{8}-\d{6}\Z", "", _path(source).name) or "deployment.json"
+
+
+def default_name(source: str) -> str:
+    """Return the name for a new deployment."""
+    stem = base_name(source).removesuffix(".json")
+    return re.sub(r"[^A-Za-z0-9_.]+", "-", stem).strip("-_.")[:50] or "deployment"
+
+
+def _path(source: str) -> Path:
+    return Path(unquote(urlsplit(source).path) if _URL.match(source) else source)
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    seen = set()
+    for key, _ in pairs:
+        if key.lower() in seen:
+            raise Invalid(f"the field {key!r} is given twice in one object")
+        seen.add(key.lower())
+    return dict(pairs)
+
+
+def _download(url: str, timeout: float, insecure: bool) -> bytes:
+    # Imported here, because these are slow to load and rarely needed.
+    import ssl
+    from base64 import b64encode
+    from http.client import HTTPException
+    from urllib.error import HTTPError
+    from urllib.request import Request, urlopen
+
+    context = ssl.create_default_context()
+    if insecure:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        parts = urlsplit(url)
+        login, _, host = parts.netloc.rpartition("@")
+        request = Request(
+            parts._replace(netloc=host).geturl(), None, {"Accept": "application/json"}
+        )
+        if login:
+            credentials = b64encode(unquote(login).encode()).decode()
+            request.add_unredirected_header("Authorization", f"Basic {credentials}")
+        with urlopen(request, timeout=timeout, context=context) as response:
+            data: bytes = response.read(_MAX_BYTES + 1)
+    except HTTPError as error:
+        raise Invalid(f"cannot download {shown(url)}: {error.code} {error.reason}") from None
+    except (OSError, ValueError, HTTPException) as error:
+        reason = getattr(error, "reason", error)
+        hint = "pass --insecure to accept it" if hasattr(reason, "verify_message") else ""
+        raise Invalid(f"cannot download {shown(url)}: {reason}", hint) from None
+    if len(data) > _MAX_BYTES:
+        raise Invalid(f"{shown(url)} is larger than {_MAX_BYTES} bytes")
+    return data

@@ -1,0 +1,156 @@
+"""Ask hosts what they have. A machine may go by several names, so its ID identifies it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Interface
+from typing import Any, NamedTuple, TypeVar
+
+from services.containers.api.errors import ApiError, Conflict
+from services.containers.client import Client, Host
+from services.containers.deploy import record as records
+from services.containers.deploy.record import Record
+from services.containers.links.link import is_ipv4
+from services.containers.model import documents
+from services.containers.model.container import Container
+from services.containers.model.environment import Variables
+
+Item = TypeVar("Item")
+Value = TypeVar("Value")
+
+
+class Installed(NamedTuple):
+    """A container as its host has it."""
+
+    container: Container
+    variables: Variables
+    running: bool
+
+
+class Image(NamedTuple):
+    id: str
+    created: int = 0
+    built: bool = False
+    """Whether the name is one in `localhost/`, which no registry has."""
+
+
+@dataclass(eq=False)
+class Machine:
+    """A host and what it has reported. `inspect` fills in the fields that have defaults."""
+
+    id: str
+    host: Host
+    boot: str
+    architecture: str
+    names: frozenset[str]
+    """The names of all its containers."""
+    ports: Mapping[int, str]
+    records: Mapping[str, Any]
+    containers: dict[str, Installed] = field(default_factory=dict)
+    images: dict[str, Image] = field(default_factory=dict)
+    addresses: Sequence[IPv4Interface] = ()
+    resolved: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    volumes: frozenset[str] = frozenset()
+
+    def record(self, name: str) -> Record | None:
+        """Return the machine's copy of a record. Raises ApiError if it cannot be read."""
+        if name not in self.records:
+            return None
+        try:
+            return records.from_json(self.records[name])
+        except ApiError as error:
+            message = f"{self.host}: /var/lib/gear/deployments/{name}.json: {error.message}"
+            hint = error.advice or "delete it, and apply the last result file"
+            raise ApiError(message, hint) from None
+
+
+class Survey:
+    """The machines that one command has reached."""
+
+    def __init__(self, client: Client) -> None:
+        self.machines: dict[str, Machine] = {}
+        self._client = client
+        self._by_host: dict[Host, Machine] = {}
+
+    def reach(self, hosts: Sequence[Host]) -> list[Machine]:
+        """Return the machine of each host. Raises the error of the first that does not answer."""
+        new = [host for host in dict.fromkeys(hosts) if host not in self._by_host]
+        reports = each(
+            self._client, new, lambda it: self._client.request(it, "GET", "/deployments")
+        )
+        for host, report in zip(new, reports, strict=True):
+            found = _machine(host, report.data)
+            self._by_host[host] = first = self.machines.setdefault(found.id, found)
+            if first.boot != found.boot:
+                message = f"{first.host} and {host} have the same machine ID"
+                raise Conflict(message, "give one of them a new /etc/machine-id")
+        return [self._by_host[host] for host in hosts]
+
+    def inspect(
+        self, containers: Iterable[str], images: Sequence[str], names: Sequence[str]
+    ) -> None:
+        """Ask every machine for these containers and images, and to resolve these host names."""
+        wanted = set(containers)
+
+        def ask(machine: Machine) -> None:
+            body = {"Containers": sorted(wanted & machine.names), "Images": images, "Names": names}
+            data = self._client.request(machine.host, "POST", "/deployments/inspect", body).data
+            machine.containers = {
+                name: Installed(documents.from_record(it["Record"]), it["Variables"], it["Running"])
+                for name, it in data["Containers"].items()
+            }
+            machine.images = {
+                name: Image(it["Id"], it["Created"], it["Built"])
+                for name, it in data["Images"].items()
+            }
+            machine.addresses = list(map(IPv4Interface, data["Addresses"]))
+            machine.resolved, machine.volumes = data["Names"], frozenset(data["Volumes"])
+
+        each(self._client, self.machines.values(), ask)
+
+
+def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value]) -> list[Value]:
+    """Call a function as `Client.each` does. When all calls have ended, raise the first error."""
+    values: list[Any] = []
+    for outcome in client.each(items, function):
+        if outcome.error:
+            raise outcome.error
+        values.append(outcome.value)
+    return values
+
+
+def link_address(target: Machine, peers: Sequence[Machine], stored: str) -> str:
+    """Return the name or address at which the `peers` reach a machine, or "" if it has none.
+
+    The user's name for it may be `localhost`, an ssh alias or a tunnel, and then does not count.
+    """
+    own = [str(interface.ip) for interface in target.addresses]
+
+    def works(name: str, others_too: bool) -> bool:
+        answers = [[name] if is_ipv4(name) else peer.resolved.get(name, ()) for peer in peers]
+        found = {address for answer in answers for address in answer}
+        usable = all(answers) and not any(address.startswith("127.") for address in found)
+        return bool(name) and usable and (others_too or found.issubset(own))
+
+    # An address that is not the machine's own may lead to it through NAT, if the user has typed it.
+    typed = "" if target.host.is_local else target.host.name
+    for name, others_too in ((stored, stored == typed), (typed, not target.host.port)):
+        if works(name, others_too):
+            return name
+    theirs = [interface for peer in peers for interface in peer.addresses]
+    unique = [it for it in target.addresses if all(it.ip != other.ip for other in theirs)]
+    unique.sort(key=lambda it: not any(other.ip in it.network for other in theirs))
+    return str(unique[0].ip) if unique else ""
+
+
+def _machine(host: Host, data: Mapping[str, Any]) -> Machine:
+    return Machine(
+        data["Machine"],
+        host,
+        data["Boot"],
+        data["Architecture"],
+        frozenset(data["Containers"]),
+        {int(port): owner for port, owner in data["Ports"].items()},
+        data["Deployments"],
+    )

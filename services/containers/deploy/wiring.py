@@ -1,0 +1,105 @@
+"""Turn a description's link rules into the links of its instances. There is no I/O.
+
+As in geard, each linked port of an instance has one local address, which is the same in every
+container that links to it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from ipaddress import IPv4Address
+from itertools import chain
+from typing import NamedTuple
+
+from services.containers.api.errors import Invalid
+from services.containers.deploy.description import (
+    Address,
+    Description,
+    Instance,
+    LinkRule,
+    PortMapping,
+)
+from services.containers.links.link import Link
+
+Locate = Callable[[Instance, Instance, PortMapping], tuple[str, int]]
+"""Returns the host and the port at which the first instance reaches a port of the second."""
+
+
+class _Demand(NamedTuple):
+    """What the links to one port of a component ask of its local addresses."""
+
+    non_local: bool = False
+    port: int = 0
+    """The port that all instances must share, or 0."""
+
+    def accepts(self, address: Address) -> bool:
+        return self.non_local != address.host.startswith("127.") and self.port in (0, address.port)
+
+    def candidates(self, internal: int) -> Iterator[Address]:
+        first = IPv4Address("192.168.1.1" if self.non_local else "127.0.0.1")
+        if self.port:
+            hosts = (first + offset for offset in range(65000))
+            return (Address(str(it), self.port) for it in hosts if 0 < it.packed[3] < 255)
+        ports = chain(range(internal, 65536), range(40000, internal))
+        return (Address(str(first), port) for port in ports)
+
+
+def assign_addresses(description: Description) -> Description:
+    """Give each linked port a local address. It keeps its old one if the rules still allow that."""
+    demands = _demands(description)
+    addresses: dict[tuple[str, int], Address] = {}
+    taken: set[Address] = set()
+    for instance in description.instances:
+        for internal, _, old in instance.ports:
+            demand = demands.get((instance.component, internal))
+            if demand and old and old not in taken and demand.accepts(old):
+                addresses[instance.id, internal] = old
+                taken.add(old)
+    for (component, internal), demand in demands.items():
+        free = (address for address in demand.candidates(internal) if address not in taken)
+        for instance in description.instances_of(component):
+            if (instance.id, internal) not in addresses:
+                addresses[instance.id, internal] = address = next(free)
+                taken.add(address)
+
+    def addressed(instance: Instance) -> Instance:
+        ports = (
+            p._replace(target=addresses.get((instance.id, p.internal))) for p in instance.ports
+        )
+        return replace(instance, ports=tuple(ports))
+
+    return replace(description, instances=tuple(map(addressed, description.instances)))
+
+
+def links_of(description: Description, source: Instance, locate: Locate) -> tuple[Link, ...]:
+    """Return the links of an instance, once addresses have been assigned."""
+    links = (
+        Link(*mapping.target, *locate(source, target, mapping))
+        for rule in description.components[source.component].links
+        for target in description.instances_of(rule.to)
+        for mapping in target.ports
+        if mapping.target and mapping.internal in _ports(description, rule)
+    )
+    return tuple(dict.fromkeys(links))
+
+
+def _ports(description: Description, rule: LinkRule) -> Mapping[int, int]:
+    public = description.components[rule.to].template.ports
+    return rule.ports or {port.internal: 0 for port in public}
+
+
+def _demands(description: Description) -> dict[tuple[str, int], _Demand]:
+    """Return the demands by component and port, in the order in which geard serves them."""
+    rules = [(name, rule) for name, it in description.components.items() for rule in it.links]
+    rules.sort(key=lambda it: (not it[1].match_port, not it[1].non_local, it[0] != it[1].to))
+    demands: dict[tuple[str, int], _Demand] = {}
+    for _, rule in rules:
+        for internal, alias in _ports(description, rule).items():
+            old = demands.get((rule.to, internal), _Demand())
+            port = alias or (internal if rule.match_port else 0)
+            if port and old.port not in (0, port):
+                message = f"port {internal} of {rule.to} is linked as both {old.port} and {port}"
+                raise Invalid(message, "give all links to it the same alias")
+            demands[rule.to, internal] = _Demand(old.non_local or rule.non_local, port or old.port)
+    return demands

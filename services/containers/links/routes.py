@@ -1,0 +1,52 @@
+"""The API's routes for links."""
+
+from __future__ import annotations
+
+from services.containers.api.errors import Invalid
+from services.containers.api.messages import Request, Response, known_fields
+from services.containers.lifecycle import operations, store
+from services.containers.lifecycle.transaction import uninterrupted
+from services.containers.links import runtime
+from services.containers.links.link import Link, links_from_json
+
+
+def set_links(request: Request) -> Response:
+    """Replace the links of several containers, or of none if one of them fails."""
+    wanted: dict[str, tuple[Link, ...]] = {}
+    for item in known_fields(request.json(), "the request", Links=list).get("Links", ()):
+        fields = known_fields(item, "an element of Links", Id=str, NetworkLinks=list)
+        if (name := fields.get("Id", "")) in wanted:
+            raise Invalid(f"the request names the container {name} twice")
+        wanted[name] = links_from_json(fields.get("NetworkLinks"))
+    if not wanted:
+        raise Invalid("the request names no container", "list them in the field Links")
+    with store.locked(request.progress), uninterrupted():
+        before = {name: store.get(name).container.links for name in wanted}
+        done = []
+        try:
+            for name, links in wanted.items():
+                operations.set_links(name, links, request.progress)
+                done.append(name)
+        except BaseException:
+            for name in done:
+                operations.set_links(name, before[name], request.progress)
+            raise
+    for name, links in wanted.items():
+        addresses = {link[:2] for link in links}
+        for link in before[name]:
+            if link[:2] not in addresses:
+                request.progress(f"Removed the link {link} from {name}")
+    return Response()
+
+
+def get_links(request: Request) -> Response:
+    """Probe the links of a container of gear, or of one that fleet runs for a deployment."""
+    name = request.params["id"]
+    if store.find(name) or not (links := runtime.annotated(name)):
+        container = store.get(name).container
+        podman_name, links = container.podman_name, container.links
+    else:
+        podman_name = name
+    states = runtime.probe(podman_name, links)
+    text = "".join(f"{state}\n" for state in states)
+    return Response({"Id": name, "Links": [state.to_json() for state in states]}, text)
