@@ -18,7 +18,10 @@ _PLATFORM_ADDRESS = re.compile(r"^COREOS_(P\w+_IPV[46])=([0-9A-Fa-f.:]+)$", re.M
 
 def own_addresses() -> tuple[str, ...]:
     """Return the addresses of all interfaces, and the public ones that the platform translates."""
-    public = (ip for name, ip in _platform_addresses().items() if name.startswith("PUBLIC"))
+    platform = _platform_addresses()
+    # One that is also the private address is not translated, and may be left from an earlier boot.
+    private = {ip for name, ip in platform.items() if name.startswith("PRIVATE")}
+    public = (ip for ip in platform.values() if ip not in private)
     return tuple(dict.fromkeys((*_interface_addresses(), *public)))
 
 

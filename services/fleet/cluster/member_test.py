@@ -173,7 +173,7 @@ def test_refresh(join, paths, monkeypatch):
 def test_changed_address(join, cluster, paths, monkeypatch):
     join(THREE)
     cluster.found(ONE, TWO)
-    on_machine(monkeypatch, NEW)
+    on_machine(monkeypatch, NEW, PUBLIC_IPV4=THREE, PRIVATE_IPV4=THREE)
     own, variables = identity.load(paths), {}
     assert member.has_lost_address(own)
     member.move(own, "", MACHINE, time.time(), variables.update)

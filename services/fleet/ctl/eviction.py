@@ -101,7 +101,7 @@ def _evict(client: Client, flags: Namespace, machine: Json) -> int:
     _name_units_that_stay(client, machine["id"])
     if is_member:
         rotation.await_rotation(client, flags)
-        if machine["state"] != "replaced":
+        if machine["address"] not in arguments.call(client, "GET", "machines")["members"]:
             print(
                 f"Remove {machine['address']} from the members of your `env` file, if it is there"
             )
