@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
+from services.containers.host import image_store
 from services.containers.model.container import normal_path
 from services.containers.model.names import check_image
 from services.containers.trust import admission
@@ -41,10 +42,11 @@ def podman(*words: str, check: bool = True, timeout: float | None = _TIMEOUT_S) 
 
 def find_image(name: str) -> Image | None:
     """Return an image that the host has."""
-    done = podman("image", "inspect", check_image(name), check=False)
-    if done.returncode:
-        return None
-    document = json.loads(done.stdout)[0]
+    if not (document := image_store.inspect(check_image(name))):
+        done = podman("image", "inspect", name, check=False)
+        if done.returncode:
+            return None
+        document = json.loads(done.stdout)[0]
     config = document.get("Config") or {}
     ports = (port.partition("/") for port in config.get("ExposedPorts") or ())
     check = document.get("Healthcheck") or config.get("Healthcheck") or {}
