@@ -231,6 +231,11 @@ def set_up_root(config: Config, console: str) -> None:
     for path in ("/proc/sys", "/proc/sys/net"):
         bind(new + path, new + path, path.endswith("/net"))
     set_boot_id(new)
+    # A user namespace may mount proc only if some proc has nothing mounted on it. As in
+    # systemd-nspawn, a second one in a private directory serves only that purpose.
+    os.mkdir(new + "/run/lab", 0o700)
+    os.mkdir(new + "/run/lab/proc")
+    mount("proc", new + "/run/lab/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
     mount("sysfs", new + "/sys", "sysfs", NOSUID_NODEV | MS_NOEXEC | MS_RDONLY)
     mount("cgroup2", new + "/sys/fs/cgroup", "cgroup2", NOSUID_NODEV | MS_NOEXEC)
     set_up_dev(new, console)
