@@ -9,8 +9,10 @@ from __future__ import annotations
 import io
 import tarfile
 from collections.abc import Callable, Iterable, Mapping
-from importlib.util import find_spec
 from pathlib import Path
+
+import click
+import jeepney
 
 from release.wheel.archive import Wheel
 from services.lib.errors import StrakeError
@@ -38,11 +40,14 @@ _LINKS = {name: f"usr/{name}" for name in layout.MERGED_LINKS} | {
 }
 _DIRECTORIES = ("dev", "proc", "run", "state", "sys", "tmp")
 
+_DEPENDENCIES = (click, jeepney)
+"""What gear needs beyond the host's packages. The lab has no index, so it gets our copies."""
 _STRAKE = "/opt/venv/bin/strake"
 _GEAR = f"{_STRAKE} run gear"
 _INSTALL_PACKAGE = """
 set -e
 mkdir -p /var/opt /var/tmp
+cat /usr/share/ca-certificates/mozilla/*.crt >/etc/ssl/certs/ca-certificates.crt
 python3 -m venv --system-site-packages /opt/venv
 cat >/var/tmp/{wheel}
 /opt/venv/bin/pip install --quiet --no-index --no-deps /var/tmp/{wheel}
@@ -114,13 +119,12 @@ def _add_files(archive: tarfile.TarFile, files: Mapping[str, bytes]) -> None:
 
 def install_package(host: System, wheel: Wheel) -> None:
     host.run(_INSTALL_PACKAGE.format(wheel=wheel.name), stdin=wheel.data)
-    # The lab has no package index. `strake run gear` needs only click, so it gets our copy.
-    spec = find_spec("click")
-    assert spec and spec.origin
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        sources = Path(spec.origin).parent.glob("*.py")
-        _add_files(archive, {f"click/{path.name}": path.read_bytes() for path in sources})
+        for package in _DEPENDENCIES:
+            top = Path(str(package.__file__)).parent
+            sources = {str(path.relative_to(top.parent)): path for path in top.rglob("*.py")}
+            _add_files(archive, {name: path.read_bytes() for name, path in sources.items()})
     host.run("tar -x -C /opt/venv/lib/python3*/site-packages", stdin=buffer.getvalue())
 
 
