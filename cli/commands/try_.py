@@ -11,6 +11,7 @@ import click
 
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
+from cli.commands.try_containers import containers
 from cli.commands.try_secure import secure
 from cli.commands.try_setup import new_lab, timed_log
 from cli.commands.try_upgrade import rollout, upgrade
@@ -60,6 +61,7 @@ def try_() -> None:
 try_.add_command(upgrade)
 try_.add_command(rollout)
 try_.add_command(secure)
+try_.add_command(containers)
 
 
 @try_.command()
