@@ -663,7 +663,13 @@ UNITS = {
         ("up", ""),
     ],
 )
-def test_units_not_started_at_boot_are_reported(tmp_path: Path, unit: str, expected: str) -> None:
+@pytest.mark.parametrize("provisioning", ["exited", "running"])
+def test_units_not_started_at_boot_are_reported(
+    tmp_path: Path, unit: str, expected: str, provisioning: str
+) -> None:
+    if (unit, provisioning) == ("odd", "running"):
+        expected = ""  # the config may be about to start it
+    (tmp_path / "strake-config.service").write_text(f"SubState={provisioning}\n")
     write_script(tmp_path / "bin/journalctl", "exit 1")
     for name, facts in UNITS.items():
         load, active, since, *needs = facts.split()

@@ -149,7 +149,9 @@ class _Rollout:
         has = f"revision {machine['revision']}" if machine["revision"] else "no config"
         is_involved = machine["id"] in self._shown
         notes = "; ".join((*machine["templateErrors"], *machine["notes"]))
-        if state in _SKIPPED:
+        if state == "down" and detail:  # the revision has failed on it
+            text, detail = state, ""
+        elif state in _SKIPPED:
             text = f"{state}, skipped"
         elif state not in ("current", "reverted"):
             text = state
