@@ -42,7 +42,8 @@ def podman(*words: str, check: bool = True, timeout: float | None = _TIMEOUT_S) 
 
 def find_image(name: str) -> Image | None:
     """Return an image that the host has."""
-    if not (document := image_store.inspect(check_image(name))):
+    document = image_store.inspect(check_image(name)) or {}
+    if not document:
         done = podman("image", "inspect", name, check=False)
         if done.returncode:
             return None

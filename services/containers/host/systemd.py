@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -52,7 +53,7 @@ def load_new(service: str) -> None:
             paths.real(_GENERATED / service).write_text(text)
             paths.real(_GENERATED / service).chmod(0o644)
             # systemd looks for new files when one of the directories for units has a new time.
-            paths.real(_GENERATED.with_name("system")).touch()
+            os.utime(paths.real(_GENERATED.with_name("system")))
             state = systemctl("show", "--property=LoadState,NeedDaemonReload", service)
             if set(state.split()) == {"LoadState=loaded", "NeedDaemonReload=no"}:
                 return

@@ -11,11 +11,11 @@ from services.containers import units
 from services.containers.api.messages import Progress
 from services.containers.host import network, paths, systemd
 from services.containers.host.files import provide
-from services.containers.lifecycle import allocation, health, store
+from services.containers.lifecycle import allocation, health, inventory, store
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import Transaction, read, uninterrupted
 from services.containers.links import runtime as links
-from services.containers.model.container import Container
+from services.containers.model.container import Container, Health
 from services.containers.model.environment import Variables
 from services.containers.units import quadlet, sockets
 from services.lib.errors import StrakeError
@@ -63,16 +63,15 @@ class Change:
             self._old_ports = _internal_ports(old) & network.listening_ports(pid)
         replaces = bool(old and self._was_up and (self.restart or self._is_outdated(old)))
         try:
-            with self._files, ExitStack() as diversion:
+            with ExitStack() as diversion:
                 try:
                     started = self._switch(replaces, diversion)
-                    self._save()
+                    with uninterrupted():
+                        self._save()
                 except BaseException:
                     with uninterrupted():
                         self._restore()
                     raise
-                # The change is made, so an interruption from here on must not undo its files.
-                self._files.keep()
         except health.Unhealthy as error:
             outcome = "keeps its previous version" if replaces else "was left as it was"
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
@@ -146,55 +145,59 @@ class Change:
         )
 
     def _write_units(self) -> None:
-        old = self.old
-        before = units.derive(old, {}) if old else {}
-        before |= dict.fromkeys(quadlet.variable_paths(self.new.name), "")
+        new = self.new
+        present = inventory.files_by_owner().get(new.name, [])
+        files = units.derive(new, self.variables)
+        outdated = [path for path in present if read(path) != files.get(path)]
         provided = provide("slices")
-        changed = self._files.replace(before, units.derive(self.new, self.variables))
+        changed = self._files.replace(present, files)
         if provided or any(paths.STATE not in path.parents for path in changed):
             self._reloaded = True
-            systemd.stop(_obsolete_units(old, self.new))
-            if old or provided:
+            systemd.stop(inventory.unit_names(outdated))
+            if self.old or provided:
                 systemd.reload()
             else:
-                systemd.load_new(self.new.service)
+                systemd.load_new(new.service)
 
     def _save(self) -> None:
-        identifier = self.new.environment_id
-        if self.variables != (store.find_variables(identifier) or {}):
-            save_variables(self._files, identifier, self.variables, besides=self.new.name)
-        self._files.write(store.record_path(self.new.name), store.record_text(self.record))
+        new = self.new
+        stored = store.find_variables(new.environment_id)
+        # A container's own environment needs no file while it is empty.
+        if self.variables != stored and (
+            self.variables or stored or new.environment_id != new.name
+        ):
+            save_variables(self._files, new.environment_id, self.variables, besides=new.name)
+        self._files.write(store.record_path(new.name), store.record_text(self.record))
+        self._files.keep()
 
     def _restore(self) -> None:
         """Bring back the old files, and run what ran before."""
         old, new = self.old, self.new
         try:
             if self._reloaded or self._launched:
-                systemd.stop(_obsolete_units(new, old))
-                if not self._was_up:
-                    systemd.stop([*sockets.texts(new), new.service])
-                elif self._launched:
-                    systemd.stop([new.service])
+                kept = sockets.texts(old).items() if old and self._was_up else ()
+                added = [item[0] for item in sockets.texts(new).items() if item not in kept]
+                systemd.stop(added if self._was_up else [*added, new.service])
         finally:
             self._files.undo()
         if self._reloaded:
             systemd.reload()
-        if not old:
-            return
-        try:
-            if self._launched and old.service in self._was_up:
-                health.launch(old)
-                # Connections that are held must not reach it before it listens.
-                health.wait(old, self._old_ports)
-            elif old.links != new.links:
-                links.attach(old.podman_name, old.links)
-            if listeners := [unit for unit in self._was_up if unit != old.service]:
-                systemd.systemctl("start", *listeners)
-        except StrakeError as error:
-            message = f"the change of {old.name} failed, and so does its previous version"
-            raise StrakeError(
-                f"{message}: {error.message}", command=f"gear logs {old.name}"
-            ) from error
+        if old and self._was_up:
+            try:
+                self._run_again(old)
+            except StrakeError as error:
+                self.progress(f"warning: {old.name} also fails as it was: {error.message}")
+
+    def _run_again(self, old: Container) -> None:
+        if self._launched:
+            health.launch(old)
+            # Connections that were diverted must not reach it before it listens.
+            unchecked = replace(old, health=Health(), image_has_check=False)
+            health.wait(unchecked, self._old_ports)
+        elif old.links != self.new.links:
+            links.attach(old.podman_name, old.links)
+        if listeners := [unit for unit in self._was_up if unit != old.service]:
+            systemd.systemctl("start", *listeners)
 
 
 def save_variables(
@@ -204,7 +207,7 @@ def save_variables(
     transaction.write(store.environment_path(identifier), store.environment_text(variables))
     for container, *_ in store.records():
         if container.environment_id == identifier and container.name != besides:
-            before: units.Files = dict.fromkeys(quadlet.variable_paths(container.name), "")
+            before = quadlet.variable_paths(container.name)
             transaction.replace(before, units.variable_files(container.name, variables))
 
 
@@ -222,11 +225,3 @@ def has_newer_variables(name: str) -> bool:
 
 def _internal_ports(container: Container) -> set[int]:
     return {port.internal for port in container.ports}
-
-
-def _obsolete_units(old: Container | None, new: Container | None) -> list[str]:
-    """Return the sockets and proxies of `old` that `new` lacks or defines differently."""
-    kept = sockets.texts(new) if new else {}
-    return [
-        unit for unit, text in (sockets.texts(old) if old else {}).items() if kept.get(unit) != text
-    ]

@@ -123,7 +123,7 @@ def _rewrite(
     container: Container, present: list[PurePosixPath], files: units.Files, progress: Progress
 ) -> None:
     with Transaction() as transaction:
-        transaction.replace(dict.fromkeys(present, ""), files)
+        transaction.replace(present, files)
     systemd.stop([*inventory.unit_names(present), container.service])
     if container.started:
         _start(container.name, progress)

@@ -110,7 +110,7 @@ def stand_in(new: Container, variables: Variables, ports: Collection[int]) -> It
     files[quadlet.path(copy.name, paths.RUNTIME_QUADLETS)] = quadlet.text(copy, "--stop-timeout=2")
     transaction = Transaction()
     try:
-        transaction.replace({}, files)
+        transaction.replace((), files)
         systemd.load_new(copy.service)
         health.launch(copy)
         health.wait(copy, ports, health.SETTLE_S)

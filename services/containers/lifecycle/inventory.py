@@ -47,6 +47,13 @@ def remove(name: str, derived: Sequence[PurePosixPath]) -> None:
     systemd.reload()
 
 
+def remove_leftovers(names: Sequence[str]) -> None:
+    """Remove what an interrupted change has left of containers that have no record."""
+    for name, derived in files_by_owner().items():
+        if name in names:
+            remove(name, derived)
+
+
 def unit_names(derived: Sequence[PurePosixPath]) -> list[str]:
     """Return the sockets and proxies among derived files."""
     return [path.name for path in derived if path.parent == paths.UNITS]

@@ -22,7 +22,7 @@ from services.containers.links.link import Link
 from services.containers.model.container import Container, Port, checked_volumes
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
-from services.containers.model.names import check_name, volume_owner
+from services.containers.model.names import stand_in_name, volume_owner
 from services.containers.units import quadlet, sockets, syntax
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
@@ -134,21 +134,23 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
     `volumes` is set. This needs no free space.
     """
     with store.locked(progress), uninterrupted():
-        image_ids = [
-            record.image_ids for record in store.records() if record.container.name == name
-        ]
-        files = inventory.files_by_owner().get(check_name(name), [])
-        record = paths.real(store.record_path(name))
-        if existed := record.exists() or bool(files):
+        path = paths.real(store.record_path(name))
+        records = {record.container.name: record for record in store.records()}
+        record = records.pop(name, None)
+        files = inventory.files_by_owner().get(name, [])
+        inventory.remove_leftovers([stand_in_name(name)])
+        if existed := path.exists() or bool(files):
             inventory.remove(name, files)
             for module, function in DELETE_HOOKS:
                 getattr(import_module(module), function)(name)
-            record.unlink(missing_ok=True)
-            if all(it.container.environment_id != name for it in store.records()):
+            if path.exists():
+                path.unlink()
+                sync_directory(path.parent)
+        if record:
+            in_use = {other.container.environment_id for other in records.values()}
+            if record.container.environment_id == name and name not in in_use:
                 paths.real(store.environment_path(name)).unlink(missing_ok=True)
-            if record.parent.exists():
-                sync_directory(record.parent)
-            _unpin_unused(set().union(*image_ids))
+            _unpin_unused(record.image_ids)
         if volumes and (own := inventory.volumes_by_owner().get(name)):
             podman.podman("volume", "rm", *own)
         return existed
@@ -165,6 +167,7 @@ def _install(
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old = before.container if before else None
+    inventory.remove_leftovers([stand_in_name(wanted.name), *([] if old else [wanted.name])])
     others = [record for record in store.records() if record.container.name != wanted.name]
     new = _completed(wanted, image, old, [record.container for record in others])
     stored = store.find_variables(new.environment_id)

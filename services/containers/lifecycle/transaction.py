@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 
@@ -60,7 +60,7 @@ class Transaction:
         files.sync_directory(paths.real(path.parent))
         return True
 
-    def replace(self, old: Files, new: Files) -> list[PurePosixPath]:
+    def replace(self, old: Iterable[PurePosixPath], new: Files) -> list[PurePosixPath]:
         """Turn one set of files into another, and return the paths that have changed."""
         changed = [path for path, content in new.items() if self.write(path, content)]
         return changed + [path for path in old if path not in new and self.remove(path)]

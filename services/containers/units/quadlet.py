@@ -53,6 +53,9 @@ def text(container: Container, *more_options: str) -> str:
         "Service": [
             f"Slice={container.slice}.slice",
             f"EnvironmentFile=-{variable_paths(container.name)[1]}",
+            # podman prints only the container's ID there. The container has its own log.
+            "StandardOutput=null",
+            "StandardError=journal",
             "Restart=always",
             "RestartSec=1",
             "RestartSteps=5",
