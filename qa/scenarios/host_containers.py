@@ -44,7 +44,8 @@ curl -fs --retry 120 --retry-delay 1 --retry-connrefused --remote-name-all \\
   'http://{_REGISTRY}/files/{{cosign.pub,gpg.asc,hello.aci,hello.aci.asc}}'"""
 _STOP = f"""\
 systemctl stop signed-images
-podman images --format '{{{{.Repository}}}}:{{{{.Tag}}}}' | grep '^{_REGISTRY}/' | xargs -r podman untag
+podman images --format '{{{{.Repository}}}}:{{{{.Tag}}}}' | grep '^{_REGISTRY}/' |
+  xargs -r podman rmi
 rm -rf {_WORK} /etc/containers/registries.conf.d/50-host-containers.conf"""
 _RKT_UNIT = f"""\
 [Service]
@@ -82,7 +83,9 @@ def _logged(unit: str, text: str) -> str:
 
 
 _TRUST = (
-    Step("pull before there is a policy", f"docker pull -q {_REGISTRY}/cosign/unsigned", "^[0-9a-f]"),
+    Step(
+        "pull before there is a policy", f"docker pull -q {_REGISTRY}/cosign/unsigned", "^[0-9a-f]"
+    ),
     Step(
         "trust a sigstore key",
         f"gear trust --prefix {_REGISTRY}/cosign cosign.pub",
@@ -158,7 +161,9 @@ _NSPAWN = (
         "sudo importctl -q --class=machine import-tar base.tar tree && machinectl list-images",
         r"^tree +directory",
     ),
-    Step("run a command in it", "sudo systemd-nspawn -q --pipe -M tree /bin/echo inside", "^inside$"),
+    Step(
+        "run a command in it", "sudo systemd-nspawn -q --pipe -M tree /bin/echo inside", "^inside$"
+    ),
     Step(
         "run it as a machine",
         "sudo machinectl start tree && machinectl list",
@@ -191,7 +196,8 @@ _END_TUTORIAL = Step(
     "remove the unit",
     "sudo rm /media/state/units/hello.service\nsudo systemctl restart local-enable.service\n"
     "sudo systemctl stop --no-block hello.service\n"
-    "docker ps -aq --filter ancestor=busybox --filter 'command=/bin/sh' | xargs -r docker rm -ft 0\n"
+    "docker ps -a --no-trunc | awk '/while true; do echo Hello World/ { print $1 }' |\n"
+    "  xargs -r docker rm -ft 0\n"
     "sudo systemctl stop hello.service; sudo systemctl reset-failed hello.service\n"
     "systemctl is-enabled hello.service",
     "^not-found$",

@@ -25,7 +25,7 @@ _SIGNATURE, _ONE_PASS, _PUBLIC_KEY, _LITERAL, _USER_ID = 2, 4, 6, 11, 13
 
 
 class GpgKey:
-    """An OpenPGP key that depends only on its name. `lifetime` is in seconds, from the year 2020."""
+    """An OpenPGP key that depends only on its name. `lifetime` is in seconds from 2020."""
 
     def __init__(self, name: str, lifetime: int = 0) -> None:
         self._key = ed25519.Ed25519PrivateKey.from_private_bytes(_seed(name))

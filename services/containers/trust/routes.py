@@ -125,7 +125,9 @@ def _report(warnings: list[str] | None = None) -> Response:
 
 
 def _missing_lookasides(rules: list[dict[str, Any]]) -> list[str]:
-    prefixes = {rule["Prefix"] for rule in rules if rule.get("Lookaside") == ""}
+    prefixes = {
+        rule["Prefix"] for rule in rules if "Fingerprint" in rule and rule.get("Lookaside") == ""
+    }
     return [
         f"{prefix} has no --lookaside URL: podman finds its GPG signatures only in"
         " /var/lib/containers/sigstore, or in a registry that serves them"
