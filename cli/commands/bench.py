@@ -63,11 +63,7 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
     if cold:
         rows += builds.cold(root, product_target(IMAGE), work, _log)
     rows += vm_bench.rows(directory, vm_programs(), boots, _log, baseline)
-    if as_json:
-        click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
-    else:
-        click.echo(table(rows))
-    sys.exit(1 if any(row.met is False for row in rows) else 0)
+    _finish(rows, as_json)
 
 
 @bench.command()
@@ -160,11 +156,7 @@ def etcd(
         proxy=not (streams or beside) if proxy is None else proxy,
     )
     rows = run(suite, subject, cache_dir() / "bench" / "etcd", _log)
-    if as_json:
-        click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
-    else:
-        click.echo(table(rows))
-    sys.exit(1 if any(row.met is False for row in rows) else 0)
+    _finish(rows, as_json)
 
 
 @bench.command()
@@ -270,11 +262,36 @@ def fleet(only: str | None, machines: int | None, units: int, as_json: bool) -> 
         results += _real_fleet_rows()
     if only != "made-up" and not machines:
         results += _secure_fleet_rows()
-    if as_json:
-        click.echo(json.dumps([row.as_dict() for row in results], indent=2))
-    else:
-        click.echo(table(results))
-    sys.exit(1 if any(row.met is False for row in results) else 0)
+    _finish(results, as_json)
+
+
+@bench.command("containers")
+@click.option(
+    "--rounds", default=9, show_default=True, type=click.IntRange(1), help="Installs per method."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def gear(rounds: int, as_json: bool) -> None:
+    """Measure gear's installs, its API, and the replacement of a container under load.
+
+    \b
+    ./strake bench containers
+
+    The machine is a systemd instance in namespaces on this host, which requires root. Installs by
+    gear alternate with a hand-written Quadlet file and `systemctl daemon-reload`.
+    """
+    from cli.commands.try_setup import containers
+    from qa.bench.containers import measure
+    from tools.lab import Lab
+
+    with Lab(containers()) as lab:
+        rows = list(measure(lab.start("one"), rounds, _log))
+    _finish(rows, as_json)
+
+
+def _finish(rows: list[Row], as_json: bool) -> None:
+    """Print the results, and exit with status 1 if one misses its target."""
+    click.echo(json.dumps([row.as_dict() for row in rows], indent=2) if as_json else table(rows))
+    sys.exit(1 if any(row.met is False for row in rows) else 0)
 
 
 def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:

@@ -5,6 +5,7 @@
 - `etcd`: the etcd server, compared with upstream etcd.
 - `fleet`, `cluster`: fleet on simulated machines and on real ones.
 - `features`: a secure cluster, with `discovery` for DNS and `overlay` for the container network.
+- `containers`: gear's installs, API and replacements.
 
 `mvcc`, `raft` and `transport` are micro-benchmarks of single components of the etcd server.
 """
