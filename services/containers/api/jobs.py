@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
+from itertools import accumulate, islice
 from pathlib import Path
 
 from services.containers.api import events
@@ -34,6 +34,7 @@ MAX_JOBS = 64
 MAX_RUNNING = 16
 KEPT_RESULTS = 1000
 _KEPT_LINES = 10_000
+_STORED_CHARACTERS = 8192
 _MAX_LINE_CHARACTERS = 4096
 
 log = logging.getLogger(__name__)
@@ -68,6 +69,22 @@ class Job:
             self._count += 1
             self._changed.notify_all()
 
+    def last_lines(self) -> list[Event]:
+        """Return as much of the end of the progress as is stored with a result."""
+        with self._changed:
+            sizes = accumulate(len(str(line)) for line in reversed(self._lines))
+            count = sum(size <= _STORED_CHARACTERS for size in sizes)
+            return self._last(count)
+
+    def replay(self, lines: list[Event]) -> None:
+        """Take over the stored lines of an earlier run, with their numbers."""
+        with self._changed:
+            self._lines.extend(lines)
+            self._count = lines[-1]["Line"] + 1 if lines else 0
+
+    def _last(self, count: int) -> list[Event]:
+        return list(islice(reversed(self._lines), max(count, 0)))[::-1]
+
     def finish(self, result: Event) -> None:
         with self._changed:
             self.result = result
@@ -81,7 +98,7 @@ class Job:
         """Wait for news. Return the progress from line number `first` on, and the result if any."""
         with self._changed:
             self._changed.wait_for(lambda: self._count > first or self.result, timeout)
-            return list(islice(reversed(self._lines), self._count - first))[::-1], self.result
+            return self._last(self._count - first), self.result
 
 
 class Jobs:
@@ -133,6 +150,7 @@ class Jobs:
                 stored = json.load(file)
                 if stored["Fingerprint"] != job.fingerprint:
                     raise _reused(request)
+                job.replay(stored["Lines"])
                 return dict(stored["Result"])
             try:
                 with self._slots:
@@ -143,7 +161,9 @@ class Jobs:
                 result = events.from_error(as_error(error))
                 if request.upload:
                     return result  # The retry may bring the body that was cut short.
-            record = events.encode({"Fingerprint": job.fingerprint, "Result": result})
+            record = events.encode(
+                {"Fingerprint": job.fingerprint, "Lines": job.last_lines(), "Result": result}
+            )
             with suppress(OSError):  # A full /run must not turn a success into a failure.
                 file.truncate(0)
                 os.pwrite(file.fileno(), record, 0)

@@ -174,7 +174,9 @@ def test_a_job_survives_its_client_and_a_retry_joins_it(running):
         response = second.getresponse()
         state.release.set()
         assert response.read() == b'first\nsecond\n{"A": 1}\n'
-    assert call(running, "PUT", "/job?wait", b'{"A": 1}', headers) == (200, b'{"A": 1}\n')
+    assert (
+        call(running, "PUT", "/job?wait", b'{"A": 1}', headers)[1] == b'first\nsecond\n{"A": 1}\n'
+    )
     assert call(running, "PUT", "/job?wait", b'{"A": 2}', headers)[0] == 409
     assert state.runs == 1
 
@@ -190,6 +192,7 @@ def test_the_server_stays_for_a_job_and_the_next_server_has_the_result(tmp_path)
         first.thread.join(30)
         assert not first.thread.is_alive()
     with serving(tmp_path, TABLE) as second:
+        del headers["Accept"]
         assert call(second, "PUT", "/job?wait&fail", headers=headers)[0] == 404
     assert state.runs == 1
 
