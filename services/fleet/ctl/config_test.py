@@ -167,6 +167,14 @@ def test_the_same_file_is_tried_again_after_a_failure(run, server):
     assert "no revision has been applied" in run("get")[2]
 
 
+def test_a_machine_that_a_revision_has_cut_off_is_not_called_skipped(capsys):
+    edit = {"group": "all", "revision": 2, "changed": True}
+    machine = {"id": "a", "primaryIP": "10.0.0.1", "revision": 1, "notes": [], "templateErrors": []}
+    machine |= {"state": "down", "detail": "revision 2 failed: no contact"}
+    config_progress._Rollout(edit, quiet=False)._show(machine, failed=True, removal=False)
+    assert capsys.readouterr().out.endswith("a.../10.0.0.1: down\n")
+
+
 def test_machines_that_are_skipped_are_named(check, server):
     server.world.stop("b")
     server.world.store.keys.apply(changes.join(Machine("old", "10.0.0.9"), 0))

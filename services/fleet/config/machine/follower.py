@@ -77,7 +77,8 @@ class Follower:
             with suppress(StoreError):  # the agent reports that etcd is away
                 revision = await self._announce(lease, is_live)
                 is_live = True
-                await until_first_error(self._watch_target(revision), self._publish_changes())
+                watching = self._watch_target(lease, revision)
+                await until_first_error(watching, self._publish_changes())
             await asyncio.sleep(_RETRY_S)
 
     async def _announce(self, lease: int, is_live: bool) -> int:
@@ -112,11 +113,13 @@ class Follower:
                 if all(_DIGEST.fullmatch(layer.digest) for layer in target.layers):
                     self._target, self._target_revision = target, item.revision
 
-    async def _watch_target(self, revision: int) -> None:
+    async def _watch_target(self, lease: int, revision: int) -> None:
         watch = ranges.changes(self._host.etcd, ranges.single(self._full_target_key), revision)
         async with aclosing(watch) as batches:
             async for _ in batches:
                 await self._read_target()
+                if not self._target_revision:  # the status may have been deleted with it
+                    await self._announce(lease, is_live=True)
                 self._ordered.set()
 
     async def _publish_changes(self) -> None:

@@ -126,6 +126,10 @@ def test_each_target_is_carried_out_once(tmp_path):
             await one.store.commit([Change(deletes=("config/status/m", "config/live/m"))])
             await one.start()
             assert (await one.status(6, State.FAILED)).layers == good.layers
+            await one.store.commit(
+                [Change(deletes=tuple(f"config/{kind}/m" for kind in ("target", "status", "live")))]
+            )
+            assert (await one.status(6, State.FAILED)).layers == good.layers
             await one.order(7, "lost", stored=False)
             assert "no longer has" in (await one.status(7, State.POSTPONED)).detail
             assert one.jobs.applied == [["good"], ["bad"]]
