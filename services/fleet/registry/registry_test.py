@@ -229,12 +229,12 @@ def test_changes_during_the_snapshot_are_delivered_after_it():
     asyncio.run(body())
 
 
-def test_malformed_values_are_skipped(run_with_registry):
+def test_malformed_units_are_skipped_and_machines_cordoned(run_with_registry):
     async def test(registry):
         bad = [("units/x.service", b"{"), ("machines/1", b"[]"), ("units/no name", b'{"text":""}')]
         await registry.store.commit([Change((), (entry,)) for entry in bad])
         async with registry.feed() as feed:
-            assert await anext(aiter(feed)) == [Ready()]
+            assert await anext(aiter(feed)) == [MachineSet(Machine("1", cordoned=True)), Ready()]
         await registry.put(WEB)
         assert await registry.units() == (WEB,)
 
