@@ -18,6 +18,10 @@ from services.containers.trust import admission
 from services.lib import proc
 
 
+def _stat(*words):
+    return "overlayfs\n" if words[-1].startswith("/etc") else "ext2/ext3\n"
+
+
 class Host:
     """An image's name decides how it behaves: `crash` exits, `deaf` does not listen, and `sick`
     fails its health check."""
@@ -64,7 +68,7 @@ class Host:
                 self._start(unit)
 
     def run(self, argv, check=True, **options):
-        program = {"systemctl": self._systemctl, "podman": self._podman}.get(argv[0])
+        program = {"systemctl": self._systemctl, "podman": self._podman, "stat": _stat}.get(argv[0])
         output = program(*argv[1:]) if program else ""
         if output is None and check:
             raise proc.ProgramFailed(argv, 1, "failed")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from importlib import import_module
+from itertools import filterfalse
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Progress
 from services.containers.host import network, paths, podman, systemd
 from services.containers.host.files import HOST_FILES, has_unit
+from services.containers.host.mounts import can_map_ids
 from services.containers.lifecycle import allocation, environments, inventory, store
 from services.containers.lifecycle.change import Change, definition
 from services.containers.lifecycle.store import Record
@@ -170,6 +172,8 @@ def _install(
     inventory.remove_leftovers([stand_in_name(wanted.name), *([] if old else [wanted.name])])
     others = [record for record in store.records() if record.container.name != wanted.name]
     new = _completed(wanted, image, old, [record.container for record in others])
+    for source in new.unmapped_sources:
+        progress(f"warning: {source} cannot be ID-mapped, so its files belong to nobody inside")
     stored = store.find_variables(new.environment_id)
     if variables is None and stored is None and new.environment_id != new.name:
         raise environments.unknown(new.environment_id)
@@ -214,6 +218,8 @@ def _completed(
         wanted, image_id=image.id, image_volumes=image.volumes, image_has_check=image.has_check
     )
     checked_volumes(new.mounts)
+    sources = [it.source for it in new.volumes if new.isolate and it.source.startswith("/")]
+    new = replace(new, unmapped_sources=tuple(filterfalse(can_map_ids, sources)))
     subordinate = "".join(str(read(PurePosixPath(f"/etc/sub{kind}id"))) for kind in "ug")
     new = allocation.assign_uids(new, old, others, subordinate)
     return allocation.assign_ports(new, old, others, network.is_port_free)

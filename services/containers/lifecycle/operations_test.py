@@ -197,3 +197,12 @@ def test_status_reports_what_was_chosen(host):
     assert status["Ports"] == [{"Internal": 80, "External": 4000}]
     assert (status["Health"], status["ImageId"]) == ("healthy", host.images["web:1"])
     assert "Active: active (running)" in host.gear("status web")
+
+
+def test_isolation_maps_only_the_file_systems_that_can_be_mapped(host):
+    for path in ("etc/app", "srv"):
+        (host.root / path).mkdir(parents=True)
+    host.gear(f"{WEB} --isolate -v /etc/app:/conf:ro,/srv:/srv")
+    assert "warning: /etc/app cannot be ID-mapped" in host.stderr
+    assert "=/etc/app:/conf:ro\n" in host.loaded["ctr-web.service"]
+    assert "=/srv:/srv:rw,idmap\n" in host.loaded["ctr-web.service"]

@@ -78,6 +78,8 @@ class Container:
     image_has_check: bool = False
     first_uid: int = 0
     """With `isolate`, the host's ID for the container's root user and group."""
+    unmapped_sources: tuple[str, ...] = ()
+    """With `isolate`, the host paths whose file systems cannot map IDs."""
 
     @property
     def service(self) -> str:

@@ -150,6 +150,7 @@ def to_record(container: Container) -> dict[str, Any]:
         "ImageVolumes": list(container.image_volumes),
         "ImageHasCheck": container.image_has_check,
         "FirstUid": container.first_uid,
+        "UnmappedSources": list(container.unmapped_sources),
         "BackendPorts": [port.backend for port in container.ports],
     }
     return {**to_request(container), "Installed": installed}
@@ -167,6 +168,7 @@ def from_record(document: Mapping[str, Any]) -> Container:
         image_volumes=tuple(installed["ImageVolumes"]),
         image_has_check=installed["ImageHasCheck"],
         first_uid=installed["FirstUid"],
+        unmapped_sources=tuple(installed["UnmappedSources"]),
     )
 
 

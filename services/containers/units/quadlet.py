@@ -81,7 +81,8 @@ def _options(container: Container) -> Iterator[str]:
         yield f"--gidmap=0:{container.first_uid}:{UID_COUNT}"
     for mount in container.mounts:
         # With idmap, files have the same owners on disk as inside, with or without isolation.
-        options = ("ro" if mount.read_only else "rw") + (",idmap" if container.isolate else "")
+        mapped = container.isolate and mount.source not in container.unmapped_sources
+        options = ("ro" if mount.read_only else "rw") + (",idmap" if mapped else "")
         yield f"--volume={mount.source}:{mount.path}:{options}"
     if command := container.health.command:
         yield f"--health-cmd={json.dumps(['CMD-SHELL', command])}"
