@@ -83,4 +83,6 @@ def _running(
 def _check(argv: Sequence[str], process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
     if status := process.wait():
         errors.seek(max(0, errors.seek(0, os.SEEK_END) - 4096))
-        raise proc.ProgramFailed(argv, status, errors.read().decode(errors="replace"))
+        # The error quotes the last line, and tar's last line gives no cause.
+        tail = errors.read().decode(errors="replace").partition("tar: Exiting with failure")[0]
+        raise proc.ProgramFailed(argv, status, tail)

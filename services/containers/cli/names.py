@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
 from collections.abc import Sequence
-from importlib import import_module
 
 from services.containers.cli.parser import UsageError
 from services.containers.client import Locator, parse_locator
@@ -27,7 +26,9 @@ def locators(
     """Return each container once. `names` replaces `args.names` if that also holds other words."""
     texts = list(args.names if names is None else names)
     if args.deployment:
-        texts += import_module("services.containers.deploy.result").locators(args.deployment)
+        from services.containers.deploy import result
+
+        texts += result.locators(args.deployment)
     elif not texts:
         raise UsageError("no container is named", "add NAME or HOST/NAME")
     return list(dict.fromkeys(parse_locator(text, kinds) for text in texts))

@@ -11,20 +11,27 @@ import fcntl
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from services.containers.api.errors import Conflict, Invalid, NotFound
+from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
 from services.containers.transfer import checksum
 from services.containers.transfer.podman import check_volume, inspect, podman
-from services.lib import files
+from services.lib import files, proc
 
-_TAR = ("tar", "--numeric-owner", "--acls", "--xattrs", "--xattrs-include=*", "--file=-")
-_HOST_ATTRIBUTES = "--xattrs-exclude=security.selinux"
+_TAR = (
+    "tar",
+    "--numeric-owner",
+    "--acls",
+    "--xattrs",
+    "--xattrs-include=*",
+    "--xattrs-exclude=security.selinux",
+    "--file=-",
+)
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
@@ -39,7 +46,7 @@ def send(request: Request) -> Response:
     if not request.flag("live"):
         _require_unused(name, "stop it first, or pass --live")
     options = ["--create", "--sparse", "--format=posix", f"--directory={directory}", "."]
-    archive = output_of([*_TAR, _HOST_ATTRIBUTES, *options])
+    archive = output_of([*_TAR, *options])
     return Response(stream=checksum.appended(archive), content_type="application/x-tar")
 
 
@@ -54,8 +61,7 @@ def receive(request: Request) -> Response:
     with _staging_directory() as staging:
         incoming = staging / "data"
         incoming.mkdir()
-        options = ["--extract", "--same-owner", "--same-permissions", f"--directory={incoming}"]
-        feed([*_TAR, _HOST_ATTRIBUTES, *options], checksum.verified(request.upload))
+        _unpack(request.upload, incoming)
         _sync_file_system(incoming)
         # Check again, because the transfer may have taken long.
         directory = _replaceable(name, replace)
@@ -65,6 +71,16 @@ def receive(request: Request) -> Response:
         _exchange(incoming, directory)
         files.sync_directory(directory.parent)
     return Response()
+
+
+def _unpack(archive: Iterable[bytes], directory: Path) -> None:
+    options = ["--extract", "--same-owner", "--same-permissions", f"--directory={directory}"]
+    try:
+        feed([*_TAR, *options], checksum.verified(archive))
+    except proc.ProgramFailed as error:
+        is_full = "No space left" in error.tail or "Wrote only" in error.tail
+        cause = "the disk is full" if is_full else error.message
+        raise ApiError(f"cannot store the volume: {cause}") from None
 
 
 def _directory(volume: dict[str, Any]) -> Path:

@@ -1,6 +1,7 @@
 """Volumes, with the real tar and a directory in place of podman."""
 
 import os
+from contextlib import suppress
 
 import pytest
 
@@ -58,7 +59,8 @@ def test_a_copy_keeps_owners_modes_links_and_times(podman, tmp_path):
     os.link(source / "source", source / "a b\nc")
     (source / "link").symlink_to("/nonexistent")
     for path in (source, source / "source"):
-        os.chown(path, os.getuid() or 999, os.getgid() or 998)
+        with suppress(OSError):  # Only the real root can give files away.
+            os.chown(path, 999, 998)
         path.chmod(0o6750)
     (tmp_path / ".gear-incoming/left-by-a-power-cut").mkdir(parents=True)
     receive("new", send())
@@ -83,6 +85,14 @@ def test_a_damaged_archive_changes_nothing(podman, tmp_path, damage):
             receive(name, damage(send()), replace="1")
     assert describe(tmp_path / "old") == before and not (tmp_path / "new").exists()
     assert not any((tmp_path / ".gear-incoming").iterdir())
+
+
+def test_a_full_disk_is_named(podman, monkeypatch):
+    archive = send()
+    script = "echo 'tar: ./f: Wrote only 512 of 10240 bytes' >&2; exit 2"
+    monkeypatch.setattr(volumes, "_TAR", ("sh", "-c", script))
+    with pytest.raises(StrakeError, match="the disk is full"):
+        receive("new", archive)
 
 
 def test_refusals(podman):
