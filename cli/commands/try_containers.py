@@ -9,7 +9,7 @@ import click
 
 from cli.commands.try_setup import new_lab, timed_log
 from cli.protos import prepare
-from qa.scenarios import gear_application, plain_host
+from qa.scenarios import gear_application, host_containers, plain_host
 from release.wheel import contents
 from tools.workspace import cache_dir, repo_root
 
@@ -25,8 +25,9 @@ def containers(vm: bool, plain: bool) -> None:
     """Deploy a web application and its database to two machines with gear.
 
     Both are built from Git repositories and linked. The application is then updated, rolled back
-    after a failed health check and on request, and the database is moved with its data. The exit
-    status is 1 if a step fails.
+    after a failed health check and on request, and the database is moved with its data. Then one
+    machine runs verified images, rkt's unit files, systemd-nspawn and the first CoreOS tutorial.
+    The exit status is 1 if a step fails.
     """
     if vm and plain:
         raise click.UsageError("--plain runs in namespaces only, so it does not go with --vm")
@@ -40,3 +41,4 @@ def containers(vm: bool, plain: bool) -> None:
             front, back = lab.start_all(("one", "two"))
             log("two machines are up")
             gear_application.run(front, back, log)
+            host_containers.run(back, log)

@@ -3,8 +3,8 @@
 The command does the work, and hosts only answer its requests. It goes through these steps:
 
 1. `source` reads the file, and `description` parses it.
-2. `survey` asks the hosts what they run. Each has a copy of the deployment's `record`.
-3. `placement` gives each instance a host and ports, and `wiring` gives it its links.
+2. `scope` finds the hosts and the deployment's `record`, and `survey` asks them what they run.
+3. `placement` gives each instance a host and ports, and `wiring` and `network` give it its links.
 4. `plan` compares that with what the hosts run, and `images` brings them the images.
 5. `rollout` makes the changes under a `lease`, and undoes them if one fails.
 6. `result` writes the file with the instances.

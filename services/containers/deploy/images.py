@@ -62,13 +62,16 @@ def deliver(client: Client, supplies: Sequence[Supply], exact: bool, say: Progre
                 copy_image(client, source, item.host, item.name)
             except Forbidden:
                 # A host with a signature policy takes a signed image only from its registry.
-                if exact or item.id and item.name in item.machine.images:
+                if exact or item.name in item.machine.images:
                     raise
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")
         return item if exact else pull(item)
 
-    return each(client, supplies, bring)
+    # An unknown image must be found before any other is copied.
+    unknown = [item for item in supplies if not item.id]
+    brought = dict(zip(unknown, each(client, unknown, bring), strict=True))
+    return each(client, supplies, lambda item: brought.get(item) or bring(item))
 
 
 def _own_build(client: Client, item: Supply) -> Host | None:

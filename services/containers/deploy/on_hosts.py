@@ -6,19 +6,20 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.errors import ApiError
 from services.containers.api.messages import Progress
 from services.containers.client import Client
 from services.containers.deploy import images, lease, placement, plan, wiring
 from services.containers.deploy import record as records
-from services.containers.deploy.description import Description, Instance, PortMapping
+from services.containers.deploy.description import Description
 from services.containers.deploy.images import Supply
+from services.containers.deploy.network import link_address
 from services.containers.deploy.order import Order, Report, explain_rollback
 from services.containers.deploy.plan import Action, Step
 from services.containers.deploy.record import Contact, Record, Revision
 from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
-from services.containers.deploy.survey import Machine, each, link_address
+from services.containers.deploy.survey import Machine, each
 from services.containers.lifecycle.transaction import uninterrupted
 from services.containers.links.link import is_ipv4
 from services.containers.model.names import volume_owner
@@ -89,21 +90,11 @@ class _Deployment:
             contacts[key] = Contact(locator, address)
         self._record = replace(self._record, contacts=contacts)
 
-    def _locate(self, source: Instance, target: Instance, port: PortMapping) -> tuple[str, int]:
-        if source.on == target.on:
-            return "localhost", port.external
-        if not (address := self._record.contacts[target.on].address):
-            host = self._machines[target.on].host
-            raise Conflict(
-                f"{host} has no IPv4 address at which {source.id} could reach {target.id}"
-            )
-        return address, port.external
-
     def _steps(
         self, names: Mapping[str, str], supplies: Mapping[tuple[str, str], Supply]
     ) -> list[Step]:
         ids = {it.id: supplies[it.on, names[it.id]].id for it in self._wanted.instances}
-        return plan.steps(self._wanted, self._record, self._machines, ids, self._locate)
+        return plan.steps(self._wanted, self._record, self._machines, ids)
 
     def _check(self, machine: Machine, steps: Sequence[Step]) -> None:
         bodies = [

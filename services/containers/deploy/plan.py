@@ -11,9 +11,9 @@ from services.containers.api.errors import Conflict
 from services.containers.client import Host
 from services.containers.deploy import wiring
 from services.containers.deploy.description import Description, Instance
+from services.containers.deploy.network import Network
 from services.containers.deploy.record import Record
 from services.containers.deploy.survey import Installed, Machine
-from services.containers.links.link import Link
 from services.containers.model import documents
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
@@ -116,7 +116,6 @@ def steps(
     record: Record,
     machines: Mapping[str, Machine],
     image_ids: Mapping[str, str],
-    locate: wiring.Locate,
 ) -> list[Step]:
     """Return one step for each instance, in start order, and then the deletions.
 
@@ -126,6 +125,7 @@ def steps(
     Raises:
         Conflict: a container that is not the deployment's has the name of an instance.
     """
+    network = Network(record, machines, wanted)
     owned = sorted(
         (on, name)
         for on, name in record.containers
@@ -140,12 +140,12 @@ def steps(
                     f"{machine.host} has a container {instance.id} that is not in the deployment",
                     "delete it, or set an IdPrefix in the file",
                 )
-            container, variables = definition(wanted, instance, locate)
+            container, variables = definition(wanted, instance, network.locate)
             container = replace(container, image_id=image_ids[instance.id])
             targets = {rule.to for rule in wanted.components[component].links}
             step = Step(Action.CREATE, machine, container, variables, component, targets)
             holders = [machines[on] for on, name in owned if name == instance.id]
-            found.append(_compared(step, _holder(step, holders, record), record.deployed))
+            found.append(_compared(step, _holder(step, holders, record), network))
     staying = {(instance.on, instance.id) for instance in wanted.instances}
     return found + [
         Step(Action.DELETE, machines[on], machines[on].containers[name].container)
@@ -184,11 +184,11 @@ def _holder(step: Step, holders: Sequence[Machine], record: Record) -> Machine |
     return max(holders, key=rank) if holders else None
 
 
-def _compared(step: Step, holder: Machine | None, deployed: Description) -> Step:
+def _compared(step: Step, holder: Machine | None, network: Network) -> Step:
     if not holder:
         return step
     old, old_variables, running = holder.containers[step.name]
-    step = _with_additions(step, old, old_variables, deployed)
+    step = _with_additions(step, holder, network)
     new = step.container
     old = replace(old, ports=tuple(port._replace(backend=0) for port in old.ports))
     reasons = [label for key, label in _SETTINGS.items() if getattr(old, key) != getattr(new, key)]
@@ -208,17 +208,18 @@ def _compared(step: Step, holder: Machine | None, deployed: Description) -> Step
     return replace(step, action=Action.RELINK if relinked else Action.KEEP)
 
 
-def _with_additions(
-    step: Step, old: Container, variables: Variables, deployed: Description
-) -> Step:
+def _with_additions(step: Step, holder: Machine, network: Network) -> Step:
     """Keep the variables and links that were set with `gear set-env` and `gear link`."""
+    old, variables, _ = holder.containers[step.name]
+    deployed = network.record.deployed
     own_variables, own_addresses = set[str](), {link[:2] for link in step.container.links}
     for instance in deployed.instances:
         if instance.id == step.name:
             container, was_set = definition(deployed, instance, lambda *_: ("", 0))
             own_variables = set(was_set)
             own_addresses |= {link[:2] for link in container.links}
-    added: list[Link] = [link for link in old.links if link[:2] not in own_addresses]
+    added = (link for link in old.links if link[:2] not in own_addresses)
+    followed = (network.followed(link, holder.id, step.machine.id) for link in added)
     kept = {name: value for name, value in variables.items() if name not in own_variables}
-    container = replace(step.container, links=(*step.container.links, *added))
+    container = replace(step.container, links=(*step.container.links, *followed))
     return replace(step, container=container, variables={**kept, **step.variables})

@@ -11,7 +11,6 @@ from services.containers.api.errors import ApiError, Conflict
 from services.containers.client import Client, Host
 from services.containers.deploy import record as records
 from services.containers.deploy.record import Record
-from services.containers.links.link import is_ipv4
 from services.containers.model import documents
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
@@ -118,30 +117,6 @@ def each(client: Client, items: Iterable[Item], function: Callable[[Item], Value
             raise outcome.error
         values.append(outcome.value)
     return values
-
-
-def link_address(target: Machine, peers: Sequence[Machine], stored: str) -> str:
-    """Return the name or address at which the `peers` reach a machine, or "" if it has none.
-
-    The user's name for it may be `localhost`, an ssh alias or a tunnel, and then does not count.
-    """
-    own = [str(interface.ip) for interface in target.addresses]
-
-    def works(name: str, others_too: bool) -> bool:
-        answers = [[name] if is_ipv4(name) else peer.resolved.get(name, ()) for peer in peers]
-        found = {address for answer in answers for address in answer}
-        usable = all(answers) and not any(address.startswith("127.") for address in found)
-        return bool(name) and usable and (others_too or found.issubset(own))
-
-    # An address that is not the machine's own may lead to it through NAT, if the user has typed it.
-    typed = "" if target.host.is_local else target.host.name
-    for name, others_too in ((stored, stored == typed), (typed, not target.host.port)):
-        if works(name, others_too):
-            return name
-    theirs = [interface for peer in peers for interface in peer.addresses]
-    unique = [it for it in target.addresses if all(it.ip != other.ip for other in theirs)]
-    unique.sort(key=lambda it: not any(other.ip in it.network for other in theirs))
-    return str(unique[0].ip) if unique else ""
 
 
 def _machine(host: Host, data: Mapping[str, Any]) -> Machine:

@@ -1,0 +1,95 @@
+import shlex
+
+import pytest
+
+from services.containers.api.errors import Conflict, Invalid
+from services.containers.deploy import description, on_fleet
+from services.containers.deploy.order import Order
+from services.containers.deploy.testkit import component
+from services.fleet.api.__main__ import fake_machines
+from services.fleet.api.handler import Api
+from services.fleet.api.inprocess import serving
+from services.fleet.api.memory_cluster import MemoryCluster
+from services.fleet.client import Cluster, FleetError
+from services.fleet.ctl import waiting
+
+WEB, DB = component("web", 8080, to="db"), component("db", 5432, Volumes=["/data"])
+
+
+class TwoMachines(Cluster):
+    """fleet's real API, on simulated machines that have no DNS and cannot run `bad:1`."""
+
+    def domain(self):
+        return "cluster.internal"
+
+    def start(self, name, text, timeout):
+        super().start(name, text, timeout)
+        if "bad:1" in text:
+            raise FleetError(f"{name} failed")
+
+    def journal(self, name):
+        return ["error: no such image"]
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    monkeypatch.setattr(waiting, "MIN_HEALTHY_S", 0)
+    with serving(Api(MemoryCluster(fake_machines(2)))) as url:
+        monkeypatch.setenv("FLEETCTL_ENDPOINT", url)
+        yield TwoMachines()
+
+
+def deploy(cluster, *containers, **options):
+    order = Order(description.from_json({"Containers": list(containers)}), "app", **options)
+    steps = on_fleet.deploy(order, lambda line: None, cluster).steps
+    return {step["Id"]: step["Action"] for step in steps if step["Action"] != "keep"}
+
+
+def test_the_life_of_a_deployment(cluster):
+    assert deploy(cluster, WEB, DB, dry_run=True) == {"db-1": "create", "web-1": "create"}
+    assert cluster.units() == {}
+    deploy(cluster, WEB, DB, isolate=True)
+    first = cluster.units()
+    assert "127.0.0.1:5432:_port5432._tcp.db-1.cluster.internal:0" in first["web-1.service"].text
+    assert "SingleWriter=true" in first["db-1.service"].text
+    assert first["gear-deployment-app.target"].desired_state == "inactive"
+    assert deploy(cluster, WEB, DB) == {}
+    changed = deploy(cluster, WEB | {"Count": 2, "Image": "web:2"}, DB)
+    assert changed == {"web-1": "update", "web-2": "create"}
+    assert deploy(cluster, WEB, DB, rollback=True) == {"web-1": "update", "web-2": "delete"}
+    assert cluster.units()["web-1.service"] == first["web-1.service"]
+    deploy(cluster, WEB, DB, remove=True)
+    assert cluster.units() == {}
+
+
+def test_a_failure_restores_all_units(cluster):
+    deploy(cluster, DB)
+    before = cluster.units()["db-1.service"]
+    with pytest.raises(FleetError) as raised:
+        deploy(cluster, WEB | {"Image": "bad:1"}, DB | {"Image": "db:2"})
+    assert raised.value.message.startswith("web-1 did not start: no such image; the deployment")
+    assert cluster.units()["db-1.service"] == before
+    assert "web-1.service" not in cluster.units()
+
+
+def test_values_stay_text(cluster):
+    deploy(cluster, DB | {"Environment": [{"Name": "A", "Value": '"%n" $B\n[X-Fleet]'}]})
+    words = shlex.split(cluster.units()["db-1.service"].text)
+    assert '--env=A="%%n" $$B\\x0a[X-Fleet]' in words
+
+
+@pytest.mark.parametrize(
+    ("fields", "error", "text"),
+    [
+        ({"Name": "mine"}, Conflict, "mine-1.service that is not in the deployment"),
+        ({"Count": 3, "PublicPorts": [{"Internal": 1, "External": 80}]}, Conflict, "port 80"),
+        ({"SocketActivation": True}, Invalid, "SocketActivation"),
+        ({"Fleet": ["A=b\n[Service]"]}, Invalid, "not an option"),
+        ({"Fleet": ["Memory=much"]}, FleetError, "db-1.service"),
+    ],
+)
+def test_bad_input_changes_nothing(cluster, fields, error, text):
+    cluster.put("mine-1.service", "[Service]\nExecStart=/bin/true\n")
+    with pytest.raises(error, match=text):
+        deploy(cluster, DB | fields)
+    assert list(cluster.units()) == ["mine-1.service"]

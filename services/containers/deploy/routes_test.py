@@ -1,0 +1,45 @@
+import json
+
+import pytest
+
+from services.containers.api.errors import Conflict, Invalid
+from services.containers.api.messages import Request
+from services.containers.api.routes import handle
+from services.containers.deploy import record, routes
+from services.containers.host import paths
+
+
+@pytest.fixture(autouse=True)
+def _root(tmp_path, monkeypatch):
+    monkeypatch.setattr(paths, "ROOT", tmp_path)
+
+
+def put(path, body):
+    handle(Request("PUT", f"/deployment/{path}", body=json.dumps(body).encode()))
+
+
+def test_a_lease_excludes_others_until_it_ends(monkeypatch):
+    put("app/lease", {"Token": "a"})
+    put("app/lease", {"Token": "a"})
+    put("other/lease", {"Token": "b"})
+    handle(Request("DELETE", "/deployment/app/lease", {"token": "b"}))
+    with pytest.raises(Conflict, match="another command is changing"):
+        put("app/lease", {"Token": "b"})
+    handle(Request("DELETE", "/deployment/app/lease", {"token": "a"}))
+    put("app/lease", {"Token": "b"})
+    monkeypatch.setattr(routes, "LEASE_S", 0)
+    put("app/lease", {"Token": "c"})
+
+
+def test_a_plan_from_an_older_record_gets_no_lease():
+    put("app", record.to_json(record.Record("app", serial=2)))
+    assert (paths.real(routes.RECORDS) / "app.json").stat().st_mode & 0o777 == 0o600
+    with pytest.raises(Conflict, match="has just changed"):
+        put("app/lease", {"Token": "a", "Serial": 1})
+    put("app/lease", {"Token": "a", "Serial": 2})
+
+
+@pytest.mark.parametrize("path", ["app", "..%2Fapp"])
+def test_only_records_are_stored(path):
+    with pytest.raises(Invalid):
+        put(path, {"Format": 1})

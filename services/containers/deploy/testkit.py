@@ -1,0 +1,184 @@
+"""Hosts in memory that answer the requests of `gear deploy`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from typing import Any
+
+from services.containers.api.errors import ApiError, Conflict, NotFound, Unreachable
+from services.containers.api.messages import Response
+from services.containers.client import Client, Host, parse_host
+from services.containers.deploy import description, on_hosts
+from services.containers.deploy.order import Order, Report
+from services.containers.deploy.survey import Installed
+from services.containers.links.link import links_from_json
+from services.containers.model import documents
+
+Json = dict[str, Any]
+
+
+def image_id(text: str) -> str:
+    return sha256(text.encode()).hexdigest()
+
+
+def component(name: str, *ports: int, to: str = "", **fields: object) -> Json:
+    """Return an element of `Containers` whose image is `NAME:1`."""
+    public = [{"Internal": port} for port in ports]
+    links = [{"To": target} for target in to.split()]
+    return {"Name": name, "Image": f"{name}:1", "PublicPorts": public, "Links": links, **fields}
+
+
+@dataclass
+class FakeHost:
+    """Every name is in its registry, except `unknown:1`. The image `bad:1` is never healthy."""
+
+    address: str
+    is_up: bool = True
+    containers: dict[str, Installed] = field(default_factory=dict)
+    images: dict[str, Json] = field(default_factory=dict)
+    volumes: dict[str, str] = field(default_factory=dict)
+    records: dict[str, Json] = field(default_factory=dict)
+    listening: set[int] = field(default_factory=set)
+
+    def build(self, name: str, version: int) -> None:
+        image = {"Id": image_id(f"{name} {version}"), "Created": version, "Built": True}
+        self.images[name] = self.images[str(image["Id"])] = image
+
+    def links(self, name: str) -> list[str]:
+        return [link.compact for link in self.containers[name].container.links]
+
+    def answer(self, method: str, path: list[str], body: Any, query: Json) -> Any:
+        match method, path:
+            case "GET", ["deployments"]:
+                return self._survey()
+            case "POST", ["deployments", "inspect"]:
+                return self._inspect(body)
+            case "POST", ["deployments", "pull"]:
+                return {name: self._pull(name) for name in body["Images"]}
+            case "POST", ["deployments", "check" | "verify"]:
+                return {}
+            case _, ["deployment", _, "lease"]:
+                pass
+            case "PUT", ["deployment", name]:
+                self.records[name] = body
+            case "DELETE", ["deployment", name]:
+                self.records.pop(name, None)
+            case "PUT", ["container", name]:
+                self._install(name, body)
+            case "PUT", ["container", name, state]:
+                self._change(name, started=state == "started")
+            case "DELETE", ["container", name]:
+                if (old := self.containers.pop(name, None)) and query.get("volumes") == "1":
+                    for mount in old.container.mounts:
+                        self.volumes.pop(mount.source, None)
+            case "POST", ["containers", "links"]:
+                for item in body["Links"]:
+                    self._change(item["Id"], links=links_from_json(item["NetworkLinks"]))
+            case _:
+                raise NotFound(f"no route {method} {path}")
+        return None
+
+    def _ports(self) -> dict[int, str]:
+        published = self.containers.items()
+        owners = {port.external: name for name, it in published for port in it.container.ports}
+        return dict.fromkeys(self.listening, "") | owners
+
+    def _survey(self) -> Json:
+        identity = {"Machine": self.address, "Boot": self.address, "Architecture": "x86_64"}
+        state = {"Containers": list(self.containers), "Deployments": self.records}
+        return {**identity, **state, "Ports": self._ports()}
+
+    def _inspect(self, body: Json) -> Json:
+        containers = {
+            name: {"Record": documents.to_record(it), "Variables": variables, "Running": running}
+            for name, (it, variables, running) in self.containers.items()
+            if name in body["Containers"]
+        }
+        return {
+            "Containers": containers,
+            "Images": {name: self.images[name] for name in body["Images"] if name in self.images},
+            "Names": {},
+            "Addresses": [f"{self.address}/24"],
+            "Volumes": list(self.volumes),
+        }
+
+    def _pull(self, name: str) -> str:
+        if name == "unknown:1":
+            raise NotFound(f"the image {name} cannot be pulled")
+        image = self.images.setdefault(name, {"Id": image_id(name), "Created": 0, "Built": False})
+        self.images[image["Id"]] = image
+        return str(image["Id"])
+
+    def _install(self, name: str, body: Json) -> None:
+        request = documents.install_request(name, body)
+        new = request.container
+        if any(self._ports().get(port.external, name) != name for port in new.ports):
+            raise Conflict("a port is taken")
+        if new.image == "bad:1":
+            raise ApiError(f"{name} is unhealthy")
+        new = replace(new, image_id=self.images[body.get("ImageId", new.image)]["Id"])
+        self.containers[name] = Installed(new, request.environment.variables or {}, new.started)
+        for mount in new.mounts:
+            if not mount.source.startswith("/"):
+                self.volumes.setdefault(mount.source, "")
+
+    def _change(self, name: str, **fields: Any) -> None:
+        old = self.containers[name]
+        new = replace(old.container, **fields)
+        self.containers[name] = Installed(new, old.variables, new.started)
+
+
+class FakeHosts(Client):
+    """The hosts `one`, `two` and `three`, whose names only ssh knows. `localhost` is `here`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.one, self.two, self.three = (FakeHost(f"10.0.0.{number}") for number in (1, 2, 3))
+        self.here = self.one
+        self.changes: list[str] = []
+        """The requests of the last run that changed a container."""
+        self.before_request: Callable[[str], None] = lambda request: None
+
+    def named(self, host: Host) -> FakeHost:
+        hosts = {"one": self.one, "two": self.two, "three": self.three}
+        hosts |= {it.address: it for it in hosts.values()} | {"localhost": self.here}
+        if not hosts[host.name].is_up:
+            raise Unreachable(f"{host}: no route to host")
+        return hosts[host.name]
+
+    def request(
+        self, host: Host, method: str, path: str, body: Any = None, **rest: Any
+    ) -> Response:
+        self.before_request(line := f"{host} {method} {path}")
+        if path.startswith("/container"):
+            self.changes.append(line)
+        body = json.loads(json.dumps(body))
+        data = self.named(host).answer(method, path.split("/")[1:], body, rest.get("query") or {})
+        return Response(json.loads(json.dumps(data)))
+
+    def copy_image(self, client: Client, source: Host, target: Host, name: str) -> None:
+        image = self.named(source).images[name]
+        self.named(target).images |= {name: image, image["Id"]: image}
+
+    def copy_volume(
+        self, client: Client, source: Host, target: Host, name: str, replace: bool
+    ) -> None:
+        users = self.named(source).containers.values()
+        assert not any(it.running for it in users for m in it.container.mounts if m.source == name)
+        self.named(target).volumes[name] = self.named(source).volumes[name]
+
+    def deploy(self, file: Json | list[Json], hosts: str = "one two", **options: Any) -> Report:
+        document = file if isinstance(file, dict) else {"Containers": file}
+        name = options.pop("file_name", "app")
+        order = Order(description.from_json(document), name, list(map(parse_host, hosts.split())))
+        self.changes.clear()
+        return on_hosts.deploy(self, replace(order, **options), lambda line: None)
+
+    def containers(self) -> list[dict[str, Installed]]:
+        return [dict(host.containers) for host in (self.one, self.two, self.three)]
+
+    def names(self) -> list[list[str]]:
+        return list(map(sorted, self.containers()))
