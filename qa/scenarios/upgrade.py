@@ -59,9 +59,10 @@ def run_upgrade(
         machine.ssh("sudo sh -e", stdin=_NO_UPDATE_CHECKS.encode())
         if copied_extension:
             machine.ssh("cat >/var/tmp/docker.raw", stdin=copied_extension.read_bytes())
-        for feature in FEATURES:
+        features = possible(FEATURES, first)
+        for feature in features:
             _set_up(machine, feature, log)
-        _check(machine, first, log)
+        _check(machine, applicable(features, first), log)
         steps = (
             ("update", f"strakectl update --to {target}", target),
             ("reboot", "systemctl reboot", target),
@@ -72,8 +73,14 @@ def run_upgrade(
             log(f"{name}: {command}")
             update.expect_version(_run_and_await_reboot(machine, command, log), expected)
             log(f"{expected} is running")
-            _check(machine, Generation.NEXT if expected == target else first, log)
+            running = Generation.NEXT if expected == target else first
+            _check(machine, applicable(features, running), log)
         log(machine.ssh("strakectl history").text)
+
+
+def possible(features: Sequence[Feature], first: Generation) -> list[Feature]:
+    """Leave out the features that cannot be set up on the release that a machine starts with."""
+    return [feature for feature in features if feature.since <= first or not feature.setup]
 
 
 def applicable(features: Sequence[Feature], running: Generation) -> list[Feature]:
@@ -113,9 +120,9 @@ def _run_and_await_reboot(machine: Machine, command: str, log: Log) -> Version:
     return update.wait_booted(machine, mark)
 
 
-def _check(machine: Machine, running: Generation, log: Log) -> None:
+def _check(machine: Machine, features: Sequence[Feature], log: Log) -> None:
     machine.ssh("cat >/tmp/retry", stdin=_RETRY.encode())
-    features, broken = applicable(FEATURES, running), []
+    broken = []
     for feature in features:
         result = machine.ssh(
             "sudo sh /tmp/retry",

@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
+from qa.scenarios.git_server import commit_script
 from qa.scenarios.next_release import NEW_CA, NEW_USER
 
 DATA_DISK_SERIAL = "data"
@@ -28,7 +29,8 @@ class Feature:
     Attributes:
         setup: a shell script that runs once, as root.
         check: a shell script that succeeds if the feature works.
-        since: the first release on which the check must pass.
+        since: the first release on which the check must pass. If the feature has a `setup`, it is
+            left out altogether when the machine starts with an earlier release.
     """
 
     name: str
@@ -66,6 +68,38 @@ def _container(name: str, engine: str) -> Feature:
         f'[ "$({engine} exec keep-{engine} cat /data/file)" = {engine} ]',
     )
 
+
+_SERVE = "systemd-socket-activate --accept --inetd --listen"
+_SHOP = {
+    "app.sh": f'exec {_SERVE} "0.0.0.0:$PORT" bash /app/answer\n',
+    "answer": (
+        'while read -r line && [ "${#line}" -gt 1 ]; do :; done\n'
+        "printf 'HTTP/1.0 200 OK\\r\\n\\r\\n'\n"
+        "cat </dev/tcp/127.0.0.2/5432\n"
+    ),
+}
+"""A web application that answers with what its database sends."""
+_GEAR = Feature(
+    "a web application built from Git, with its linked database and an ssh key",
+    # The containers take their programs from the machine's /usr, which keeps the images tiny.
+    f"""
+    {_TINY_IMAGE} | podman import -c 'STOPSIGNAL SIGKILL' \\
+        -c 'CMD exec {_SERVE} 0.0.0.0:5432 cat /data/rows' - localhost/base
+    {commit_script("/var/lib/shop.git", _SHOP)}
+    gear build file:///var/lib/shop.git localhost/base shop:1
+    gear install localhost/base db -p 5432:5432 -v /data,/usr:/usr:ro --start
+    podman exec ctr-db sh -c 'echo apples >/data/rows'
+    gear install shop:1 shop -p 8080:8080 -v /usr:/usr:ro -n 127.0.0.2:5432:localhost:5432 --start
+    ssh-keygen -q -t ed25519 -N '' -f /var/lib/shop.key
+    gear add-keys --key-file /var/lib/shop.key.pub shop
+    """,
+    """
+    curl -fsS --max-time 30 http://127.0.0.1:8080/ | grep -x apples
+    ssh -n -i /var/lib/shop.key -o BatchMode=yes -o StrictHostKeyChecking=accept-new \\
+        ctr-shop@localhost ls /app | grep -x app.sh
+    """,
+    Generation.THIS,
+)
 
 FEATURES = (
     Feature(
@@ -141,6 +175,7 @@ FEATURES = (
         "mountpoint /var/data; grep kept /var/data/file",
     ),
     _container("a podman container with a volume", "podman"),
+    _GEAR,
     Feature(
         "the owner's extension",
         """

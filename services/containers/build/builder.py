@@ -24,10 +24,6 @@ _TEST_PATH = "/.gear-test"
 _FROM = re.compile(r"^[ \t]*FROM\s+(?:--\S+\s+)*(\S+)(?:[ \t]+AS\s+(\S+))?", re.I | re.MULTILINE)
 
 
-class NothingToBuild(Invalid):
-    """The source has no Containerfile, and no builder is named."""
-
-
 @dataclass(frozen=True, slots=True)
 class _Plan:
     containerfile: Path
@@ -94,7 +90,7 @@ def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
         )
         own = {"test": scripts["test"]} if isinstance(scripts.get("test"), bytes) else {}
     if not containerfile:
-        raise NothingToBuild(
+        raise Invalid(
             "the source has no Containerfile or Dockerfile", "add one, or name a builder image"
         )
     # podman would follow a symbolic link to a file of the host.

@@ -77,7 +77,9 @@ def built(
     argv = ["podman", "build", "--format=docker", "--force-rm", f"--iidfile={id_file}", *options]
     try:
         command = [*argv, *_limits(), f"--file={containerfile}", str(context)]
-        steps.run("the build", command, env={"TMPDIR": str(work)}, on_line=report)
+        steps.run(
+            "the build", command, env={"TMPDIR": str(work)}, on_line=report, containers_first=True
+        )
         yield id_file.read_text().strip().removeprefix("sha256:")
     except BaseException:
         # podman refuses to remove by ID an image with children, which another build may need.

@@ -50,12 +50,15 @@ class Steps:
         env: Mapping[str, str] | None = None,
         stdout: IO[bytes] | None = None,
         on_line: Progress | None = None,
+        containers_first: bool = False,
     ) -> None:
         """Run a program to its end.
 
         Args:
             what: the subject of the error message, such as "the test".
             on_line: receives the output in place of `say`.
+            containers_first: whether to stop the program by killing its containers, so that it
+                fails and cleans up. After a signal, `podman build` leaves them running.
 
         Raises:
             StepFailed: the exit status is not 0.
@@ -85,23 +88,29 @@ class Steps:
                 os.close(writer)
             recent: deque[str] = deque(maxlen=5)
             try:
-                for line in self._lines(what, process, output):
+                for line in self._lines(what, process, output, self._deadline):
                     if line.strip():
                         recent.append(line.strip())
                     (on_line or self.say)(line)
             except BaseException:
-                _stop(process)
+                _stop(process, containers_first=containers_first)
+                # The last output may name something that the caller has to remove.
+                with suppress(ApiError, OSError):
+                    for line in self._lines(what, process, output, time.monotonic() + 1):
+                        (on_line or self.say)(line)
                 raise
         if status := process.returncode:
             causes = [line for line in recent if line.startswith(("fatal: ", "Error: "))]
             cause = causes[0].partition(" ")[2] if causes else f"exit status {status}"
             raise StepFailed(f"{what} failed: {redact(cause)}")
 
-    def _lines(self, what: str, process: subprocess.Popen[bytes], pipe: IO[bytes]) -> Iterator[str]:
+    def _lines(
+        self, what: str, process: subprocess.Popen[bytes], pipe: IO[bytes], deadline: float
+    ) -> Iterator[str]:
         """Yield the output until the program exits, even if its child keeps the pipe open."""
         poll, partial = select.poll(), b""
         poll.register(pipe, select.POLLIN)
-        while time.monotonic() < self._deadline:
+        while time.monotonic() < deadline:
             exited = process.poll() is not None
             chunk = pipe.read(1 << 16) if poll.poll(0 if exited else 200) else None
             if chunk:
@@ -119,18 +128,15 @@ class Steps:
         raise ApiError(f"{what} was stopped after {self._timeout_s:g} s", "raise --timeout")
 
 
-def _stop(process: subprocess.Popen[bytes]) -> None:
-    """End a program, its descendants first.
-
-    If podman itself gets a signal, it leaves the build's container behind, and the command in it
-    keeps running. If only that command dies, podman cleans up as after any failed step.
-    """
-    descendants = _descendants(process.pid)
-    for pid in descendants:
-        with suppress(OSError):
-            if not _descendants(pid):
-                os.kill(pid, signal.SIGKILL)
-    for number in (0, signal.SIGTERM, signal.SIGKILL)[0 if descendants else 1 :]:
+def _stop(process: subprocess.Popen[bytes], *, containers_first: bool) -> None:
+    patience = time.monotonic() + (_STOP_S if containers_first else 0)
+    while process.poll() is None and time.monotonic() < patience:
+        for pid in _descendants(process.pid):
+            with suppress(OSError):
+                if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
+                    os.kill(pid, signal.SIGKILL)
+        time.sleep(0.2)
+    for number in (signal.SIGTERM, signal.SIGKILL):
         with suppress(ProcessLookupError):
             os.killpg(process.pid, number)
         with suppress(subprocess.TimeoutExpired):

@@ -24,6 +24,7 @@ from services.containers.model import documents
 from services.containers.model.container import Container, Health, parse_ports
 from services.containers.repositories import repository
 from services.containers.repositories.repository import Repository
+from services.lib import proc
 
 _BRANCHES = "refs/heads/"
 _TAG_LENGTH = 12
@@ -42,8 +43,16 @@ def receive_push(args: Namespace, client: Client) -> None:
 
 
 def _tell_pusher(line: str) -> None:
-    with suppress(OSError):  # A pusher who has left must not abort a change halfway.
-        os.write(2, f"{line}\n".encode(errors="replace"))
+    """Report a line. If the pusher has left, this raises BrokenPipeError, which ends the build."""
+    os.write(2, f"{line}\n".encode(errors="replace"))
+
+
+def _never_failing(say: Progress) -> Progress:
+    def report(line: str) -> None:
+        with suppress(OSError):
+            say(line)
+
+    return report
 
 
 def deployed_branch(record: Repository, branches: Sequence[str]) -> str:
@@ -67,19 +76,18 @@ def receive(
         return
     if not commit.strip("0"):
         raise Conflict(f"the branch {branch} is the deployed one, and cannot be deleted")
+    if not _deploys(record, objects, commit):
+        say("Nothing is deployed: there is no Containerfile, and the repository has no --builder")
+        repository.save(replace(record, branch=branch))
+        return
     tag = f"{record.image}:{commit[:_TAG_LENGTH]}"
     spec = Spec(tag, record.builder, test=record.test, previous=f"{record.image}:latest")
     say(f"Building {tag} from {branch}")
+    fetch = partial(_check_out, objects, commit)
+    builder.build(spec, f"repo://{record.name}", fetch, say, new_request_id())
     try:
-        fetch = partial(_check_out, objects, commit)
-        builder.build(spec, f"repo://{record.name}", fetch, say, new_request_id())
-    except builder.NothingToBuild as error:
-        if record.commit or record.container or record.ports or record.test:
-            raise
-        say(f"Nothing is deployed: {error.message}, and the repository has no --builder")
-        repository.save(replace(record, branch=branch))
-        return
-    try:
+        say(f"Deploying {record.target}")
+        say = _never_failing(say)  # From here on, the change is finished without the pusher.
         with store.locked(say):
             container = _deploy(record, tag, say)
         engine.tag(tag, spec.previous)
@@ -88,6 +96,15 @@ def receive(
     repository.save(replace(record, branch=branch, commit=commit))
     ports = "".join(f", port {port.external}" for port in container.ports)
     say(f"Deployed {commit[:_TAG_LENGTH]} as the container {container.name}{ports}")
+
+
+def _deploys(record: Repository, objects: Sequence[Path], commit: str) -> bool:
+    """Return whether the push is meant to deploy, as opposed to only storing the commit."""
+    if record.commit or record.builder or record.container or record.ports or record.test:
+        return True
+    env = {"GIT_ALTERNATE_OBJECT_DIRECTORIES": ":".join(map(str, objects))}
+    argv = ["git", f"--git-dir={record.path}", "ls-tree", commit, *builder.CONTAINERFILES]
+    return bool(proc.run(argv, env=env).stdout)
 
 
 def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path) -> str:
@@ -104,7 +121,6 @@ def _check_out(objects: Sequence[Path], commit: str, steps: Steps, target: Path)
 def _deploy(record: Repository, image: str, say: Progress) -> Container:
     """Run the image in the repository's container, or leave the container as it was."""
     name = record.target
-    say(f"Deploying {name}")
     if store.find(name):
         return operations.replace_image(name, image, say, watch=True).container
     ports = parse_ports([record.ports] if record.ports else [])

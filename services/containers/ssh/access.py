@@ -184,6 +184,8 @@ def _create_account(target: Target) -> None:
         proc.run(["groupadd", "--system", "--force", GROUP])
         # The password * matches nothing. Unlike the default, it does not make sshd refuse keys.
         options = ["--system", "--no-create-home", "--password=*", "--shell=/bin/sh"]
+        # Lower IDs are for the accounts of the OS, also those of its later releases.
+        options += ["--key=SYS_UID_MIN=500", "--key=SYS_UID_MAX=999"]
         names = [f"--gid={GROUP}", f"--home-dir={target.home}", f"--comment=gear {target.kind}"]
         proc.run(["useradd", *options, *names, target.account])
     if proc.run(["sudo", "-l", "-U", target.account, *_session_command()], check=False).returncode:

@@ -30,10 +30,7 @@ _SFTP = """
 for directory in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec /usr/lib; do
     [ -x $directory/sftp-server ] && exec $directory/sftp-server
 done
-command -v sftp-server >/dev/null && exec sftp-server
-echo 'error: the container has no sftp-server' >&2
-echo 'hint: use scp -O if it has scp, or pipe the file through ssh' >&2
-exit 127
+exec sftp-server
 """
 
 
