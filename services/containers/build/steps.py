@@ -102,6 +102,8 @@ class Steps:
         if status := process.returncode:
             causes = [line for line in recent if line.startswith(("fatal: ", "Error: "))]
             cause = causes[0].partition(" ")[2] if causes else f"exit status {status}"
+            if cause.endswith(":"):
+                cause += f" {recent[-1]}"
             raise StepFailed(f"{what} failed: {redact(cause)}")
 
     def _lines(

@@ -43,16 +43,8 @@ def receive_push(args: Namespace, client: Client) -> None:
 
 
 def _tell_pusher(line: str) -> None:
-    """Report a line. If the pusher has left, this raises BrokenPipeError, which ends the build."""
-    os.write(2, f"{line}\n".encode(errors="replace"))
-
-
-def _never_failing(say: Progress) -> Progress:
-    def report(line: str) -> None:
-        with suppress(OSError):
-            say(line)
-
-    return report
+    with suppress(OSError):  # If the pusher has left, a signal ends the hook in good order.
+        os.write(2, f"{line}\n".encode(errors="replace"))
 
 
 def deployed_branch(record: Repository, branches: Sequence[str]) -> str:
@@ -87,7 +79,6 @@ def receive(
     builder.build(spec, f"repo://{record.name}", fetch, say, new_request_id())
     try:
         say(f"Deploying {record.target}")
-        say = _never_failing(say)  # From here on, the change is finished without the pusher.
         with store.locked(say):
             container = _deploy(record, tag, say)
         engine.tag(tag, spec.previous)

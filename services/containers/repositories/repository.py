@@ -175,7 +175,7 @@ def remove(name: str) -> None:
 
 
 @contextmanager
-def locked(directory: Path, progress: Progress) -> Iterator[None]:
+def locked(directory: Path, progress: Progress) -> Iterator[int]:
     """Hold the lock that orders the pushes to a repository and the changes of its record."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -184,7 +184,7 @@ def locked(directory: Path, progress: Progress) -> Iterator[None]:
         except BlockingIOError:
             progress("Waiting for a push to finish")
             fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
+        yield descriptor
     finally:
         os.close(descriptor)
 

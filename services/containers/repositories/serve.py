@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
+import signal
 import subprocess
 import sys
-from contextlib import nullcontext
 
 from services.containers.api.errors import Forbidden, NotFound
 from services.containers.repositories import repository
+from services.containers.ssh import connection
 from services.lib import proc
 
 
@@ -34,14 +37,24 @@ def service_for(name: str, command: str, *, write: bool) -> str:
 def serve(name: str, command: str, *, write: bool) -> int:
     """Run Git on this process's input and output, and return its exit status."""
     service, path = service_for(name, command, write=write), repository.get(name).path
+    # The hook is named here too, so that no setting of the host can turn it off.
+    argv = ["git", "-c", f"core.hooksPath={path / 'hooks'}", service, str(path)]
+    if service != "receive-pack":
+        return _run(argv)
     # The lock is taken before Git tells the client its branches. Otherwise, the second of two
     # pushes would be deployed, and then be refused because the branch has moved.
-    is_push = service == "receive-pack"
-    with (
-        repository.locked(path, lambda line: print(line, file=sys.stderr))
-        if is_push
-        else nullcontext()
-    ):
-        # The hook is named here too, so that no setting of the host can turn it off.
-        argv = ["git", "-c", f"core.hooksPath={path / 'hooks'}", service, str(path)]
-        return subprocess.run(argv, env=dict(proc.FIXED_ENV), cwd="/", check=False).returncode
+    with repository.locked(path, lambda line: print(line, file=sys.stderr)) as lock:
+        for quarantine in path.glob("objects/tmp_objdir-incoming-*"):  # of interrupted pushes
+            shutil.rmtree(quarantine, ignore_errors=True)
+        return _run(argv, lock)
+
+
+def _run(argv: list[str], *inherited: int) -> int:
+    """Run Git. It would not notice that the client has left, so it and its hook are then ended."""
+    env = dict(proc.FIXED_ENV)
+    process = subprocess.Popen(argv, env=env, cwd="/", pass_fds=inherited, process_group=0)
+    try:
+        return connection.wait(process)
+    finally:
+        if process.returncode is None:
+            os.killpg(process.pid, signal.SIGTERM)

@@ -6,7 +6,6 @@ The client controls only its command and its terminal type. Neither is interpret
 from __future__ import annotations
 
 import os
-import select
 import signal
 import subprocess
 from argparse import Namespace
@@ -19,7 +18,7 @@ from services.containers.client import Client
 from services.containers.host import network, systemd
 from services.containers.lifecycle import store
 from services.containers.repositories import serve
-from services.containers.ssh import access
+from services.containers.ssh import access, connection
 from services.containers.ssh.keys import KEY_VARIABLE
 from services.lib import proc
 
@@ -73,14 +72,8 @@ def exec_command(container: str, command: str, terminal: str, token: str) -> lis
 def _supervise(argv: list[str], token: str) -> int:
     """Run podman. If the client goes away, hang up its command, which podman leaves running."""
     process = subprocess.Popen(argv, env={**proc.FIXED_ENV, "HOME": "/root"}, cwd="/")
-    poll = select.poll()
-    poll.register(exited := os.pidfd_open(process.pid), select.POLLIN)
-    poll.register(1, select.POLLHUP)
     try:
-        if exited in dict(poll.poll()):
-            status = process.wait()
-            return status if status >= 0 else 128 - status
-        return 128 + signal.SIGHUP
+        return connection.wait(process)
     finally:
         if process.returncode != 0:
             _hang_up(token)

@@ -1,0 +1,24 @@
+"""Notice that an ssh client has left. Without a terminal, sshd only closes the session's pipes."""
+
+from __future__ import annotations
+
+import os
+import select
+import signal
+import subprocess
+
+
+def wait(process: subprocess.Popen[bytes], output: int = 1) -> int:
+    """Return a program's exit status as a shell would, or that of SIGHUP if the client has left.
+
+    In that case, the program still runs.
+    """
+    exited = os.pidfd_open(process.pid)
+    try:
+        poll = select.poll()
+        poll.register(exited, select.POLLIN)
+        poll.register(output, select.POLLHUP)
+        status = process.wait() if exited in dict(poll.poll()) else -signal.SIGHUP
+    finally:
+        os.close(exited)
+    return status if status >= 0 else 128 - status
