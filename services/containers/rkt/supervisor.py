@@ -16,11 +16,18 @@ declare -A app_of
 result=0 stopping= timer=
 
 forward() { kill -s "$1" "${!app_of[@]}" 2>/dev/null; }
+is_starting() { [ "$(podman container inspect --format '{{.State.Status}}' "$1")" = initialized ]; }
 stop() {
-    forward "$1"
+    # A container that is still starting would lose the signal, so wait until it runs.
+    for name in "${apps[@]/#/$prefix-}"; do
+        {
+            while is_starting "$name" && kill -0 $$; do sleep 0.05; done
+            podman kill --signal="$1" "$name"
+        } >/dev/null 2>&1 {lock}<&- &
+    done
     [ -z "$stopping" ] || return
     stopping=yes
-    sleep "$timeout" {lock}<&- &
+    sleep "$timeout" >/dev/null 2>&1 {lock}<&- &
     timer=$!
 }
 for signal in TERM INT QUIT; do trap "stop $signal" $signal; done
@@ -32,7 +39,6 @@ for app in "${apps[@]}"; do
         <&0 {lock}<&- &
     app_of[$!]=$app
 done
-[ -z "$stopping" ] || forward TERM
 
 record() {
     echo "$2" >"$pod/status/${app_of[$1]}"
@@ -50,7 +56,7 @@ while [ ${#app_of[@]} != 0 ]; do
     status=$?
     if [ -n "${pid-}" ] && [ "$pid" = "$timer" ]; then
         podman stop --time=0 "${containers[@]}" >/dev/null {lock}<&-
-    elif [ -n "${pid-}" ]; then
+    elif [ -n "${app_of[${pid:-0}]-}" ]; then
         record "$pid" $status
     fi
 done

@@ -3,12 +3,21 @@
 import os
 import signal
 import subprocess
+import time
 
 import pytest
 
 from services.containers.rkt import supervisor
 
-PODMAN = '#!/bin/sh\n[ "$1" = start ] || exit 0\nfor name; do :; done\nexec sh "$name"\n'
+PODMAN = """#!/bin/sh
+for name; do :; done
+case $1 in
+start) trap "" TERM; touch starting; sleep 0.1; trap - TERM
+    echo $$ >"$name.pid"; exec sh "$name" ;;
+container) [ -s "$name.pid" ] || echo initialized ;;
+kill) kill -s "${2#*=}" "$(cat "$name.pid")" ;;
+esac
+"""
 WAITS = "echo ready; exec sleep 60"
 
 
@@ -69,3 +78,12 @@ def test_the_app_ends_if_the_supervisor_is_killed(start):
     process.stdout.readline()
     process.kill()
     assert process.communicate(timeout=30)[0] == b""
+
+
+def test_a_stop_request_is_not_lost_while_the_app_starts(start, tmp_path):
+    process = start(a=WAITS)
+    deadline = time.monotonic() + 30
+    while not (tmp_path / "starting").exists() and time.monotonic() < deadline:
+        time.sleep(0.005)
+    process.terminate()
+    assert process.wait(30) == 0
