@@ -90,14 +90,16 @@ def states(units: Sequence[str]) -> dict[str, UnitState]:
 
     service = "org.freedesktop.systemd1"
     manager = DBusAddress("/org/freedesktop/systemd1", service, f"{service}.Manager")
-    call = new_method_call(manager, "ListUnitsByNames", "as", (list(units),))
+    # Unlike ListUnitsByNames, this does not make systemd read the files of each stopped unit.
+    call = new_method_call(manager, "ListUnitsByPatterns", "asas", ([], list(units)))
     try:
         with open_dbus_connection("SYSTEM") as connection:
             (rows,) = unwrap_msg(connection.send_and_get_reply(call, timeout=60))
     except (OSError, AuthenticationError, DBusErrorResponse) as error:
         message = f"cannot ask systemd for the state of units: {error}"
         raise ApiError(message, command="systemctl status dbus") from error
-    return {row[0]: UnitState(row[2], row[3], row[4], row[8]) for row in rows}
+    loaded = {row[0]: UnitState(row[2], row[3], row[4], row[8]) for row in rows}
+    return {unit: loaded.get(unit, UnitState("loaded", "inactive", "dead")) for unit in units}
 
 
 def journal_matches(unit: str) -> list[str]:

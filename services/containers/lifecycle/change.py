@@ -73,7 +73,7 @@ class Change:
                         self._restore()
                     raise
         except health.Unhealthy as error:
-            outcome = "keeps its previous version" if replaces else "was left as it was"
+            outcome = "keeps its previous version" if replaces else "stays stopped"
             error.message = f"{new.name} {outcome if old else 'was not installed'}: {error.message}"
             raise
         return started

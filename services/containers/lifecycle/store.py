@@ -11,8 +11,9 @@ import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from pathlib import PurePosixPath
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 from services.containers.api.errors import ApiError, NotFound
 from services.containers.api.messages import Progress
@@ -134,13 +135,19 @@ def _variables(document: dict[str, Any]) -> Variables:
     return environment.checked(document["Variables"])
 
 
+@lru_cache(maxsize=1024)
+def _decoded(data: bytes, decode: Callable[[dict[str, Any]], object]) -> object:
+    """Return None for a later format. The cache, whose key is the content, keeps lists fast."""
+    document = json.loads(data)
+    return decode(document) if document["Format"] <= FORMAT else None
+
+
 def _read(
     path: PurePosixPath, decode: Callable[[dict[str, Any]], _Value], remedy: str
 ) -> _Value | None:
     try:
-        document = json.loads(paths.real(path).read_bytes())
-        if document["Format"] <= FORMAT:
-            return decode(document)
+        if (value := _decoded(paths.real(path).read_bytes(), decode)) is not None:
+            return cast("_Value", value)
     except FileNotFoundError:
         return None
     except (ValueError, LookupError, TypeError, AttributeError, StrakeError) as error:
