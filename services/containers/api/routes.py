@@ -73,7 +73,7 @@ ROUTES: Sequence[Route] = (
     Route("POST", "/deployments/inspect", _DEPLOYMENTS, "inspect"),
     Route("POST", "/deployments/check", _DEPLOYMENTS, "check"),
     Route("POST", "/deployments/pull", _DEPLOYMENTS, "pull"),
-    Route("POST", "/deployments/verify", _DEPLOYMENTS, "verify"),
+    Route("POST", "/deployments/verify", "services.containers.deploy.gate", "verify"),
     Route("PUT", "/deployment/{name}", _DEPLOYMENTS, "save"),
     Route("DELETE", "/deployment/{name}", _DEPLOYMENTS, "forget"),
     Route("PUT", "/deployment/{name}/lease", _DEPLOYMENTS, "take_lease"),

@@ -2,13 +2,13 @@
 
 The command does the work, and hosts only answer its requests. It goes through these steps:
 
-1. `source` reads the file, and `description` parses it.
+1. `source` reads the file, and `file_format` turns it into a `description`.
 2. `scope` finds the hosts and the deployment's `record`, and `survey` asks them what they run.
 3. `placement` gives each instance a host and ports, and `wiring` and `network` give it its links.
 4. `plan` compares that with what the hosts run, and `images` brings them the images.
 5. `rollout` makes the changes under a `lease`, and undoes them if one fails.
 6. `result` writes the file with the instances.
 
-`on_hosts` joins steps 2 to 5, and `routes` is the hosts' side. With `--fleet`, `on_fleet` takes the
-place of both, and runs the units that `fleet_unit` writes.
+`on_hosts` joins steps 2 to 5, and `routes` and `gate` are the hosts' side. With `--fleet`,
+`on_fleet` takes their place, and runs the units that `fleet_unit` writes.
 """

@@ -11,7 +11,7 @@ from dataclasses import replace
 from services.containers.cli import output
 from services.containers.cli.parser import UsageError
 from services.containers.client import Client, Host, parse_host
-from services.containers.deploy import description, on_hosts, plan, result, source
+from services.containers.deploy import file_format, on_hosts, plan, result, source
 from services.containers.deploy.order import Order, Report
 from services.containers.model.names import check_name
 
@@ -72,7 +72,7 @@ def deploy(args: Namespace, client: Client) -> int:
         except OSError as error:
             _warn(f"cannot write the result file {error.filename}: {error.strerror}")
     if args.json:
-        document = description.to_json(report.deployed)
+        document = file_format.to_json(report.deployed)
         output.print_json({**document, "Steps": report.steps, "ResultFile": path or None})
     else:
         _print(order, report, path)

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 
 from services.containers.api.errors import ApiError, Invalid
 from services.containers.deploy import record as records
-from services.containers.deploy.description import Component, Instance, PortMapping
+from services.containers.deploy.description import Component, Description, Instance, PortMapping
 from services.containers.deploy.record import Record
 from services.containers.links.link import podman_arguments
 from services.containers.model.container import Container
@@ -39,17 +39,22 @@ def service_record(target: Instance, port: PortMapping, domain: str) -> str:
     return f"_port{port.internal}._tcp.{dns_label(target.id)}.{domain}"
 
 
-def text(deployment: str, component: Component, container: Container, variables: Variables) -> str:
+def text(
+    deployment: Description, component: Component, container: Container, variables: Variables
+) -> str:
     """Return the unit of an instance. Raises Invalid."""
     if container.socket_activated:
         raise Invalid(f"container {component.name}: --fleet does not support SocketActivation")
     words = (*_options(container, variables), container.image)
     name = container.name
+    others = {rule.to for rule in component.links} - {component.name}
+    targets = [instance for instance in deployment.instances if instance.component in others]
     sections = {
         "Unit": [
-            f"Description=Container {name} of the deployment {deployment}",
+            f"Description=Container {name} of the deployment {deployment.name}",
             "Wants=network-online.target",
             "After=network-online.target",
+            *(f"After={name_of(target.id)}" for target in targets),
         ],
         "Service": [
             "Type=notify",

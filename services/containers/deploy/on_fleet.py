@@ -110,7 +110,7 @@ def _steps(
             if container.isolate:
                 uid = (old and fleet_unit.first_uid(old.text)) or next(free_uids)
                 container = replace(container, first_uid=uid)
-            text = fleet_unit.text(wanted.name, wanted.components[name], container, variables)
+            text = fleet_unit.text(wanted, wanted.components[name], container, variables)
             text = normalized(unit_name, text)
             steps.append(_Step(_action(old, text), instance.id, text))
     gone = owned - {instance.id for instance in wanted.instances}
@@ -164,7 +164,8 @@ def _roll_out(
             if not (failures := _undo(cluster, begun, units, order.timeout, say)):
                 with suppress(FleetError):
                     save(record)
-        explain_rollback(error, failures)
+        if begun:
+            explain_rollback(error, failures)
         raise
     for step in deletions:
         if step not in early:

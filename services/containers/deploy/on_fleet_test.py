@@ -3,7 +3,7 @@ import shlex
 import pytest
 
 from services.containers.api.errors import Conflict, Invalid
-from services.containers.deploy import description, on_fleet
+from services.containers.deploy import file_format, on_fleet
 from services.containers.deploy.order import Order
 from services.containers.deploy.testkit import component
 from services.fleet.api.__main__ import fake_machines
@@ -40,7 +40,7 @@ def cluster(monkeypatch):
 
 
 def deploy(cluster, *containers, **options):
-    order = Order(description.from_json({"Containers": list(containers)}), "app", **options)
+    order = Order(file_format.from_json({"Containers": list(containers)}), "app", **options)
     steps = on_fleet.deploy(order, lambda line: None, cluster).steps
     return {step["Id"]: step["Action"] for step in steps if step["Action"] != "keep"}
 

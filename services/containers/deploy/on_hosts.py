@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from services.containers.api.errors import ApiError
 from services.containers.api.messages import Progress
-from services.containers.client import Client
+from services.containers.client import Client, Host
 from services.containers.deploy import images, lease, placement, plan, wiring
 from services.containers.deploy import record as records
 from services.containers.deploy.description import Description
@@ -81,12 +81,14 @@ class _Deployment:
         containers = (name for _, name in self._record.containers)
         self._scope.survey.inspect(containers, sorted(set(image_names.values())), sorted(names))
         contacts = dict(old)
+        user = max(machine.host.user for machine in self._machines.values())
         for key, machine in self._machines.items():
             peers = [self._machines[other] for other in self._scope.sites if other != key]
             address = link_address(machine, peers, stored[key])
             locator = str(machine.host)
             if machine.host.is_local:  # On other machines, `localhost` means something else.
-                locator = old[key].locator if key in old else address or locator
+                own = Host(address, user) if address else machine.host
+                locator = old[key].locator if key in old else str(own)
             contacts[key] = Contact(locator, address)
         self._record = replace(self._record, contacts=contacts)
 

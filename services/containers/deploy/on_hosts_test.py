@@ -2,7 +2,7 @@ import pytest
 
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Unreachable
 from services.containers.client import LOCAL, Host
-from services.containers.deploy import description, images, rollout
+from services.containers.deploy import file_format, images, rollout
 from services.containers.deploy.testkit import FakeHosts, component, image_id
 from services.containers.links.link import parse_links
 
@@ -55,7 +55,7 @@ def test_the_original_file_changes_nothing_from_another_machine(hosts, named, ra
 
 
 def test_the_result_can_be_applied_again_and_edited(hosts):
-    result = description.to_json(hosts.deploy(APP).deployed)
+    result = file_format.to_json(hosts.deploy(APP).deployed)
     assert actions(hosts.deploy(result, "")) == {}
     result["Instances"][1] |= {"On": "one", "Image": "db:2"}
     report = hosts.deploy(result)
@@ -64,7 +64,7 @@ def test_the_result_can_be_applied_again_and_edited(hosts):
 
 
 def test_a_result_takes_over_containers_without_a_record(hosts):
-    result = description.to_json(hosts.deploy(APP).deployed)
+    result = file_format.to_json(hosts.deploy(APP).deployed)
     hosts.one.records.clear()
     hosts.two.records.clear()
     with pytest.raises(Conflict, match="db-1 that is not in the deployment"):

@@ -49,7 +49,7 @@ class Step:
     """What the container will be or, for DELETE, what it is."""
     variables: Variables = field(default_factory=dict)
     component: str = ""
-    links_to: Collection[str] = ()
+    links_to: frozenset[str] = frozenset()
     """The components on which the container depends."""
     source: Machine | None = None
     """For MOVE, the machine that the container leaves. A DELETE step removes it there."""
@@ -142,7 +142,7 @@ def steps(
                 )
             container, variables = definition(wanted, instance, network.locate)
             container = replace(container, image_id=image_ids[instance.id])
-            targets = {rule.to for rule in wanted.components[component].links}
+            targets = frozenset(rule.to for rule in wanted.components[component].links)
             step = Step(Action.CREATE, machine, container, variables, component, targets)
             holders = [machines[on] for on, name in owned if name == instance.id]
             found.append(_compared(step, _holder(step, holders, record), network))

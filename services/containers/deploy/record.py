@@ -13,7 +13,7 @@ from itertools import count
 from typing import Any, NamedTuple
 
 from services.containers.api.errors import ApiError, Conflict, NotFound
-from services.containers.deploy import description as descriptions
+from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
 from services.lib.errors import StrakeError
 
@@ -167,12 +167,12 @@ def _stored_components(record: Record) -> set[str]:
 
 def _revision_json(revision: Revision) -> dict[str, Any]:
     return {
-        "Deployment": descriptions.to_json(revision.description),
+        "Deployment": file_format.to_json(revision.description),
         "Machines": sorted(revision.machines),
         "ImageIds": dict(revision.image_ids),
     }
 
 
 def _revision(document: Mapping[str, Any]) -> Revision:
-    description = descriptions.from_json(document["Deployment"])
+    description = file_format.from_json(document["Deployment"])
     return Revision(description, tuple(document["Machines"]), document["ImageIds"])

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from services.containers.api.errors import Invalid
-from services.containers.deploy import description, source
+from services.containers.deploy import file_format, source
 from services.containers.deploy.description import Description
 from services.lib import files
 
@@ -17,7 +17,7 @@ FLEET = "fleet://"
 
 def write(deployed: Description, origin: str) -> Path:
     """Write the result into the working directory, under geard's name for it. Raises OSError."""
-    text = json.dumps(description.to_json(deployed), indent=2) + "\n"
+    text = json.dumps(file_format.to_json(deployed), indent=2) + "\n"
     has_variables = any(it.variables for it in deployed.components.values())
     is_secret = has_variables or any(it.variables for it in deployed.instances)
     now = time.time()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
@@ -29,6 +30,8 @@ class Rollout:
     _created: list[Step] = field(default_factory=list, init=False)
     _touched: dict[tuple[Machine, str], None] = field(default_factory=dict, init=False)
     """The existing containers that may have been changed, in order."""
+    _creating: dict[Machine, threading.Lock] = field(default_factory=dict, init=False)
+    _has_failed: bool = field(default=False, init=False)
 
     def apply(self) -> list[str]:
         """Make every change except the deletions, and return warnings. Raises StrakeError."""
@@ -36,11 +39,23 @@ class Rollout:
         for _, group in groupby(changes, lambda step: step.component):
             steps = list(group)
             # New instances start together. The others serve clients, and change one at a time.
-            each(self.client, [it for it in steps if it.action is Action.CREATE], self._change)
+            created = [step for step in steps if step.action is Action.CREATE]
+            each(self.client, created, self._create)
+            self._verify(Started=created)
             for step in steps:
                 if step.action is not Action.CREATE:
                     self._change(step)
-        return self._verify(changes)
+                    self._verify(Started=[] if step.action is Action.RELINK else [step])
+        changed = {step.component for step in changes if step.action is not Action.RELINK}
+        affected, others = list[Step](), list[Step]()
+        for step in self.steps:
+            if step.action is Action.RELINK or (
+                step.action is Action.KEEP and changed & step.links_to
+            ):
+                affected.append(step)
+            elif step.action is not Action.DELETE:
+                others.append(step)
+        return self._verify(Affected=affected, Others=others)
 
     def delete_leftovers(self) -> list[tuple[Step, StrakeError]]:
         """Delete the containers that are no longer wanted, and return those that failed."""
@@ -60,6 +75,10 @@ class Rollout:
         Old containers come back in start order, because their health may depend on their links.
         """
         errors: list[StrakeError] = []
+        self._has_failed = True
+        for lock in list(self._creating.values()):
+            with lock:  # After Ctrl-C, other threads may still wait for their hosts.
+                pass
 
         def attempt(function: Callable[..., None], *arguments: object) -> None:
             try:
@@ -72,6 +91,15 @@ class Rollout:
         for machine, name in self._touched:
             attempt(self._restore, machine, name)
         return errors
+
+    def _create(self, step: Step) -> None:
+        with self._creating.setdefault(step.machine, threading.Lock()):
+            try:
+                if not self._has_failed:
+                    self._change(step)
+            except StrakeError:
+                self._has_failed = True
+                raise
 
     def _change(self, step: Step) -> None:
         self.say(plan.describe(step.summary()))
@@ -114,20 +142,18 @@ class Rollout:
         listed = self.client.request(machine.host, "GET", "/deployments").data["Containers"]
         return name not in listed
 
-    def _verify(self, changes: Sequence[Step]) -> list[str]:
-        """Wait for the changed containers and those that link to them. Only look at the others."""
-        staying = [step for step in self.steps if step.action is not Action.DELETE]
-        changed = {step.component for step in changes if step.action is not Action.RELINK}
-        gated = {step.name for step in changes}
-        gated |= {step.name for step in staying if changed.intersection(step.links_to)}
+    def _verify(self, **steps_by_role: Sequence[Step]) -> list[str]:
+        """Have the hosts check containers, and return their warnings. See `gate.verify`."""
 
         def verify(machine: Machine) -> list[str]:
-            names = {step.name for step in staying if step.machine is machine}
-            body = {"Changed": sorted(names & gated), "Others": sorted(names - gated)}
+            body = {
+                role: [step.name for step in steps if step.machine is machine]
+                for role, steps in steps_by_role.items()
+            }
             found = self.client.request(machine.host, "POST", "/deployments/verify", body).data
             return [f"{name} on {machine.host}: {it}" for name in found for it in found[name]]
 
-        machines = dict.fromkeys(step.machine for step in staying)
+        machines = dict.fromkeys(it.machine for steps in steps_by_role.values() for it in steps)
         return [warning for found in each(self.client, machines, verify) for warning in found]
 
     def _remove(self, step: Step) -> None:

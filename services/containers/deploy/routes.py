@@ -8,7 +8,6 @@ import os
 import socket
 import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -17,17 +16,15 @@ from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.deploy import record as records
 from services.containers.deploy.lease import LEASE_S
-from services.containers.host import network, paths, podman, systemd
-from services.containers.lifecycle import health, operations, store
+from services.containers.host import paths, podman, systemd
+from services.containers.lifecycle import operations, store
 from services.containers.links import runtime as links
 from services.containers.model import documents
-from services.containers.model.container import Container
 from services.containers.model.names import check_image, check_name
 from services.containers.units import sockets
 from services.lib import files, proc
 from services.lib.errors import StrakeError
 
-RECORDS = paths.STATE / "deployments"
 _LEASES = PurePosixPath("/run/gear-deployments")
 _LISTEN = "0A"
 
@@ -38,7 +35,7 @@ def survey(request: Request) -> Response:
     for container, *_ in store.records():
         numbers = (number for port in container.ports for number in port[1:] if number)
         ports |= dict.fromkeys(numbers, container.name)
-    stored = sorted(paths.real(RECORDS).glob("[!.]*.json"))
+    stored = sorted(paths.real(paths.DEPLOYMENTS).glob("[!.]*.json"))
     return Response(
         {
             "Machine": Path("/etc/machine-id").read_text().strip(),
@@ -92,30 +89,13 @@ def pull(request: Request) -> Response:
     return Response({name: podman.obtain_image(name, request.progress).id for name in names})
 
 
-def verify(request: Request) -> Response:
-    """Wait until the `Changed` containers are healthy, and report the problems of the `Others`."""
-    fields = _lists(request, "Changed", "Others")
-
-    def problems(name: str) -> list[str]:
-        container = store.get(name).container
-        if container.socket_activated and not network.process_of(name):
-            return []
-        found = _await_health(container) if name in fields["Changed"] else _problem(container)
-        down = (it for it in links.probe(container.podman_name, container.links) if it.problem)
-        return [found] if found else [f"the link {state}" for state in down]
-
-    names = [*fields["Changed"], *fields["Others"]]
-    with ThreadPoolExecutor(16) as pool:
-        return Response(dict(zip(names, pool.map(problems, names), strict=True)))
-
-
 def save(request: Request) -> Response:
     path, document = paths.real(_record_path(request)), request.json()
     try:
         records.from_json(document)
     except StrakeError as error:
         raise Invalid(error.message, error.advice) from None
-    paths.make_directory(RECORDS)
+    paths.make_directory(paths.DEPLOYMENTS)
     files.write(path, json.dumps(document).encode(), mode=0o600)
     return Response()
 
@@ -176,7 +156,7 @@ def _lease_path(request: Request) -> Path:
 
 
 def _record_path(request: Request) -> PurePosixPath:
-    return RECORDS / f"{check_name(request.params['name'], 'deployment name')}.json"
+    return paths.DEPLOYMENTS / f"{check_name(request.params['name'], 'deployment name')}.json"
 
 
 def _document(path: Path) -> Any:
@@ -232,16 +212,3 @@ def _image(name: str) -> dict[str, Any] | None:
     tagged = name if ":" in name.rpartition("/")[2] else f"{name}:latest"
     is_built = f"localhost/{tagged.removeprefix('localhost/')}" in words[2:]
     return {"Id": words[0], "Created": int(words[1]), "Built": is_built}
-
-
-def _await_health(container: Container) -> str:
-    try:
-        health.wait(container, settle=health.SETTLE_S)
-    except health.Unhealthy as error:
-        error.message = f"{container.name} is unhealthy: {error.message}"
-        raise
-    return ""
-
-
-def _problem(container: Container) -> str:
-    return health.problem(container) if network.process_of(container.name) else "it is not running"

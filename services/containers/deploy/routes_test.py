@@ -33,7 +33,7 @@ def test_a_lease_excludes_others_until_it_ends(monkeypatch):
 
 def test_a_plan_from_an_older_record_gets_no_lease():
     put("app", record.to_json(record.Record("app", serial=2)))
-    assert (paths.real(routes.RECORDS) / "app.json").stat().st_mode & 0o777 == 0o600
+    assert (paths.real(paths.DEPLOYMENTS) / "app.json").stat().st_mode & 0o777 == 0o600
     with pytest.raises(Conflict, match="has just changed"):
         put("app/lease", {"Token": "a", "Serial": 1})
     put("app/lease", {"Token": "a", "Serial": 2})

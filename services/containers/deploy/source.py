@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from services.containers.api.errors import Invalid
-from services.containers.deploy import description
+from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
 from services.lib import textfile
 
@@ -26,7 +26,7 @@ def load(source: str, timeout: float = 300, insecure: bool = False) -> Descripti
         text = textfile.read(_path(source), Invalid)
     else:
         raise Invalid(f"cannot read {where}", "use a path, or a file, http or https URL")
-    with description.located(where):
+    with file_format.located(where):
         try:
             document = json.loads(text, object_pairs_hook=_object)
         except json.JSONDecodeError as error:
@@ -34,7 +34,7 @@ def load(source: str, timeout: float = 300, insecure: bool = False) -> Descripti
             raise Invalid(f"not valid JSON at {position}: {error.msg.lower()}") from None
         except (ValueError, RecursionError):
             raise Invalid("not valid JSON: a value is too long or nested too deeply") from None
-        return description.from_json(document)
+        return file_format.from_json(document)
 
 
 def shown(source: str) -> str:

@@ -103,7 +103,8 @@ update() {
     mv "$STATE/.$1" "$STATE/$1"
     printf '%s\n' "$after" | sed 1d | grep -vxF "${before:--}" |
         sed "s/ -\$/ nothing, because its host is unknown/; s/ / leads to /" |
-        sed "s/^/container $(printf %.12s "$1"): /" | systemd-cat --identifier=gear-links || true
+        sed "s/^/container $(printf %.12s "$1"): /" |
+        systemd-cat --identifier=gear-links --priority=notice || true
 }
 
 # Succeeds if the target of one of the links can change: it is a name, or the host itself.

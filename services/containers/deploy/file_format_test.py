@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from services.containers.api.errors import Invalid
-from services.containers.deploy import description, placement, result, source, wiring
+from services.containers.deploy import file_format, placement, result, source, wiring
 from services.containers.deploy.testkit import component
 
 DB = component("db", 5432)
@@ -13,7 +13,7 @@ DB = component("db", 5432)
 
 def placed(*containers, **fields):
     sites = {"a": placement.Site("a", {})}
-    wanted = description.from_json({"Containers": list(containers), **fields})
+    wanted = file_format.from_json({"Containers": list(containers), **fields})
     wanted = placement.assign_hosts(placement.choose_instances(wanted, (), sites), sites, {})
     return wiring.assign_addresses(placement.assign_ports(wanted, sites))
 
@@ -35,8 +35,8 @@ def addresses(wanted):
 def test_self_links_get_the_addresses_that_geard_gives(rule, expected):
     wanted = placed(DB | {"Count": 2, "Links": [{"to": "db", **rule}]})
     assert addresses(wanted) == expected
-    document = description.to_json(wanted)
-    assert description.to_json(description.from_json(document)) == document
+    document = file_format.to_json(wanted)
+    assert file_format.to_json(file_format.from_json(document)) == document
 
 
 def test_only_the_listed_ports_are_linked():

@@ -1,0 +1,45 @@
+import json
+from itertools import chain, repeat
+
+import pytest
+
+from services.containers.api.messages import Request
+from services.containers.deploy import gate
+from services.containers.host import network, systemd
+from services.containers.lifecycle import health, store
+from services.containers.model.container import Container, Port
+
+
+@pytest.fixture
+def verify(monkeypatch):
+    """Verify a container whose process IDs are `pids`, and which listens at the `looks`-th look."""
+    container = Container("web", "web:1", ports=(Port(80, 4000),))
+    monkeypatch.setattr(store, "get", lambda name: store.Record(container))
+    monkeypatch.setattr(systemd, "last_words", lambda *_: "")
+    monkeypatch.setattr(health, "SETTLE_S", 0)
+    monkeypatch.setattr(gate, "_INTERVAL_S", 0)
+
+    def run(role, *pids, looks=1):
+        ids, ports = chain(pids, repeat(pids[-1])), iter([set()] * (looks - 1))
+        monkeypatch.setattr(network, "process_of", lambda name: next(ids))
+        monkeypatch.setattr(network, "listening_ports", lambda pid: next(ports, {80}))
+        body = json.dumps({role: ["web"]}).encode()
+        found = gate.verify(Request("POST", "", body=body)).data["web"]
+        assert list(ports) == []
+        return found
+
+    return run
+
+
+def test_a_new_container_is_awaited_until_it_listens(verify):
+    assert verify("Started", 7, looks=9) == []
+
+
+def test_only_an_affected_container_may_restart(verify):
+    assert verify("Affected", 7, 0, 0, 0, 8) == []
+    with pytest.raises(health.Unhealthy, match="web is unhealthy: it exited"):
+        verify("Started", 7, 7, 0)
+
+
+def test_another_container_is_only_reported(verify):
+    assert verify("Others", 0) == ["it is not running"]
