@@ -16,12 +16,13 @@ from tools.testing.python import image_python
 ROOT = Path(__file__).resolve().parents[1]
 PACKAGES = (
     "services/config",
+    "services/containers",
     "services/etcmerge",
     "services/fleet",
     "services/lib",
     "services/update",
 )
-WITHOUT_TESTS = {"services/fleet", "services/update"}
+WITHOUT_TESTS = {"services/containers", "services/fleet", "services/update"}
 """Directories that contain only subpackages and shared definitions."""
 BROWSER_TEST = "services/fleet/api/web_page_test.py"
 """Left out here: it tests JavaScript, and its sandboxed browser fails to start from this Python."""
