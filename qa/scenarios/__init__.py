@@ -14,6 +14,10 @@ Secure clusters: `secure_cluster` starts one from the files of `cluster init`. `
 who is refused, and `secure_services` checks its network, DNS and group configs. `closing` turns an
 open cluster into a secure one while a client writes.
 
+Containers: `gear_application` builds, deploys and moves an application from the repositories of
+`git_server`. `host_containers` runs the images of `signed_images`, rkt and systemd-nspawn.
+`plain_host` runs gear from the installed package on ordinary Debian.
+
 Compatibility: `manuals` runs the commands from the manuals of CoreOS and its successors, with
 `registry` as a mock container registry.
 """
