@@ -188,9 +188,12 @@ def _create_account(target: Target) -> None:
         options += ["--key=SYS_UID_MIN=500", "--key=SYS_UID_MAX=999"]
         names = [f"--gid={GROUP}", f"--home-dir={target.home}", f"--comment=gear {target.kind}"]
         proc.run(["useradd", *options, *names, target.account])
-    if proc.run(["sudo", "-l", "-U", target.account, *_session_command()], check=False).returncode:
+    as_account = ["setpriv", f"--reuid={target.account}", f"--regid={GROUP}", "--clear-groups"]
+    allowed = proc.run([*as_account, "sudo", "-n", "-l", *_session_command()], check=False)
+    if allowed.returncode:
+        reason = " ".join(allowed.stderr.decode(errors="replace").split()) or "no rule allows it"
         raise ApiError(
-            f"sudo does not let {target.account} run gear",
+            f"sudo does not let {target.account} run gear: {reason}",
             "check that /etc/sudoers includes /etc/sudoers.d, and that the file gear in it has the"
             f" command {shlex.join(_session_command())}",
         )
