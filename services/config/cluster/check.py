@@ -85,7 +85,7 @@ def check(data: bytes, release: LowerLayer, cmdline: str) -> dict[str, Any]:
         templates, _ = resources.read(desired.files)
         summary = describe.summary(desired, parsed.source).partition(": ")[2]
         notices = [*rules.remarks(desired), *_predicted(desired, templates, release)]
-        if summary == "nothing":
+        if summary == "nothing" and not parsed.errors:
             # After a misspelled key, such a config would take everything off the machines.
             is_mistake = any(finding.level is Level.WARNING for finding in parsed.findings)
             level = Level.ERROR if is_mistake else Level.WARNING
