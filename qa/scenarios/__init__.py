@@ -10,9 +10,9 @@ Clusters: `cluster` starts machines with etcd and fleet, `faults` injects faults
 `unit_history` reads from their journals where each unit ran.
 `single_writer` checks with real containers that a unit never runs twice.
 
-Secure clusters: `secure_cluster` starts one from the files of `cluster init`. `secure_access` checks
-who is refused, and `secure_services` checks its network, DNS and group configs. `closing` turns an
-open cluster into a secure one while a client writes.
+Secure clusters: `secure_cluster` starts one from the files of `cluster init`. `secure_access`
+checks who is refused, and `secure_services` checks its network, DNS and group configs. `closing`
+turns an open cluster into a secure one while a client writes.
 
 Containers: `gear_application` builds, deploys and moves an application from the repositories of
 `git_server`. `host_containers` runs the images of `signed_images`, rkt and systemd-nspawn.

@@ -36,7 +36,7 @@ async def campaign(
     acquire = Change((Guard(key, exists=False),), ((key, value),), (), lease)
     try:
         if (await store.commit([acquire]))[0]:
-            keep_alive = asyncio.create_task(_keep_alive(store, lease, ttl))
+            keep_alive = asyncio.create_task(_keep_alive(store, key, lease, ttl))
             leading = asyncio.create_task(lead(Guard(key, value)))
             try:
                 await asyncio.wait((leading, keep_alive), return_when=asyncio.FIRST_COMPLETED)
@@ -51,6 +51,7 @@ async def campaign(
             await store.revoke(lease)
 
 
-async def _keep_alive(store: Store, lease: int, ttl: int) -> None:
-    while await store.renew(lease):
+async def _keep_alive(store: Store, key: str, lease: int, ttl: int) -> None:
+    """Renew the lease until it is gone, or until someone has deleted the key."""
+    while await store.renew(lease) and key in await store.get([key]):
         await asyncio.sleep(ttl / 3)
