@@ -7,6 +7,7 @@ works at any time afterwards, also after a reboot or an OS update.
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -170,6 +171,21 @@ def move_database(app: Application) -> None:
     check(app)
 
 
+def isolated(app: Application) -> None:
+    """A container in its own user namespace has its link, its volume and its exact variables."""
+    value = 'x "y" %n $HOME\nline two'
+    link = f"5432:{app.front.address}:{WEB_PORT}"
+    variable = shlex.quote(f"A={value}")
+    app.gear(f"install database:1 guest --isolate --start -v /data -n {link} {variable}")
+    inside = "podman exec ctr-guest sh -c"
+    _expect(
+        succeed(app.front, f"""{inside} 'printf "[%s]" "$A" >/data/a; cat /data/a'"""), f"[{value}]"
+    )
+    fail(app.front, f"{inside} 'cat /proc/self/uid_map' | grep -E '^ *0 +0 '")
+    app.gear("link guest")
+    app.gear("delete --volumes guest")
+
+
 def run(front: System, back: System, log: Callable[[str], object], *, short: bool = False) -> None:
     """Run all steps, or with `short` only those that deploy and move."""
     app = prepare(front, back)
@@ -188,6 +204,8 @@ def run(front: System, back: System, log: Callable[[str], object], *, short: boo
         git_server.start(front.run)
         roll_back(app)
         log("the deployment is rolled back on request")
+        isolated(app)
+        log("an isolated container has its link, its volume and its variables")
     move_database(app)
     log("the database has moved with its data, and the link has followed")
 

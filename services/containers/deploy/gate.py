@@ -59,7 +59,7 @@ def _await_recovery(container: Container) -> None:
     deadline = time.monotonic() + container.health.timeout
     while True:
         try:
-            return health.wait(container, settle=health.SETTLE_S)
+            return _await_start(container)
         except health.Unhealthy:
             if time.monotonic() >= deadline:
                 raise

@@ -171,6 +171,8 @@ class Rollout:
         self._call(machine, "PUT", name, body | {"Started": running and container.started})
         if container.started and not running:
             self._call(machine, "PUT", f"{name}/started")
+        if running and container.started:
+            self._verify(Affected=[Step(Action.KEEP, machine, container)])
 
     def _call(
         self, machine: Machine, method: str, path: str, body: Any = None, **rest: Any
