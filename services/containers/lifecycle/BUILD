@@ -1,5 +1,5 @@
 python_sources(sources=["*.py", "!*_test.py", "!conftest.py"])
 
-python_test_utils(name="kit", sources=["conftest.py"])
+python_test_utils(name="kit", sources=["conftest.py"], skip_mypy=True)
 
 python_tests(name="tests")

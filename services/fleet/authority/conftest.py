@@ -1,3 +1,4 @@
+from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
@@ -8,7 +9,7 @@ from services.fleet.ctl import rotation
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory):
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """One cluster for all tests. Each uses its own tokens, machines and users."""
     with pytest.MonkeyPatch.context() as patch, ExitStack() as cleanup:
         patch.setattr(renewal, "_MIN_RETRY_S", 0.05)
