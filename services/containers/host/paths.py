@@ -29,7 +29,7 @@ def handover_lock(name: str) -> PurePosixPath:
 
 
 def real(path: PurePosixPath) -> Path:
-    return ROOT / path.relative_to("/")
+    return ROOT / str(path).lstrip("/")
 
 
 def make_directory(path: PurePosixPath) -> None:

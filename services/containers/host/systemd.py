@@ -84,20 +84,10 @@ def states(units: Sequence[str]) -> dict[str, UnitState]:
     if not units:
         return {}
     # Imported here, so that commands that change a container do not pay for it.
-    from jeepney import AuthenticationError, DBusAddress, DBusErrorResponse, new_method_call
-    from jeepney.io.blocking import open_dbus_connection
-    from jeepney.wrappers import unwrap_msg
+    from services.containers.host.bus import call_manager
 
-    service = "org.freedesktop.systemd1"
-    manager = DBusAddress("/org/freedesktop/systemd1", service, f"{service}.Manager")
     # Unlike ListUnitsByNames, this does not make systemd read the files of each stopped unit.
-    call = new_method_call(manager, "ListUnitsByPatterns", "asas", ([], list(units)))
-    try:
-        with open_dbus_connection("SYSTEM") as connection:
-            (rows,) = unwrap_msg(connection.send_and_get_reply(call, timeout=60))
-    except (OSError, AuthenticationError, DBusErrorResponse) as error:
-        message = f"cannot ask systemd for the state of units: {error}"
-        raise ApiError(message, command="systemctl status dbus") from error
+    (rows,) = call_manager("ListUnitsByPatterns", "asas", [], list(units))
     loaded = {row[0]: UnitState(row[2], row[3], row[4], row[8]) for row in rows}
     return {unit: loaded.get(unit, UnitState("loaded", "inactive", "dead")) for unit in units}
 
