@@ -23,6 +23,16 @@ _GIT_ENV = {
     "GIT_HTTP_LOW_SPEED_TIME": "60",
 }
 _PRINT_LOGIN = '!f() { printf "username=%s\\npassword=%s\\n" "$GEAR_USER" "$GEAR_PASSWORD"; }; f'
+_HINTS = (
+    (
+        r"verification failed: certificate|certificate verification|SSL certificate problem",
+        "if the server has a private CA, add it to the host with update-ca-certificates",
+    ),
+    (
+        r"Host key verification|Permission denied \(",
+        "Git uses root's keys and known hosts, so check that `sudo ssh USER@HOST` logs in",
+    ),
+)
 
 
 class Fetch(Protocol):
@@ -112,7 +122,11 @@ def _clone(location: str, ref: str, steps: Steps, target: Path) -> str:
 
     def clone(*options: str) -> None:
         argv = [*CLONE, "--no-checkout", *options, "--", url]
-        steps.run(f"cloning {shown}", [*argv, target], env=env)
+        try:
+            steps.run(f"cloning {shown}", [*argv, target], env=env)
+        except StepFailed as error:
+            hint = next((hint for sign, hint in _HINTS if re.search(sign, error.message)), "")
+            raise StepFailed(error.message, hint) from None
 
     try:
         clone(*([] if ref else ["--depth=1"]))

@@ -22,6 +22,8 @@ DEFAULT_TIMEOUT_S = 3600
 _KEPT_LINES = 1000
 _MAX_LINE_BYTES = 1 << 14
 _STOP_S = 10
+_SSH_FAILED = "Could not read from remote repository."
+"""Git says this after the line in which ssh has given the reason."""
 
 
 class StepFailed(ApiError):
@@ -102,7 +104,9 @@ class Steps:
         if status := process.returncode:
             causes = [line for line in recent if line.startswith(("fatal: ", "Error: "))]
             cause = causes[0].partition(" ")[2] if causes else f"exit status {status}"
-            if cause.endswith(":"):
+            if cause == _SSH_FAILED and (position := recent.index(causes[0])):
+                cause = recent[position - 1]
+            elif cause.endswith(":"):
                 cause += f" {recent[-1]}"
             raise StepFailed(f"{what} failed: {redact(cause)}")
 
