@@ -22,6 +22,8 @@ class Supply(NamedTuple):
     """It is empty if the image has to be pulled."""
     source: Host | None = None
     """The host to copy it from."""
+    built: bool = False
+    """Whether it was built there, so that a registry's image of that name is another one."""
 
     @property
     def host(self) -> Host:
@@ -39,7 +41,7 @@ def supply(machine: Machine, name: str, machines: Iterable[Machine]) -> Supply:
     image, host = max(others, key=lambda it: (it[0].built, it[0].created), default=(None, None))
     if own and not (image and image.built and (True, image.created) > (own.built, own.created)):
         return Supply(machine, name, own.id)
-    return Supply(machine, name, image.id, host) if image else Supply(machine, name)
+    return Supply(machine, name, image.id, host, image.built) if image else Supply(machine, name)
 
 
 def deliver(client: Client, supplies: Sequence[Supply], exact: bool, say: Progress) -> list[Supply]:
@@ -62,7 +64,8 @@ def deliver(client: Client, supplies: Sequence[Supply], exact: bool, say: Progre
                 copy_image(client, source, item.host, item.name)
             except Forbidden:
                 # A host with a signature policy takes a signed image only from its registry.
-                if exact or item.name in item.machine.images:
+                is_built = item.built or not item.source
+                if exact or is_built or item.name in item.machine.images:
                     raise
         if exact and not item.id:
             raise NotFound(f"no host has the image {item.name[:12]} of the previous version")

@@ -93,3 +93,8 @@ def test_bad_input_changes_nothing(cluster, fields, error, text):
     with pytest.raises(error, match=text):
         deploy(cluster, DB | fields)
     assert list(cluster.units()) == ["mine-1.service"]
+
+
+def test_free_ports_avoid_those_that_gear_install_chooses(cluster):
+    deploy(cluster, DB)
+    assert "--publish=20000:5432" in cluster.units()["db-1.service"].text

@@ -1,6 +1,13 @@
 import pytest
 
-from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound, Unreachable
+from services.containers.api.errors import (
+    ApiError,
+    Conflict,
+    Forbidden,
+    Invalid,
+    NotFound,
+    Unreachable,
+)
 from services.containers.client import LOCAL, Host
 from services.containers.deploy import file_format, images, rollout
 from services.containers.deploy.testkit import FakeHosts, component, image_id
@@ -271,3 +278,17 @@ def test_a_damaged_record_blocks_only_its_deployment(hosts, volume):
     hosts.deploy([component("blog")], file_name="blog")
     with pytest.raises(ApiError, match="app.json: the record is damaged"):
         hosts.deploy(APP)
+
+
+def test_a_refused_copy_of_a_build_is_not_replaced_by_a_pull_of_the_same_name(hosts, monkeypatch):
+    def refuse(*arguments):
+        raise Forbidden("the signature policy refuses unsigned image archives")
+
+    monkeypatch.setattr(images, "copy_image", refuse)
+    hosts.two.build("web:1", 1)
+    with pytest.raises(Forbidden, match="signature policy"):
+        hosts.deploy(APP)
+    assert "web:1" not in hosts.one.images
+    hosts.two.images["web:1"]["Built"] = False
+    hosts.deploy(APP)
+    assert hosts.one.containers["web-1"].container.image_id == image_id("web:1")

@@ -23,6 +23,8 @@ from services.containers.deploy.description import (
 from services.containers.model.names import check_name
 
 _EXTERNAL_PORTS = tuple(port for port in range(4000, 30000) if port not in (4001, 7001))
+_CLUSTER_PORTS = range(20000, 30000)
+"""fleet does not know the ports of containers on its machines, which start at the low end."""
 """As for `gear install`, these leave out etcd's legacy ports."""
 
 
@@ -133,7 +135,8 @@ def assign_ports(
             take(instance, internal, old)
     for instance, internal in open_ports:
         if (instance.id, internal) not in chosen:
-            free = next((port for port in _EXTERNAL_PORTS if port not in owners[instance.on]), 0)
+            pool = _CLUSTER_PORTS if sites[instance.on].is_cluster else _EXTERNAL_PORTS
+            free = next((port for port in pool if port not in owners[instance.on]), 0)
             if not free:
                 raise Conflict(f"{sites[instance.on].label} has no free port")
             take(instance, internal, free)
