@@ -182,12 +182,13 @@ def isolated(app: Application) -> None:
         succeed(app.front, f"""{inside} 'printf "[%s]" "$A" >/data/a; cat /data/a'"""), f"[{value}]"
     )
     fail(app.front, f"{inside} 'cat /proc/self/uid_map' | grep -E '^ *0 +0 '")
+    app.refused("link -n 5432:unknown.invalid:5432 guest", "the name cannot be resolved")
     app.gear("link guest")
     app.gear("delete --volumes guest")
 
 
 def run(front: System, back: System, log: Callable[[str], object], *, short: bool = False) -> None:
-    """Run all steps, or with `short` only those that deploy and move."""
+    """Run all steps, or with `short` only those that deploy, isolate and move."""
     app = prepare(front, back)
     deploy(app)
     log("a web application and its database are built from Git, deployed and linked")
@@ -204,8 +205,8 @@ def run(front: System, back: System, log: Callable[[str], object], *, short: boo
         git_server.start(front.run)
         roll_back(app)
         log("the deployment is rolled back on request")
-        isolated(app)
-        log("an isolated container has its link, its volume and its variables")
+    isolated(app)
+    log("an isolated container has its link, its volume and its variables")
     move_database(app)
     log("the database has moved with its data, and the link has followed")
 

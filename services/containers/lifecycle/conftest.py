@@ -163,6 +163,7 @@ def host(tmp_path, monkeypatch, capsys):
         (handover, "DRAIN_S", 0),
         (handover, "_applied", applied),
         (links, "prepare", lambda: None),
+        (links, "_resolves", lambda name, port: name != "unknown"),
         (links, "attach", lambda name, wanted: host.events.append(f"link {len(wanted)}")),
         (admission, "admit", lambda image: None),
         (admission, "warnings", list),

@@ -51,6 +51,8 @@ def install(request: InstallRequest, progress: Progress, *, watch: bool = False)
     check_host(wanted)
     variables = environments.requested(request.environment, progress)
     image = _image_for(request, progress)
+    for host in link_runtime.unknown_hosts(wanted.links):
+        progress(f"warning: the name {host} cannot be resolved, so its link is down until it can")
     if request.simple and not wanted.ports:
         wanted = replace(wanted, ports=tuple(map(Port, image.exposed_ports)))
     with store.locked(progress):

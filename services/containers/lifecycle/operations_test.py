@@ -206,3 +206,18 @@ def test_isolation_maps_only_the_file_systems_that_can_be_mapped(host):
     assert "warning: /etc/app cannot be ID-mapped" in host.stderr
     assert "=/etc/app:/conf:ro\n" in host.loaded["ctr-web.service"]
     assert "=/srv:/srv:rw,idmap\n" in host.loaded["ctr-web.service"]
+
+
+def test_a_link_to_an_unknown_name_changes_nothing_unless_it_is_forced(host):
+    host.gear("install web:1 web -n 5432:db:5432")
+    before = host.snapshot()
+    error = host.gear("link -n 5432:unknown:5432 web", status=1)
+    assert error == "error: cannot link web to unknown: the name cannot be resolved"
+    assert host.snapshot() == before
+    assert "-> unknown:5432" in host.gear("link --force -n 5432:unknown:5432 web")
+    assert "-> db:25" in host.gear("link -n 5432:unknown:5432,25:db:25 web")
+
+
+def test_install_warns_of_a_link_to_an_unknown_name(host):
+    host.gear("install web:1 web -n 5432:unknown:5432")
+    assert "warning: the name unknown cannot be resolved" in host.stderr

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, Namespace
+from functools import partial
 
 from services.containers.api.messages import Response
 from services.containers.cli import names, output
@@ -19,6 +20,9 @@ def link_arguments(parser: ArgumentParser) -> None:
         metavar="LINKS",
         help="[LOCAL_ADDRESS:]LOCAL_PORT:HOST:PORT, separated by commas; '' removes all links",
     )
+    parser.add_argument(
+        "--force", action="store_true", help="accept a HOST whose name does not resolve yet"
+    )
 
 
 def link(args: Namespace, client: Client) -> int:
@@ -33,22 +37,20 @@ def link(args: Namespace, client: Client) -> int:
     changing = args.net_links is not None
     links = [link.to_json() for link in parse_links(args.net_links or ())]
 
-    def set_links(host: Host) -> None:
+    def set_links(host: Host, *, dry_run: bool = False) -> None:
         items = [{"Id": it.name, "NetworkLinks": links} for it in locators if it.host == host]
-        client.request(host, "POST", "/containers/links", {"Links": items})
+        flags = {"resolve": not args.force, "dry-run": dry_run}
+        query = {flag: "1" for flag, is_set in flags.items() if is_set}
+        client.request(host, "POST", "/containers/links", {"Links": items}, query=query)
 
     def probe(locator: Locator) -> Response:
         return client.request(locator.host, "GET", f"/container/{locator.name}/links")
 
     if changing:
-        if len(locators) > 1:
-            # An unknown container or an unreachable host must stop the command before any change.
-            paths = client.each(
-                locators, lambda it: client.request(it.host, "GET", f"/container/{it.name}")
-            )
-            if output.report_errors(paths):
-                return 1
-        if output.report_errors(client.each({it.host for it in locators}, set_links)):
+        hosts = {it.host for it in locators}
+        # A problem on one host must stop the command before another host is changed.
+        checks = client.each(hosts, partial(set_links, dry_run=True)) if len(hosts) > 1 else ()
+        if output.report_errors(checks) or output.report_errors(client.each(hosts, set_links)):
             return 1
     outcomes = client.each(locators, probe)
     reports = [(outcome.item, outcome.value) for outcome in outcomes if outcome.value]

@@ -6,6 +6,7 @@ SCRIPT = r"""#!/bin/sh
 #   hook.sh create|started       the OCI hooks; they read the container's state from standard input
 #   hook.sh attach ID PID LINKS  sets the links of a running container
 #   hook.sh refresh              resolves all host names again; a timer runs it
+#   hook.sh resolve HOST PORT    prints the addresses that a link's target has now
 #
 # LINKS is ADDRESS:PORT:HOST:PORT, repeated with "+" in between. The file $STATE/ID has a line with
 # the container's process, its network namespace and LINKS. Then it has one line for each link with
@@ -178,5 +179,6 @@ attach)
     start_timer
     ;;
 refresh) refresh ;;
+resolve) resolve "$2" "$3" ;;
 esac
 """

@@ -6,7 +6,9 @@ import subprocess
 
 import pytest
 
+from services.containers.links import runtime
 from services.containers.links.hook import SCRIPT
+from services.containers.links.link import parse_links
 
 ID = "ab" * 32
 PROGRAMS = {
@@ -95,3 +97,11 @@ def test_the_network_of_the_host_is_never_changed(hook):
     with pytest.raises(subprocess.CalledProcessError):
         hook.run("create", "127.0.0.1:1:db:2")
     assert not (hook.work / "rules").exists()
+
+
+def test_names_are_checked_as_the_hook_resolves_them(hook, monkeypatch):
+    hook.set(hosts="db 10.0.0.7\n")
+    monkeypatch.setattr(runtime, "SCRIPT", f"export WORK={hook.work}; . {hook.work}/hook")
+    links = parse_links(["1:db:1,2:typo:2,3:10.0.0.9:3,4:localhost:4,5:_a._tcp.db:0"])
+    assert runtime.unknown_hosts(links) == ["typo"]
+    assert runtime.unknown_hosts(links, old=links) == []

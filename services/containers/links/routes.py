@@ -20,6 +20,13 @@ def set_links(request: Request) -> Response:
         wanted[name] = links_from_json(fields.get("NetworkLinks"))
     if not wanted:
         raise Invalid("the request names no container", "list them in the field Links")
+    for name, links in wanted.items():
+        old = store.get(name).container.links
+        if request.flag("resolve") and (unknown := runtime.unknown_hosts(links, old)):
+            message = f"cannot link {name} to {unknown[0]}: the name cannot be resolved"
+            raise Invalid(message, "check the name, or pass --force if it will exist later")
+    if request.flag("dry-run"):
+        return Response()
     with store.locked(request.progress), uninterrupted():
         before = {name: store.get(name).container.links for name in wanted}
         done = []

@@ -16,6 +16,7 @@ from services.containers.links.link import (
     Link,
     LinkError,
     compact,
+    is_ipv4,
     parse_links,
 )
 from services.lib import files, proc
@@ -50,6 +51,16 @@ def check_host() -> None:
     for program, package in _PACKAGES.items():
         if not shutil.which(program, path=_PATH):
             raise LinkError(f"links need the program {program}", f"install the package {package}")
+
+
+def unknown_hosts(links: Sequence[Link], old: Sequence[Link] = ()) -> list[str]:
+    """Return the host names that this host cannot resolve, apart from those in the `old` links."""
+    accepted = {link.to_host for link in old}
+    return [
+        host
+        for host, port in {link.to_host: link.to_port for link in links}.items()
+        if not (host in accepted or is_ipv4(host) or _resolves(host, port))
+    ]
 
 
 def prepare() -> None:
@@ -105,6 +116,11 @@ def annotated(container: str) -> tuple[Link, ...]:
     template = f'--format={{{{index .Config.Annotations "{ANNOTATION}"}}}}'
     argv = ["podman", "container", "inspect", template, "--", container]
     return parse_links(proc.run(argv, check=False, timeout=_TIMEOUT_S).text.split("+"))
+
+
+def _resolves(host: str, port: int) -> bool:
+    argv = ["sh", "-c", SCRIPT, "hook.sh", "resolve", host, str(port)]
+    return bool(proc.run(argv, check=False, timeout=_TIMEOUT_S).text.strip())
 
 
 def _running(container: str) -> tuple[str, str] | None:
