@@ -53,7 +53,10 @@ class ConfigApi:
         if not leader:
             stalled = "no machine leads the engine"
         elif not snapshot.revision(keys.LIVE + leader):
-            stalled = f"the engine's leader, {leader}, has a fleetd that is too old"
+            stalled = (
+                f"the engine's leader, {leader}, has a fleetd that is too old; "
+                "run `systemctl restart fleet` there, so that another machine leads"
+            )
         return reply({"groups": report.status_json(snapshot, machines, only), "stalled": stalled})
 
     async def _set(self, request: Request) -> HttpResponse:

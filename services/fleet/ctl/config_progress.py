@@ -116,7 +116,7 @@ class _Rollout:
         if not wait:
             self.ended = True
             if not machines and not own.get("removal"):
-                self._say(_why_waiting(machines))
+                self._say_waiting(machines)
             return
         overtaken = any(r["outcome"] == "pending" and r is not own for r in revisions)
         if not overtaken:
@@ -140,7 +140,7 @@ class _Rollout:
                 + ", ".join(failed)
             )
         elif outcome == "pending":
-            self._say(_why_waiting(machines))
+            self._say_waiting(machines)
         elif self._number:
             self._say(_success(own, machines))
 
@@ -164,6 +164,11 @@ class _Rollout:
         if state != "queued" and self._shown.get(machine["id"]) != text:
             self._shown[machine["id"]] = text
             self._say(f"{_label(machine)}: {text}" + (f" ({detail})" if detail else ""))
+
+    def _say_waiting(self, machines: Sequence[Json]) -> None:
+        self._say(_why_waiting(machines))
+        if not machines and "=" in self.group:
+            self._say("a machine gets its metadata from its join token, or from its fleet.conf")
 
     def _say(self, text: str) -> None:
         if not self._quiet:

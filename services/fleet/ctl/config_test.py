@@ -186,6 +186,7 @@ def test_machines_that_are_skipped_are_named(check, server):
         all: old.../10.0.0.9: unsupported, skipped (its fleetd is too old)
         all: a.../10.0.0.1: applying
         role=db: no machine matches; the first one that does will try the config
+        role=db: a machine gets its metadata from its join token, or from its fleet.conf
         all: a.../10.0.0.1: applied
         all: revision 1 is applied on 1 of 3 machines
         $ fleetctl config list
@@ -316,6 +317,7 @@ def test_set_gives_up_on_a_leader_that_cannot_roll_out(run, server, monkeypatch)
     status, _, err = run("set", "one")
     assert status == 1
     assert "outcome is unknown: the engine's leader, old, has a fleetd that is too old" in err
+    assert "run `systemctl restart fleet` there" in err
 
 
 def test_an_interrupt_leaves_the_rollout_going(run, server, monkeypatch):
