@@ -26,7 +26,7 @@ _SECTIONS = {
     "target": {"Unit", "Install"},
     "mount": {"Unit", "Mount", "Install"},
     "automount": {"Unit", "Automount", "Install"},
-    "network": {"Match", "Link", "Network", "DHCPv4", "DHCPv6"},
+    "network": {"Match", "Link", "Network", "DHCPv4", "DHCPv6", "DHCPServer"},
 }
 _TMPFILES_TYPE = re.compile(r"[fwdDevqQpLcbCxXrRzZtThHaA][+!?=~^$-]*")
 _IMPORTED = {"login.motd", "login.issue", "network.hosts", "ssh.authorized_keys.root"}
