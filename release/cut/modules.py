@@ -9,6 +9,7 @@ has to be kept secure.
 from __future__ import annotations
 
 import ast
+import fnmatch
 import itertools
 import re
 import tarfile
@@ -33,10 +34,11 @@ _MAX_SCRIPT_SIZE = 1 << 20
 _RUN = re.compile(r"python[\d.]*[\"']?\s(?:[^\n;|&]*?\s)?-m\s*[\"']?([A-Za-z_][\w.]*)")
 _DOTTED_NAME = re.compile(r"(?<![\w./-])[A-Za-z_]\w*(?:\.\w+)+(?![\w/-])")
 _FILE = re.compile(rf"{PAYLOAD}/([\w/]+)\.py\b")
+_LAUNCHED = re.compile(r"/usr/lib/strake/[\w-]+ (\w+(?:\.\w+)+)")
 _SCRIPT = re.compile(r"#!.*\bpython")
 _INIT, _MAIN = "__init__", "__main__"
 _ANY = ".*"
-"""A suffix that matches all modules of a package, for imports with a computed name."""
+"""The computed part of an imported name. At the end, it matches all modules of a package."""
 
 
 def unused(tree: Path, sources: Path) -> tuple[str, ...]:
@@ -134,6 +136,9 @@ class _Imports:
             if name.endswith(_ANY):
                 pending += (one for one in self._modules if _package(one) == _package(name))
                 continue
+            if _ANY in name:
+                pending += fnmatch.filter(self._modules, name)
+                continue
             parent = name.rpartition(".")[0]
             if parent and parent not in self.reached:
                 pending.append(parent)
@@ -145,7 +150,7 @@ class _Imports:
 
 
 def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
-    """Yield the modules that a module imports, also lazily, or runs with `-m`.
+    """Yield the modules that a module imports, also lazily, names in full, or runs as a program.
 
     Imports under `TYPE_CHECKING` count too, because packages that load their submodules lazily
     declare them that way.
@@ -170,6 +175,10 @@ def _imported(text: bytes, name: str, *, package: bool) -> Iterator[str]:
                 [first, *_],
             ):
                 yield from _string_literal(first) or _wildcard(first)
+            case ast.Constant(str(value)) if _DOTTED_NAME.fullmatch(value):
+                yield value  # A table of modules that are imported on demand.
+            case ast.Constant(str(value)):
+                yield from (f"{module}.{_MAIN}" for module in _LAUNCHED.findall(value))
             case ast.List(items) | ast.Tuple(items):
                 for flag, started in itertools.pairwise(items):
                     if "-m" in _string_literal(flag):
@@ -185,8 +194,10 @@ def _string_literal(node: ast.AST) -> tuple[str, ...]:
 
 
 def _wildcard(node: ast.AST) -> tuple[str, ...]:
-    """Return a wildcard for the modules that `f"package.{choice}"` can refer to."""
+    """Return a wildcard for the modules that `f"a.{choice}"` or `f"a.{choice}.b"` can be."""
     match node:
         case ast.JoinedStr([ast.Constant(str(text)), _]) if text.endswith("."):
             return (text[:-1] + _ANY,)
+        case ast.JoinedStr([ast.Constant(str(text)), _, ast.Constant(str(end))]):
+            return (text.removesuffix(".") + _ANY + end,)
     return ()

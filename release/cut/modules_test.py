@@ -78,15 +78,21 @@ def later():
     import importlib, services.engine.late
     importlib.import_module("services.engine.named")
     importlib.import_module(f"services.engine.any.{command}")
+    importlib.import_module(f"services.engine.{name}.feature")
     run([sys.executable, "-m", "services.engine.child"])
+    ssh("sudo /usr/lib/strake/run services.engine.remote")
+TABLE = {"verb": "services.engine.listed", "help": "see services.engine.commented"}
 # import services.engine.commented
 """
-    names = ["near", "typed", "late", "named", "child", "commented"]
+    names = ["near", "typed", "late", "named", "child", "listed", "commented"]
     modules = {
         **ENGINE,
         "services/engine/__main__.py": main,
         "services/engine/far/__init__.py": "from ..deep import x",
         "services/engine/far/away.py": "",
+        "services/engine/far/feature.py": "",
+        "services/engine/remote/__init__.py": "",
+        "services/engine/remote/__main__.py": "",
         "services/engine/deep.py": "",
         "services/engine/any/__init__.py": "",
         "services/engine/any/start.py": "",
