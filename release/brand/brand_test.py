@@ -349,6 +349,7 @@ def test_unit_names_are_internal_names() -> None:
 SHIPPED = (
     "services/lib",
     "services/config",
+    "services/containers",
     "services/etcd/server",
     "services/fleet",
     "services/update",

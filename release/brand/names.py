@@ -1,6 +1,6 @@
 """Internal names that contain "strake" in every brand, because programs depend on them.
 
-These are paths, units, commands, kernel arguments, fields of signed metadata, credential names and
+These are paths, units, commands, variables, kernel arguments, signed fields, credential names and
 logger names. Unit, command and logger names (`strake.<package>`) are discovered from the source
 tree, so a new unit, command or service needs no entry here or in any brand.
 """
@@ -29,7 +29,13 @@ _FIXED = (
     "10-strake",
     "x-strake-",
     "StrakeError",
+    "STRAKE_COMPILED",
     "./strake ",
+    "`strake config ",
+    "exec strake run ",
+    "strake-cluster-",
+    "|strake-.*",
+    "|strake/|",
     "strake.state=",
     "strake.version",
     "/org.strake",
