@@ -121,13 +121,13 @@ def eviction(cluster: SecureCluster) -> None:
 def renewal(cluster: SecureCluster, lifetime: int) -> Iterator[Row]:
     """Use etcd and fleet on every machine, for longer than its certificate lives."""
     serials = [succeed(machine, _SERIAL) for machine in cluster.machines]
-    command = f"systemd-run -u writer -p StandardOutput=file:/run/log sh -c {shlex.quote(_WRITER)}"
+    command = f"systemd-run -u writer -p StandardOutput=file:/run/out sh -c {shlex.quote(_WRITER)}"
     for machine in cluster.machines:
         succeed(machine, command)
     time.sleep(1.25 * lifetime)
     log, unchanged = "", 0
     for machine, serial in zip(cluster.machines, serials, strict=True):
-        log += wait(machine, "touch /run/stop; ! systemctl -q is-active writer && cat /run/log")
+        log += wait(machine, "touch /run/stop; ! systemctl -q is-active writer && cat /run/out")
         unchanged += succeed(machine, _SERIAL) == serial
     yield Row("certificates that were not renewed", unchanged, "", 0, decimals=0)
     note = f"of {log.count('OK')} writes"

@@ -20,6 +20,7 @@ SETS = (
     "kbuild",
     "mkimage",
     "peers",
+    "plainhost",
     "pybuild",
     "resolve",
     "source",
