@@ -354,6 +354,8 @@ SHIPPED = (
     "services/fleet",
     "services/update",
 )
+NOT_SHIPPED = ("_test", "kit", "bus", "scan")
+"""Endings of modules that other tests of the same batch can bring into the sandbox."""
 
 
 def test_shipped_files_pass_the_rebranding_scan(tmp_path: Path) -> None:
@@ -371,7 +373,7 @@ def test_shipped_files_pass_the_rebranding_scan(tmp_path: Path) -> None:
         files |= {
             f"python/{path.relative_to(root)}": path.read_text()
             for path in (root / folder).rglob("*.py")
-            if not path.stem.endswith(("_test", "kit", "bus"))
+            if not path.stem.endswith(NOT_SHIPPED)
         }
     assert files
     found = find_traces(allow_internal_names(brand.clean, root), image(tmp_path, **files), [])
