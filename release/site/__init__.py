@@ -6,7 +6,6 @@ are informational only: machines and `./strake verify` rely solely on signed met
 catalogue  reads the releases of each channel from the repository
 platforms  the download options and their installation instructions
 theme      a brand's name, logo, colour and links
-colours    colour conversion and WCAG contrast
 frame      the stylesheet and the HTML skeleton
 page       renders the front page, release pages and comparisons
 publish    writes the pages into the repository

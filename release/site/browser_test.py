@@ -14,8 +14,9 @@ import pytest
 from release.cut import cut
 from release.cut.testkit import make_tree
 from release.repository import Repository
-from release.site import colours, publish
+from release.site import publish
 from release.site.theme import Theme
+from services.lib import colours
 from tools.testing.browser import Browser, chromium
 
 MARKUP = "<img src=x onerror=alert(1)>"

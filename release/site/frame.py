@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 from html import escape
 
-from release.site import colours
 from release.site.theme import Theme
+from services.lib import colours
 
 GENERATOR = '<meta name="generator" content="release pages">'
 """Marks generated pages, so that pages from other sources are never overwritten or removed."""

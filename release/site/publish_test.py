@@ -12,9 +12,10 @@ from release.artifacts import FORMATS_FILE
 from release.cut import cut
 from release.cut.testkit import NOW, ROOT, FakeTree, make_tree
 from release.repository import Repository, State, promote, refresh, roll_out, withdraw
-from release.site import colours, publish, theme
+from release.site import publish, theme
 from release.site.testkit import Page, parse
 from release.site.theme import Theme, ThemeError
+from services.lib import colours
 from services.lib.version import Version
 from tools.formats import table
 

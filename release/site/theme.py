@@ -15,8 +15,7 @@ from pathlib import Path
 
 from release.artifacts import DEFAULT_BRAND
 from release.errors import ReleaseError
-from release.site import colours
-from services.lib import textfile, toml
+from services.lib import colours, textfile, toml
 from services.lib.toml import StringFormat
 from tools.brand import LINE, load_brand
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from release.site import colours
-from release.site.colours import Colour
+from services.lib import colours
+from services.lib.colours import Colour
 
 PART = st.integers(0, 255)
 COLOUR = st.tuples(PART, PART, PART)
