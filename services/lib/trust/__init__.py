@@ -33,6 +33,7 @@ from services.lib.trust.errors import (
     TrustError,
     UnreachableError,
 )
+from services.lib.trust.expiry import Expiry, Freshness
 from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher, MinimumRate
 from services.lib.trust.layout import PINNED_ROOT, Blob, Channel, Offer, Withdrawal
 from services.lib.trust.session import (
@@ -56,6 +57,8 @@ __all__ = [
     "DirectoryFetcher",
     "EndlessDataError",
     "ExpiredError",
+    "Expiry",
+    "Freshness",
     "HttpFetcher",
     "MetadataError",
     "MismatchError",

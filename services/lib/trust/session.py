@@ -32,6 +32,7 @@ from services.lib.trust.cache import Cache
 from services.lib.trust.errors import (
     ClockError,
     EndlessDataError,
+    ExpiredError,
     MismatchError,
     NotFoundError,
     RangeNotSupportedError,
@@ -39,6 +40,7 @@ from services.lib.trust.errors import (
     TestKeyError,
     TrustError,
 )
+from services.lib.trust.expiry import Expiry, Freshness
 from services.lib.trust.explain import explained
 from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher
 from services.lib.trust.layout import (
@@ -72,13 +74,15 @@ LIMITS = UpdaterConfig(root_max_length=64_000, snapshot_max_length=1_000_000)
 class Source:
     """The location of a repository: its metadata and targets URLs, and the fetcher to use.
 
-    `base` is the URL of the common parent directory, or empty if there is none.
+    `base` is the URL of the common parent directory, or empty if there is none. `expiry` says how
+    old the metadata from this source may be.
     """
 
     metadata: str
     targets: str
     fetcher: FetcherInterface
     base: str = ""
+    expiry: Expiry = Expiry()
 
     @classmethod
     def at(cls, place: str, fetcher: FetcherInterface | None = None) -> Source:
@@ -161,6 +165,7 @@ def session(
         opened = Session(store, root, source, now, limits)
         yield opened
         store.sync()
+        opened.report_freshness()  # a delegated role may have expired before the timestamp
 
 
 @contextmanager
@@ -213,12 +218,30 @@ class Session:
             )
         except (RepositoryError, ValueError) as error:
             raise RootError(f"the pinned root is not valid: {error}") from error
-        self._trusted.reference_time = now
-        with explained(now, self._fetcher.name):
-            self._updater.refresh()
-        self._check_clock(now)
         self._now = now
+        self._trusted.reference_time = source.expiry.reference_time(now)
+        with self._explained():
+            self._updater.refresh()
         cache.sync()
+        if not source.expiry.ignore:
+            self._check_clock(now)
+        source.expiry.check_age(self.freshness.signed, now)
+        self.report_freshness()
+
+    @property
+    def freshness(self) -> Freshness:
+        """The age of the metadata that has been loaded so far."""
+        signed_at = self.timestamp.unrecognized_fields.get(SIGNED_AT)
+        first = min(role.expires for role in self._trusted)
+        return Freshness(
+            None if signed_at is None else parse_time(signed_at),
+            first if first <= self._now else None,
+        )
+
+    def report_freshness(self) -> None:
+        """Pass `freshness` to the source's `Expiry.report`."""
+        if self._source.expiry.report:
+            self._source.expiry.report(self.freshness)
 
     @property
     def root(self) -> Root:
@@ -342,7 +365,7 @@ class Session:
 
     def find(self, path: str) -> Target | None:
         """Look up a target path in trusted metadata. Return None if no role lists it."""
-        with explained(self._now, self._fetcher.name):
+        with self._explained():
             file = self._updater.get_targetinfo(path)
         return None if file is None else self._target(file)
 
@@ -355,7 +378,7 @@ class Session:
             EndlessDataError: as soon as the data exceeds the signed length.
         """
         hashers, size = target.hashers(), 0
-        with explained(self._now, self._fetcher.name):
+        with self._explained():
             for chunk in self._source.fetcher.fetch(self._source.targets + target.location):
                 size += len(chunk)
                 if size > target.size:
@@ -388,7 +411,7 @@ class Session:
             raise RangeNotSupportedError(
                 f"{target.path}: the source does not support range requests"
             )
-        with explained(self._now, self._fetcher.name):
+        with self._explained():
             for chunk in part(self._source.targets + target.location, start, length):
                 length -= len(chunk)
                 if length < 0:
@@ -425,13 +448,23 @@ class Session:
         """
         if not self._source.base:
             return None
-        with explained(self._now, self._fetcher.name):
+        with self._explained():
             try:
                 return self._source.fetcher.download_bytes(self._source.base + location, limit)
             except DownloadHTTPError as error:
                 if error.status_code in _NOT_FOUND_STATUSES:
                     return None
                 raise
+
+    @contextmanager
+    def _explained(self) -> Iterator[None]:
+        try:
+            with explained(self._now, self._fetcher.name):
+                yield
+        except ExpiredError as error:
+            if not self._source.expiry.hint:
+                raise
+            raise ExpiredError(error.message, self._source.expiry.hint) from error
 
     @property
     def _trusted(self) -> TrustedMetadataSet:
@@ -445,7 +478,7 @@ class Session:
             return None
         if not self._published(name):
             return None
-        with explained(self._now, self._fetcher.name):
+        with self._explained():
             return self._updater._load_targets(name, delegator)
 
     def _published(self, role: str) -> bool:
@@ -460,11 +493,11 @@ class Session:
         return Target(file.path, location, dict(file.hashes), file.length, custom)
 
     def _check_clock(self, now: datetime.datetime) -> None:
-        signed_at = self.timestamp.unrecognized_fields.get(SIGNED_AT)
-        if signed_at is not None and parse_time(signed_at) > now + CLOCK_TOLERANCE:
+        signed = self.freshness.signed
+        if signed is not None and signed > now + CLOCK_TOLERANCE:
             raise ClockError(
                 f"the clock is wrong: it says {now:%Y-%m-%d %H:%M} UTC, but the metadata was "
-                f"signed at {parse_time(signed_at):%Y-%m-%d %H:%M} UTC",
+                f"signed at {signed:%Y-%m-%d %H:%M} UTC",
                 "set the clock; metadata expiry cannot be checked without the correct time",
             )
 

@@ -17,6 +17,7 @@ from typing import Protocol
 from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import status
+from services.update.agent.origin import CONFIGURED, Origin
 from services.update.agent.request import UpdateRequest
 from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status
@@ -182,18 +183,23 @@ class Engine:
             if self._status.operation not in _RESTING:  # state.json could not be loaded
                 self._publish(status.resting_status(self._state, self._env.boot_id))
 
-    def preview(self, requested: Version | None = None, channel: str = "") -> Preview:
+    def preview(
+        self, requested: Version | None = None, channel: str = "", origin: Origin = CONFIGURED
+    ) -> Preview:
         """Describe what `update` would do. Neither the result nor an error is recorded."""
         state = status.load(self._env.state_path)
         settings = self._env.settings()
         try:
-            return self._env.installer().preview(self._request(settings, state, requested, channel))
+            request = self._request(settings, state, requested, channel, origin)
+            return self._env.installer().preview(request)
         except OSError as error:
             raise _to_update_error(error) from error
         finally:
             self._publish(status.resting_status(state, self._env.boot_id))
 
-    def update(self, requested: Version | None = None, channel: str = "") -> Outcome:
+    def update(
+        self, requested: Version | None = None, channel: str = "", origin: Origin = CONFIGURED
+    ) -> Outcome:
         """Stage the release that the channel offers, or the requested version.
 
         A downgrade is pinned, so that the next check does not undo it. An existing pin moves to the
@@ -207,7 +213,8 @@ class Engine:
                 # Save the pin on disk only. It survives a power failure during the attempt, and the
                 # old pin is written back if the attempt fails.
                 status.save(replace(self._state, pin=pin), self._env.state_path)
-            outcome = installer.attempt(self._request(settings, self._state, requested, channel))
+            request = self._request(settings, self._state, requested, channel, origin)
+            outcome = installer.attempt(request)
             self._state = self._state.after_check(self._env.now())
             configured = effective_channel(settings, replace(self._state, channel=""))
             self._update_state(followed=self._state.followed or configured)
@@ -243,10 +250,15 @@ class Engine:
             self._update_state(pin=version)
 
     def _request(
-        self, settings: Settings, state: State, version: Version | None, channel: str
+        self,
+        settings: Settings,
+        state: State,
+        version: Version | None,
+        channel: str,
+        origin: Origin,
     ) -> UpdateRequest:
         channel = channel or effective_channel(settings, state)
-        return UpdateRequest(settings, state, self._report, channel, version)
+        return UpdateRequest(settings, state, self._report, channel, version, origin)
 
     @contextmanager
     def _operation(self) -> Iterator[Installer]:

@@ -7,12 +7,11 @@ from dataclasses import dataclass
 
 from services.lib import trust
 from services.lib.version import Version
-from services.update.agent import attempt, machine, slots
+from services.update.agent import attempt, machine, slots, sources
 from services.update.agent.attempt import Repository
 from services.update.agent.engine import Outcome
 from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
-from services.update.agent.settings import Settings
 from services.update.agent.status import Result
 from services.update.extensions.host import Host
 
@@ -53,8 +52,7 @@ class ThisMachine:
         return attempt.preview(self.machine, request, self._repository(request), self.extensions)
 
     def _repository(self, request: UpdateRequest) -> Repository:
-        url = request.settings.repository_url(request.channel)
-        return self.repository(trust.Source.at(url, fetcher(request.settings)))
+        return self.repository(sources.source(request.settings, request.channel, request.origin))
 
     def roll_back(self) -> Outcome:
         """Make the inactive slot boot next."""
@@ -63,12 +61,6 @@ class ThisMachine:
     def cancel_staged(self) -> None:
         """Cancel a staged update or rollback, so that the running release boots next."""
         attempt.cancel_staged(self.machine)
-
-
-def fetcher(settings: Settings) -> trust.HttpFetcher:
-    """Return an HTTP fetcher that uses the configured credentials, proxies and rate limit."""
-    login = (settings.user, settings.password) if settings.user else None
-    return trust.HttpFetcher(login=login, proxies=settings.proxies, rate_limit=settings.rate_limit)
 
 
 def this_machine() -> ThisMachine:

@@ -17,15 +17,19 @@ from pathlib import Path
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
-from services.update.agent import settings, status
+from services.update.agent import settings, sources, status
 from services.update.agent.attempt import WORK
 from services.update.agent.engine import effective_channel
-from services.update.agent.installer import fetcher
+from services.update.agent.origin import CONFIGURED, Origin
 from services.update.errors import NotOfferedError
+
+_CACHE = WORK / "trust"
 
 
 @contextmanager
-def connect() -> Iterator[tuple[trust.Session, str]]:
+def connect(
+    origin: Origin = CONFIGURED, cache: Path = _CACHE
+) -> Iterator[tuple[trust.Session, str]]:
     """Open a session with the repository that the agent uses, and yield it with the channel.
 
     Raises:
@@ -33,9 +37,9 @@ def connect() -> Iterator[tuple[trust.Session, str]]:
     """
     config = settings.load()
     channel = effective_channel(config, status.load())
-    source = trust.Source.at(config.repository_url(channel), fetcher(config))
+    source = sources.source(config, channel, origin, record=cache == _CACHE)
     root, now = trust.PINNED_ROOT.read_bytes(), datetime.datetime.now(datetime.UTC)
-    with trust.session(WORK / "trust", root, source, now) as session:
+    with trust.session(cache, root, source, now) as session:
         yield session, channel
 
 

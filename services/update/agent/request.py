@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from services.lib.version import Version
+from services.update.agent.origin import CONFIGURED, Origin
 from services.update.agent.settings import Settings
 from services.update.agent.status import Report, State
 
@@ -25,3 +26,4 @@ class UpdateRequest:
     report: Report
     channel: str
     version: Version | None = None
+    origin: Origin = CONFIGURED

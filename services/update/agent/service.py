@@ -11,6 +11,7 @@ import json
 import sys
 import time
 from collections.abc import Callable
+from typing import Any
 
 from jeepney.io.blocking import DBusConnection, open_dbus_connection
 
@@ -20,6 +21,7 @@ from services.lib.version import Version, parse_version
 from services.update.agent import reboot, settings, status
 from services.update.agent.bus import Method, Object, Service, Values
 from services.update.agent.engine import Engine, Environment, Installer, boot_id, utc_now
+from services.update.agent.origin import Origin
 from services.update.agent.status import Result, Status
 from services.update.errors import UpdateError
 
@@ -83,6 +85,20 @@ _INTROSPECTION_XML = """\
    <arg name="why" type="s" direction="out"/>
    <arg name="size" type="t" direction="out"/>
   </method>
+  <method name="PreviewFrom">
+   <arg name="version" type="s" direction="in"/>
+   <arg name="channel" type="s" direction="in"/>
+   <arg name="origin" type="(ssb)" direction="in"/>
+   <arg name="json" type="s" direction="out"/>
+  </method>
+  <method name="UpdateFrom">
+   <arg name="version" type="s" direction="in"/>
+   <arg name="channel" type="s" direction="in"/>
+   <arg name="origin" type="(ssb)" direction="in"/>
+   <arg name="staged" type="s" direction="out"/>
+   <arg name="why" type="s" direction="out"/>
+   <arg name="size" type="t" direction="out"/>
+  </method>
   <method name="Rollback">
    <arg name="staged" type="s" direction="out"/>
    <arg name="why" type="s" direction="out"/>
@@ -110,11 +126,12 @@ def on_bus(engine: Engine) -> Object:
     def optional_version(version: str) -> Version | None:
         return parse_version(version) if version else None
 
-    def preview(version: str, channel: str) -> Values:
-        return (json.dumps(engine.preview(optional_version(version), channel).as_json()),)
+    def preview(version: str, channel: str, origin: tuple[Any, ...] = ()) -> Values:
+        found = engine.preview(optional_version(version), channel, Origin(*origin))
+        return (json.dumps(found.as_json()),)
 
-    def update(version: str, channel: str) -> Values:
-        outcome = engine.update(optional_version(version), channel)
+    def update(version: str, channel: str, origin: tuple[Any, ...] = ()) -> Values:
+        outcome = engine.update(optional_version(version), channel, Origin(*origin))
         return str(outcome.staged or ""), outcome.why, outcome.size
 
     def attempt() -> Values:
@@ -144,6 +161,8 @@ def on_bus(engine: Engine) -> Object:
         (CONTROL, "GetLastError"): Method("", "xss", engine.last_error),
         (CONTROL, "Preview"): Method("ss", "s", preview, long_running=True),
         (CONTROL, "Update"): Method("ss", "sst", update, long_running=True),
+        (CONTROL, "PreviewFrom"): Method("ss(ssb)", "s", preview, long_running=True),
+        (CONTROL, "UpdateFrom"): Method("ss(ssb)", "sst", update, long_running=True),
         (CONTROL, "Rollback"): Method("", "ss", roll_back, long_running=True),
         (CONTROL, "Pin"): Method(
             "s", "", lambda text: engine.pin(parse_version(text)), long_running=True

@@ -7,14 +7,16 @@ import json
 import sys
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import astuple
 from typing import Any
 
 from services.lib.errors import StrakeError
 from services.update.agent import status
 from services.update.agent.engine import utc_now
+from services.update.agent.origin import Origin
 from services.update.agent.service import CONTROL
 from services.update.agent.status import Operation
-from services.update.ctl import extension, preview, show
+from services.update.ctl import extension, preview, show, update_from
 from services.update.ctl.call import LegacyStatus, call, connect
 
 
@@ -36,6 +38,7 @@ def parser() -> argparse.ArgumentParser:
         action="store_true",
         help="show the download size and package changes without installing",
     )
+    update_from.add_arguments(update)
     update.add_argument("--json", action="store_true", help="print the result as JSON")
     command("rollback", "roll back to the release in the inactive slot at the next reboot")
     pin = command("pin", "pin the machine to a version, so that no other is installed")
@@ -61,7 +64,8 @@ def run(args: argparse.Namespace) -> None:
             state = show.with_boot_result(status.load())
             print(show.history(state) or "no updates have been installed")
         case "update":
-            _update(args)
+            with update_from.origin(args) as origin:
+                _update(args, origin)
         case "rollback":
             staged, why = _call_agent("Rollback")
             print(f"{why}; reboot to roll back to {staged}: sudo systemctl reboot")
@@ -76,13 +80,13 @@ def run(args: argparse.Namespace) -> None:
             print(text)
 
 
-def _update(args: argparse.Namespace) -> None:
-    body = args.to, args.channel.lower()
+def _update(args: argparse.Namespace, origin: Origin) -> None:
+    body = args.to, args.channel.lower(), astuple(origin)
     if args.dry_run:
-        (text,) = _call_agent("Preview", "ss", *body)
+        (text,) = _call_agent("PreviewFrom", "ss(ssb)", *body)
         print(text if args.json else preview.as_text(json.loads(text)))
         return
-    staged, why, size = _call_agent("Update", "ss", *body)
+    staged, why, size = _call_agent("UpdateFrom", "ss(ssb)", *body)
     if args.json:
         print(json.dumps({"staged": staged or None, "why": why, "fetched": size}, indent=1))
         return

@@ -13,7 +13,7 @@ from pathlib import Path
 from services.lib import image_policy
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
-from services.update.agent import reboot, service, settings, status, system_disk
+from services.update.agent import origin, reboot, service, settings, status, system_disk
 from services.update.agent.engine import boot_id, effective_channel, utc_now
 from services.update.agent.reboot_report import Report as RebootReport
 from services.update.agent.settings import Settings, SettingsError, Strategy
@@ -56,12 +56,14 @@ class Snapshot:
     extensions: extension_report.Report = field(default_factory=extension_report.Report)
     machine_notes: tuple[str, ...] = ()
     """Warnings about the disks and about /etc."""
+    expired: origin.Acceptance | None = None
 
     @property
     def notes(self) -> list[str]:
         """All warnings."""
         found = [
             *self.settings.notes,
+            *origin.notes(self.settings, self.expired),
             *self.reboot.notes,
             *self.extensions.notes,
             *self.machine_notes,
@@ -99,7 +101,17 @@ def read_snapshot() -> Snapshot:
     pending = reboot.report(config, state, utc_now())
     notes = (*system_disk.notes(), *_etc_notes(), *image_policy.engine_warnings())
     extensions = extension_report.read()
-    return Snapshot(running(), config, state, current, pending, tuple(errors), extensions, notes)
+    return Snapshot(
+        running(),
+        config,
+        state,
+        current,
+        pending,
+        tuple(errors),
+        extensions,
+        notes,
+        origin.accepted(),
+    )
 
 
 def _etc_notes() -> Iterator[str]:
@@ -158,6 +170,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "strategy": snapshot.settings.strategy,
         "window": str(snapshot.settings.window or "") or None,
         "rate_limit": snapshot.settings.rate_limit or None,
+        "metadata": origin.as_json(snapshot.settings, snapshot.expired),
         "extensions": snapshot.extensions.as_json(),
         "notes": [*snapshot.notes, *(problem.message for problem in snapshot.errors)],
     }

@@ -17,6 +17,7 @@ from urllib.parse import unquote, urlsplit
 from zoneinfo import ZoneInfo
 
 from services.lib.errors import StrakeError
+from services.lib.oci import reference
 from services.update.agent.settings import model, units, update_conf, zincati
 from services.update.agent.settings.host import Host
 from services.update.agent.settings.model import (
@@ -158,6 +159,11 @@ def from_values(
     except SettingsError as error:
         found.append(RebootRestriction.of(error, stops_updates=True))
     try:
+        age = update_conf.parse_age(values.get(update_conf.MAX_AGE, ""))
+        settings = replace(settings, max_metadata_age=age)
+    except SettingsError as error:
+        found.append(RebootRestriction.of(error))
+    try:
         settings = replace(settings, window=_window(values, fragments, zone))
     except StrakeError as error:
         found.append(RebootRestriction.of(error))
@@ -183,6 +189,8 @@ def _limited(settings: Settings, limits: Sequence[RebootRestriction]) -> Setting
 
 def _split_login(server: str) -> tuple[str, str, str]:
     """Split `https://user:password@host` into the URL without the login, user and password."""
+    if reference.is_registry(server):
+        return reference.split_login(server)
     if not model.is_http_url(server):
         return server, "", ""
     parts = urlsplit(server)

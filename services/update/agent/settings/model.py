@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import datetime
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from services.lib.errors import StrakeError
+from services.lib.oci import reference
 from services.update.agent.windows import Window, Windows
 from services.update.errors import UpdateError
 
@@ -69,6 +71,7 @@ class Settings:
         proxies: the proxy variables of the update agent, keyed as by `urllib.request.getproxies`.
             Commands that download outside the agent's unit need them too.
         rate_limit: the highest download rate in bytes per second, or 0 for no limit.
+        max_metadata_age: the age up to which metadata is accepted, in place of its expiry dates.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
         notes: lines for `strakectl status`. Each names a setting and its consequence.
@@ -89,6 +92,7 @@ class Settings:
     password: str = field(default="", repr=False)
     proxies: Mapping[str, str] = field(default_factory=dict, repr=False)
     rate_limit: int = 0
+    max_metadata_age: datetime.timedelta | None = None
     wariness: float | None = None
     check_interval_s: int = 0
     notes: tuple[str, ...] = ()
@@ -132,6 +136,13 @@ def check_channel(channel: str) -> None:
 
 def checked_server(server: str) -> str:
     """Validate a repository URL and strip its trailing slash. Raises SettingsError."""
+    if reference.is_registry(server):
+        try:
+            return str(reference.parse(server))
+        except StrakeError as error:
+            raise SettingsError(f"SERVER={error.message}", error.hint) from error
+    if local_directory(server):
+        return server
     if not is_http_url(server):
         raise SettingsError(f"SERVER={server} is not a valid URL", "set SERVER=https://…")
     parts = urlsplit(server)
@@ -141,6 +152,12 @@ def checked_server(server: str) -> str:
             f"remove that line from {UPDATE_CONF}, or set it to the URL of a repository",
         )
     return server.rstrip("/")
+
+
+def local_directory(url: str) -> str:
+    """Return the path in a file:// URL, or "" for any other text."""
+    match = re.fullmatch(r"file://(?:localhost)?(/[^\0]*)", url)
+    return unquote(match[1]) if match and "%00" not in url else ""
 
 
 def is_http_url(text: str) -> bool:

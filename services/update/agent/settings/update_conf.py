@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import difflib
 import re
 from collections.abc import Iterator, Mapping
@@ -13,6 +14,7 @@ from services.update.agent.settings.model import RebootRestriction, SettingsErro
 CHANNEL_SERVER = "SERVER_"
 """The prefix of the keys that give each channel its default server."""
 RATE_LIMIT = "DOWNLOAD_RATE_LIMIT"
+MAX_AGE = "MAX_METADATA_AGE"
 WINDOW_KEYS = tuple(f"LOCKSMITHD_REBOOT_WINDOW_{name}" for name in ("START", "LENGTH", "ZONE"))
 RELEASE_KEYS = tuple(
     f"{system}_RELEASE_{name}"
@@ -40,6 +42,8 @@ KEYS = frozenset(
         *PROXY_KEYS,
         "DOWNLOAD_USER",
         "DOWNLOAD_PASSWORD",
+        "REGISTRY_AUTH_FILE",
+        MAX_AGE,
         "MACHINE_ALIAS",
         "REBOOT_STRATEGY",
         "FLEET_LOCK_URL",
@@ -54,6 +58,8 @@ _ASSIGNMENT = re.compile(r"(?:export\s+)?([^\s=]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s*#.*)?""")
 _RATE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kKmMgG])i?)?(?:B(?:/s)?)?", re.ASCII)
 _MIN_RATE = 1024
+_AGE = re.compile(r"(\d{1,6}) ?(h|hours?|d|days?|w|weeks?)", re.ASCII | re.IGNORECASE)
+_HOURS = {"h": 1, "d": 24, "w": 7 * 24}
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,6 +136,23 @@ def parse_rate(text: str) -> int:
             f"{RATE_LIMIT}={text} is less than 1K", "the unit is bytes per second: add K or M"
         )
     return int(rate)
+
+
+def parse_age(text: str) -> datetime.timedelta | None:
+    """Parse a maximum metadata age, such as `90d`. Return None if it is empty.
+
+    Raises:
+        SettingsError: the age is malformed or zero.
+    """
+    if not text:
+        return None
+    match = _AGE.fullmatch(text)
+    if match is None or not int(match[1]):
+        raise SettingsError(
+            f"{MAX_AGE}={text} is not a valid age",
+            "use hours, days or weeks, such as 90d; until then, expiry is strict",
+        )
+    return datetime.timedelta(hours=int(match[1]) * _HOURS[match[2][0].lower()])
 
 
 def _unknown_key(name: str, key: str) -> RebootRestriction:

@@ -1,0 +1,9 @@
+"""Release repositories as OCI artifacts, and podman's settings for registries.
+
+This package has no network code. `services.lib.trust.registry` is the client.
+
+- `reference`: the syntax of `oci://HOST/NAME[:TAG]`.
+- `artifact`: the manifests that hold a repository.
+- `logins`: podman's `auth.json` and credential helpers.
+- `endpoints`: podman's `registries.conf` and `certs.d`.
+"""

@@ -1,0 +1,54 @@
+"""The options `--from` and `--accept-expired` of `strakectl update`."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from services.update.agent import media
+from services.update.agent.origin import Origin
+from services.update.agent.settings.model import local_directory
+from services.update.errors import UpdateError
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the two options to a command."""
+    parser.add_argument(
+        "--from",
+        dest="location",
+        metavar="DIRECTORY|URL",
+        help="read the release from this directory, registry or web server instead of SERVER",
+    )
+    parser.add_argument(
+        "--accept-expired",
+        action="store_true",
+        help="accept expired metadata this once; signatures and rollback protection still apply",
+    )
+
+
+@contextmanager
+def origin(args: argparse.Namespace) -> Iterator[Origin]:
+    """Yield the origin that the options name. A directory is served to the agent in the block.
+
+    Raises:
+        UpdateError: the directory does not exist, or the caller is not root.
+    """
+    text = args.location
+    if text is None or ("://" in text and not local_directory(text)):
+        yield Origin(text or "", "", args.accept_expired)
+        return
+    if os.geteuid() != 0:
+        raise UpdateError("this command requires root", "run it with sudo")
+    directory = Path(os.path.abspath(local_directory(text) or text))
+    if not text or not os.path.isdir(directory):
+        problem = "not a" if text and os.path.exists(directory) else "no such"
+        raise UpdateError(
+            f"--from {text}: {problem} directory",
+            "mount the medium, and name the directory that the releases were exported to",
+            command="lsblk --fs",
+        )
+    with media.served(directory) as opener:
+        yield Origin(str(directory), opener, args.accept_expired)
