@@ -49,6 +49,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("keys", "keys", "Manage the keys that sign releases."),
                 ("package", "package", "Build Python packages of the services."),
                 ("serve", "serve", "Serve a release repository over HTTP."),
+                ("export", "export", "Export releases to a registry, a USB stick or OSTree."),
                 ("verify", "verify", "Verify a release repository against a trusted root."),
                 ("diff", "diff", "Show the changes between two releases."),
                 ("reproduce", "reproduce", "Check that a target or a release is reproducible."),

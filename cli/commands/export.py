@@ -1,0 +1,12 @@
+"""`./strake export`: copy releases to a registry, a directory or an OSTree repository."""
+
+from __future__ import annotations
+
+import click
+
+from cli.groups import SubcommandGroup
+
+
+@click.group(cls=SubcommandGroup)
+def export() -> None:
+    """Export releases to a registry, a USB stick or OSTree."""

@@ -1,0 +1,5 @@
+"""Exports of a release repository in other formats. They need no signing keys.
+
+- `oci`: the repository as an OCI artifact, in a registry or a directory. Machines update from it.
+- `ostree`: each channel as an OSTree ref, for reading.
+"""
