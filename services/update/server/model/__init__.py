@@ -1,0 +1,54 @@
+"""The server's records. Each one is a row of a table in `store.schema`, with the same names.
+
+Times are seconds since the epoch, and durations are seconds. A record that an operator writes
+raises `InvalidError` when it is created with a value that is not valid.
+"""
+
+from services.update.server.model.catalog import (
+    OS_APP_ID,
+    Application,
+    Channel,
+    Group,
+    Offer,
+    Package,
+    normal_app_id,
+)
+from services.update.server.model.machine import (
+    BUSY,
+    Event,
+    EventKind,
+    Machine,
+    Reason,
+    Report,
+    State,
+)
+from services.update.server.model.rollout import Progress, Rollout, RolloutState
+from services.update.server.model.settings import Plan, Policy, Ramp, Stage, TimeWindow
+from services.update.server.model.versions import is_version, version_key
+
+__all__ = [
+    "BUSY",
+    "OS_APP_ID",
+    "Application",
+    "Channel",
+    "Event",
+    "EventKind",
+    "Group",
+    "Machine",
+    "Offer",
+    "Package",
+    "Plan",
+    "Policy",
+    "Progress",
+    "Ramp",
+    "Reason",
+    "Report",
+    "Rollout",
+    "RolloutState",
+    "Stage",
+    "State",
+    "TimeWindow",
+    "is_version",
+    "normal_app_id",
+    "version_key",
+]

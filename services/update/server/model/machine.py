@@ -1,0 +1,183 @@
+"""A machine, what it reports, and its timeline."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+
+class State(enum.StrEnum):
+    """Where a machine is in an update."""
+
+    IDLE = "idle"
+    """It has nothing to install."""
+    WAITING = "waiting"
+    GRANTED = "granted"
+    DOWNLOADING = "downloading"
+    DOWNLOADED = "downloaded"
+    INSTALLED = "installed"
+    """The update is installed, and the machine is expected to reboot."""
+    DEFERRED = "deferred"
+    """The update is installed, and the machine itself puts off the reboot."""
+    HELD = "held"
+    """The update is installed, and the server has told the machine not to reboot."""
+    COMPLETE = "complete"
+    FAILED = "failed"
+    ROLLED_BACK = "rolled-back"
+    SILENT = "silent"
+    GONE = "gone"
+    """It has not been seen for a long time, and is left out of all figures."""
+
+
+BUSY = frozenset(
+    {State.GRANTED, State.DOWNLOADING, State.DOWNLOADED, State.INSTALLED, State.DEFERRED}
+)
+"""The states that count as updating, for the limits."""
+
+
+class Reason(enum.StrEnum):
+    """Why a machine gets no update, or must not reboot."""
+
+    UP_TO_DATE = "up-to-date"
+    UNKNOWN_GROUP = "unknown-group"
+    NO_MACHINE_ID = "no-machine-id"
+    NO_PACKAGE = "no-package"
+    NO_ROLLOUT = "no-rollout"
+    REPOSITORY = "repository"
+    WITHDRAWN = "withdrawn"
+    NOT_SIGNED = "not-signed"
+    SIGNED_PERCENT = "signed-percent"
+    FLOOR = "floor"
+    MAX_VERSION = "max-version"
+    OEM = "oem"
+    PINNED = "pinned"
+    APPROVAL = "approval"
+    PAUSED = "paused"
+    STOPPED = "stopped"
+    CANCELLED = "cancelled"
+    STAGE = "stage"
+    PERCENT = "percent"
+    FAILED = "failed"
+    ROLLED_BACK = "rolled-back"
+    WINDOW = "window"
+    REBOOT_HELD = "reboot-held"
+    MAX_CONCURRENT = "max-concurrent"
+    MAX_PER_PERIOD = "max-per-period"
+    MAX_PER_ZONE = "max-per-zone"
+    MAX_ZONES = "max-zones"
+
+
+class EventKind(enum.StrEnum):
+    """The entries of a machine's timeline."""
+
+    REGISTERED = "registered"
+    MOVED = "moved"
+    VERSION_CHANGED = "version-changed"
+    WAITING = "waiting"
+    ORDERED = "ordered"
+    ORDER_CANCELLED = "order-cancelled"
+    GRANTED = "granted"
+    REBOOT_ALLOWED = "reboot-allowed"
+    DOWNLOAD_STARTED = "download-started"
+    DOWNLOAD_FINISHED = "download-finished"
+    INSTALLED = "installed"
+    DEFERRED = "deferred"
+    REBOOTED = "rebooted"
+    COMPLETE = "complete"
+    FAILED = "failed"
+    ROLLED_BACK = "rolled-back"
+    SILENT = "silent"
+    OTHER = "other"
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """An entry of a machine's timeline.
+
+    Attributes:
+        version: the version that the machine ran, and `target` the one that it was updating to.
+        event_type: Omaha's number, like `event_result`, if the machine sent the event.
+        error_code: Omaha's error code, without its flags.
+        detail: a sentence. It may come from the machine.
+    """
+
+    kind: EventKind
+    time: float = 0.0
+    app_id: str = ""
+    group_id: str = ""
+    machine_id: str = ""
+    version: str = ""
+    target: str = ""
+    event_type: int | None = None
+    event_result: int | None = None
+    error_code: int | None = None
+    detail: str = ""
+
+
+@dataclass(slots=True)
+class Machine:
+    """One machine's use of one application.
+
+    Attributes:
+        zone: the zone that an operator assigned (`assigned_zone`), or else the one it reports.
+        target: the version of its current or last update.
+        changed_at: when `state` last changed.
+        reason: a `Reason` from its last check, or empty. `reason_text` is the sentence.
+        cleared: whether the reboot into `target` has been counted towards the limit per period.
+        error_code: Omaha's code for its last failure, if it sent one. `error_text` says more.
+        ordered_version: the version that an operator ordered at `ordered_at`.
+        interval: the time between its checks, if an operator set one for this machine.
+    """
+
+    app_id: str
+    id: str
+    group_id: str
+    version: str
+    first_seen: float
+    last_seen: float
+    alias: str = ""
+    address: str = ""
+    oem: str = ""
+    board: str = ""
+    zone: str = ""
+    assigned_zone: str | None = None
+    state: State = State.IDLE
+    target: str = ""
+    changed_at: float = 0.0
+    reason: str = ""
+    reason_text: str = ""
+    cleared: bool = False
+    error_code: int | None = None
+    error_text: str = ""
+    ordered_version: str | None = None
+    ordered_at: float | None = None
+    interval: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """What one request says about one application. Text that it leaves out is empty.
+
+    Attributes:
+        check: whether the machine asks for an update.
+        staged: the version that it has installed and not yet booted.
+        pin: the version to which its own settings pin it.
+        channel: the repository's channel whose signatures it accepts.
+        failed: the versions that it refuses, because they failed on it.
+    """
+
+    app_id: str
+    group_id: str
+    machine_id: str
+    version: str
+    check: bool = False
+    events: tuple[Event, ...] = ()
+    alias: str = ""
+    address: str = ""
+    oem: str = ""
+    board: str = ""
+    zone: str = ""
+    staged: str = ""
+    pin: str = ""
+    channel: str = ""
+    failed: tuple[str, ...] = ()

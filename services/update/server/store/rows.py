@@ -1,0 +1,28 @@
+"""Conversion between the model's records and the rows of their tables."""
+
+from __future__ import annotations
+
+import functools
+from typing import Any, TypeVar
+
+import pydantic
+import sqlalchemy as sa
+
+_Record = TypeVar("_Record")
+
+
+@functools.cache
+def _adapter(kind: type) -> pydantic.TypeAdapter[Any]:
+    return pydantic.TypeAdapter(kind)
+
+
+def load(kind: type[_Record], row: sa.Row[Any]) -> _Record:
+    """Return the record in a row. Columns that the record does not have are ignored."""
+    record: _Record = _adapter(kind).validate_python(row._asdict())
+    return record
+
+
+def dump(record: object) -> dict[str, Any]:
+    """Return a record's fields as column values. Nested records become JSON objects."""
+    values: dict[str, Any] = _adapter(type(record)).dump_python(record, mode="json")
+    return values

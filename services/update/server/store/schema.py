@@ -1,0 +1,248 @@
+"""The tables. A change here needs a migration in `migrations/versions`; a test compares the two."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import sqlalchemy as sa
+
+metadata = sa.MetaData(
+    naming_convention={
+        "pk": "pk_%(table_name)s",
+        "fk": "fk_%(table_name)s_%(referred_table_name)s",
+        "uq": "uq_%(table_name)s_%(column_0_N_name)s",
+        "ix": "ix_%(table_name)s_%(column_0_N_name)s",
+    }
+)
+
+_Type = Any
+_Column = sa.Column[Any]
+
+
+def _key(name: str, kind: _Type = sa.Text) -> _Column:
+    return sa.Column(name, kind, primary_key=True, autoincrement=False)
+
+
+def _serial() -> _Column:
+    # SQLite numbers only a column whose type is exactly INTEGER.
+    return sa.Column("id", sa.BigInteger().with_variant(sa.Integer, "sqlite"), primary_key=True)
+
+
+def _required(kind: _Type, *names: str) -> list[_Column]:
+    return [sa.Column(name, kind, nullable=False) for name in names]
+
+
+def _default(kind: _Type, value: object, *names: str) -> list[_Column]:
+    return [sa.Column(name, kind, nullable=False, default=value) for name in names]
+
+
+def _optional(kind: _Type, *names: str) -> list[_Column]:
+    return [sa.Column(name, kind) for name in names]
+
+
+def _of_application() -> sa.ForeignKeyConstraint:
+    return sa.ForeignKeyConstraint(["app_id"], ["applications.id"], ondelete="CASCADE")
+
+
+def _of_group() -> sa.ForeignKeyConstraint:
+    return sa.ForeignKeyConstraint(
+        ["app_id", "group_id"], ["groups.app_id", "groups.id"], ondelete="CASCADE"
+    )
+
+
+applications = sa.Table(
+    "applications",
+    metadata,
+    _key("id"),
+    *_default(sa.Text, "", "label", "description", "problem"),
+    *_default(sa.Boolean, False, "signed"),
+    # It changes with the application's packages and channels, which replicas keep in memory.
+    *_default(sa.Text, "", "revision"),
+    # The repository's first root and newest snapshot, so that a lagging replica changes nothing.
+    *_default(sa.Text, "", "root_digest"),
+    *_default(sa.BigInteger, 0, "snapshot"),
+)
+
+packages = sa.Table(
+    "packages",
+    metadata,
+    _key("app_id"),
+    _key("version"),
+    *_default(sa.Text, "", "url", "name", "sha1", "sha256", "metadata_signature"),
+    *_default(sa.BigInteger, 0, "size", "metadata_size"),
+    *_default(sa.JSON, {}, "offers"),
+    *_required(sa.Double, "created_at"),
+    _of_application(),
+)
+
+channels = sa.Table(
+    "channels",
+    metadata,
+    _key("app_id"),
+    _key("name"),
+    *_optional(sa.Text, "version"),
+    *_default(sa.Text, "", "source"),
+    *_default(sa.Boolean, False, "publish"),
+    _of_application(),
+)
+
+groups = sa.Table(
+    "groups",
+    metadata,
+    _key("app_id"),
+    _key("id"),
+    *_required(sa.Text, "channel"),
+    *_default(sa.Text, "", "label"),
+    *_default(sa.JSON, {}, "policy"),
+    *_default(sa.Boolean, False, "require_credential"),
+    *_optional(sa.Double, "paused_at"),
+    *_optional(sa.BigInteger, "rollout_id"),
+    *_optional(sa.Text, "followed"),
+    _of_application(),
+)
+
+rollouts = sa.Table(
+    "rollouts",
+    metadata,
+    _serial(),
+    *_required(sa.Text, "app_id", "group_id", "version", "state", "created_by", "note"),
+    *_required(sa.JSON, "plan"),
+    *_optional(sa.Text, "approved_by"),
+    *_required(sa.Double, "created_at", "stage_started_at", "ticked_at", "retry_before"),
+    *_optional(sa.Double, "halted_at", "ended_at"),
+    *_required(sa.Double, "percent", "elapsed"),
+    *_required(sa.Integer, "stage", "members", "updated"),
+    *_required(sa.BigInteger, "granted", "succeeded", "failed", "rolled_back", "silent"),
+    *_required(sa.BigInteger, "brake_granted", "brake_failed", "brake_rolled_back"),
+    _of_group(),
+    sa.Index(None, "app_id", "group_id", "id"),
+    sqlite_autoincrement=True,
+)
+
+# `last_seen` has no index, so that recording a check changes no index.
+machines = sa.Table(
+    "machines",
+    metadata,
+    _key("app_id"),
+    _key("id"),
+    *_required(sa.Text, "group_id", "version", "state", "target", "reason", "reason_text"),
+    *_required(sa.Text, "alias", "address", "oem", "board", "zone", "error_text"),
+    # The ID under which the machine takes FleetLock's locks.
+    *_required(sa.Text, "lock_id"),
+    *_required(sa.Double, "first_seen", "last_seen", "changed_at"),
+    *_required(sa.Boolean, "cleared"),
+    *_optional(sa.Text, "assigned_zone", "ordered_version"),
+    *_optional(sa.Double, "ordered_at"),
+    *_optional(sa.BigInteger, "error_code"),
+    *_optional(sa.Integer, "interval"),
+    _of_group(),
+    sa.Index(None, "app_id", "group_id", "state"),
+    sa.Index(None, "lock_id"),
+)
+
+events = sa.Table(
+    "events",
+    metadata,
+    _serial(),
+    *_required(sa.Double, "time"),
+    *_required(sa.Text, "app_id", "group_id", "machine_id", "kind", "version", "target", "detail"),
+    *_optional(sa.BigInteger, "event_type", "event_result", "error_code"),
+    _of_group(),
+    sa.Index(None, "app_id", "machine_id", "id"),
+    sa.Index(None, "app_id", "group_id", "kind", "time"),
+)
+
+# The number of machines with each combination of values. `zone` is empty unless they are updating.
+tallies = sa.Table(
+    "tallies",
+    metadata,
+    *map(_key, ("app_id", "group_id", "state", "version", "reason", "zone")),
+    *_required(sa.Integer, "machines"),
+    _of_group(),
+)
+
+# Running totals of the downloads and reboots that a group has granted, for the limit per period.
+grants = sa.Table(
+    "grants",
+    metadata,
+    _key("app_id"),
+    _key("group_id"),
+    _key("time", sa.Double),
+    *_required(sa.BigInteger, "downloads", "reboots"),
+    _of_group(),
+)
+
+# A group's machines by version and by state, for charts.
+samples = sa.Table(
+    "samples",
+    metadata,
+    _key("app_id"),
+    _key("group_id"),
+    _key("time", sa.BigInteger),
+    *_required(sa.JSON, "versions", "states"),
+    _of_group(),
+)
+
+lock_groups = sa.Table("lock_groups", metadata, _key("name"), *_required(sa.Integer, "slots"))
+
+lock_clients = sa.Table(
+    "lock_clients",
+    metadata,
+    _key("group_name"),
+    _key("id"),
+    *_default(sa.Text, "", "address"),
+    *_required(sa.Boolean, "holding"),
+    *_required(sa.Double, "since", "seen"),
+    sa.ForeignKeyConstraint(["group_name"], ["lock_groups.name"], ondelete="CASCADE"),
+)
+
+tokens = sa.Table(
+    "tokens",
+    metadata,
+    _key("id"),
+    *_required(sa.Text, "kind", "user_name", "digest"),
+    *_default(sa.Text, "", "label", "created_by"),
+    *_required(sa.JSON, "roles"),
+    *_required(sa.Double, "created_at"),
+    *_optional(sa.Double, "expires_at", "last_used_at"),
+    *_optional(sa.Text, "parent_id"),
+    sa.ForeignKeyConstraint(["parent_id"], ["tokens.id"], ondelete="CASCADE"),
+    sa.UniqueConstraint("digest"),
+    sa.Index(None, "user_name"),
+)
+
+# It has no foreign keys, because entries outlive their objects.
+audit = sa.Table(
+    "audit",
+    metadata,
+    _serial(),
+    *_required(sa.Double, "time"),
+    *_required(sa.Text, "actor", "action"),
+    *_default(sa.Text, "", "address", "target"),
+    *_optional(sa.Text, "app_id", "group_id"),
+    *_required(sa.JSON, "details"),
+    sa.Index(None, "app_id", "group_id", "id"),
+)
+
+webhooks = sa.Table(
+    "webhooks",
+    metadata,
+    _key("id"),
+    *_required(sa.Text, "url", "secret"),
+    *_required(sa.JSON, "actions"),
+    *_optional(sa.Text, "app_id", "group_id"),
+    *_required(sa.Double, "created_at"),
+    *_optional(sa.Double, "last_delivery_at"),
+    *_default(sa.Text, "", "last_error"),
+)
+
+deliveries = sa.Table(
+    "deliveries",
+    metadata,
+    _serial(),
+    *_required(sa.Text, "webhook_id", "body"),
+    *_default(sa.Integer, 0, "attempts"),
+    *_required(sa.Double, "due_at"),
+    sa.ForeignKeyConstraint(["webhook_id"], ["webhooks.id"], ondelete="CASCADE"),
+    sa.Index(None, "due_at"),
+)
