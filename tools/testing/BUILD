@@ -6,4 +6,7 @@ python_sources(
     },
 )
 
-python_tests(name="tests")
+python_tests(
+    name="tests",
+    overrides={"postgres_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"]}},
+)

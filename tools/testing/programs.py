@@ -14,6 +14,7 @@ _LOCKS = (
     "os/packages/packages.lock",
     "3rdparty/debian/bookworm.lock",
     "3rdparty/debian/browser.lock",
+    "3rdparty/debian/trixie.lock",
 )
 
 
