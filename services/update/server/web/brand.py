@@ -1,0 +1,99 @@
+"""The name, colour and logo of the web interface."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import html
+import re
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.lib import colours
+from services.lib.errors import StrakeError
+
+_COLOUR = "#[0-9a-fA-F]{6}"
+_PNG = b"\x89PNG\r\n\x1a\n"
+_GENERATED = '<meta name="generator" content="release pages">'
+_BACKGROUNDS = (("#ffffff", "#f5f6f8"), ("#111418", "#1c2127"))
+"""The page and card colours of style.css, in the light and the dark scheme."""
+_LOGO = (
+    b'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><path d="M3 27h9v-8h8v-8h9V4"'
+    b' fill="none" stroke="#7d8590" stroke-width="4" stroke-linejoin="round"/></svg>'
+)
+
+
+class BrandError(StrakeError):
+    """The brand's colour or logo is not valid."""
+
+
+@dataclass(frozen=True, slots=True)
+class Brand:
+    """A product's appearance. `colour` is `#rrggbb`, and `logo` is an SVG or PNG image."""
+
+    name: str = ""
+    colour: str = "#0a6ebd"
+    logo: bytes = _LOGO
+
+    @classmethod
+    def load(
+        cls,
+        repository: Path | None,
+        name: str | None = None,
+        colour: str | None = None,
+        logo_path: Path | None = None,
+    ) -> Brand:
+        """Return the brand of a repository's download page, with the given values replaced.
+
+        Raises:
+            BrandError: `colour` or `logo_path` is not valid.
+        """
+        if colour is not None and not re.fullmatch(_COLOUR, colour):
+            raise BrandError(f"{colour!r} is not a colour", "use six hex digits, as in '#0a6ebd'")
+        found = _of_download_page(repository / "index.html") if repository else cls()
+        logo = _read_logo(logo_path) if logo_path else found.logo
+        return cls(found.name if name is None else name, colour or found.colour, logo)
+
+    @property
+    def logo_type(self) -> str:
+        """The media type of the logo."""
+        return "image/png" if self.logo.startswith(_PNG) else "image/svg+xml"
+
+    def stylesheet(self) -> str:
+        """Return the CSS variables for the colour, adjusted for contrast in both schemes."""
+        light, dark = (self._variables(*backgrounds) for backgrounds in _BACKGROUNDS)
+        return f"{light}\n@media (prefers-color-scheme: dark) {{ {dark} }}\n"
+
+    def _variables(self, page: str, card: str) -> str:
+        accent = colours.with_contrast(*map(colours.parse, (self.colour, page, card)))
+        text = colours.with_contrast(colours.parse(page), accent)
+        return (
+            f":root {{ --accent: {colours.to_hex(accent)}; --on-accent: {colours.to_hex(text)}; }}"
+        )
+
+
+def _of_download_page(path: Path) -> Brand:
+    """Return the brand of a generated page. A missing or custom page gives the neutral brand."""
+    try:
+        page = path.read_text("utf-8", "replace")
+    except OSError:
+        return Brand()
+    name = re.search("<h1>([^<]*)</h1>", page)
+    colour = re.search(f"--accent: ({_COLOUR});", page)
+    logo = re.search(r'rel="icon" href="data:image/svg\+xml;base64,([^"]*)"', page)
+    if _GENERATED not in page or not (name and colour and logo):
+        return Brand()
+    try:
+        return Brand(html.unescape(name[1]), colour[1], base64.b64decode(logo[1]) or _LOGO)
+    except binascii.Error:
+        return Brand()
+
+
+def _read_logo(path: Path) -> bytes:
+    try:
+        logo = path.read_bytes()
+    except OSError as error:
+        raise BrandError(f"cannot read the logo {path}: {error.strerror}") from error
+    if not logo.startswith(_PNG) and b"<svg" not in logo:
+        raise BrandError(f"the logo {path} is neither an SVG nor a PNG image")
+    return logo
