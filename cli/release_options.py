@@ -18,6 +18,7 @@ from release.keys import KeyDirectory
 from release.repository import Repository, RepositoryError, State, Store
 from release.site import publish as site
 from release.site import theme as face
+from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.version import BRANCHES
 from tools.brand import BrandError
@@ -153,6 +154,20 @@ def existing_repository(given: Path | None, brand: str) -> Path:
     raise RepositoryError(
         f"no repository in {directory}", f"{other}create one", command="./strake cut alpha"
     )
+
+
+def source_location(given: str | None, brand: str) -> str:
+    """Return the URL or the absolute path of a repository or an OCI export to read.
+
+    Raises:
+        RepositoryError: the directory holds neither.
+    """
+    if given and trust.is_url(given):
+        return given.rstrip("/")
+    directory = resolve_from_caller(Path(given)) if given else None
+    if directory is None or not trust.Source.at(str(directory)).is_export:
+        directory = existing_repository(directory, brand)
+    return str(directory.resolve())
 
 
 def open_or_create_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:

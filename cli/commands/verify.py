@@ -13,16 +13,16 @@ from pathlib import Path
 import click
 
 from cli.byte_progress import DelayedProgressBar
-from cli.paths import CallerPath, resolve_from_caller
+from cli.paths import CallerPath
 from cli.rebuilders import load_rebuilder_keys, rebuilders_option
 from cli.release_options import (
     CHANNEL,
     REPOSITORY_DEFAULT,
     complete_versions,
-    existing_repository,
     keys_option,
     now,
     pinned_root,
+    source_location,
 )
 from release.delta.sandboxed import verify_delta
 from release.verify import ApplyDelta, Rebuilders, ReleaseReport, Report, Selection
@@ -82,13 +82,14 @@ def verify(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Verify the repository at LOCATION, a directory or a URL, against a trusted TUF root.
+    """Verify the repository at LOCATION, a directory, a URL or an OCI export, against a trusted TUF root.
 
     LOCATION defaults to the brand's repository: dist/repository or dist/repository-BRAND. A
     directory is verified offline.
 
     \b
     ./strake verify
+    ./strake verify oci://registry.example.org/os
     ./strake verify https://alpha.release.example.org --newest
 
     The metadata must be signed as the root requires, must not have expired, and must not be older
@@ -101,22 +102,17 @@ def verify(
     With --version, or with --newest and --channel, every file is listed. Exits with status 1 if
     verification fails.
     """
-    location = location or repository
-    if location and location.startswith(("http://", "https://")):
-        source_location = location.rstrip("/")
-    else:
-        given = resolve_from_caller(Path(location)) if location else None
-        source_location = str(existing_repository(given, brand).resolve())
+    location = source_location(location or repository, brand)
     pinned = pinned_root(root, keys, brand)
     selection = Selection(names or None, parse_version(version) if version else None, newest)
-    cache = _cache(source_location)
+    cache = _cache(location)
     if fresh:
         shutil.rmtree(cache, ignore_errors=True)
     with tempfile.TemporaryDirectory() as scratch, DelayedProgressBar("verifying") as bar:
         known = Rebuilders(load_rebuilder_keys(trusted), min_rebuilders)
         apply_delta = verify_delta if apply_deltas else None
         report = _verify(
-            source_location, pinned, cache, selection, known, Path(scratch), bar, apply_delta
+            location, pinned, cache, selection, known, Path(scratch), bar, apply_delta
         )
     if as_json:
         click.echo(json.dumps(report.as_json(), indent=2))

@@ -141,7 +141,7 @@ def verify(
         release = _check_signatures(session, channel.name, offer, signers.artifacts)
         _count_rebuilds(session, release, signers.rebuilders, rebuilders.threshold)
         releases.append(release)
-    directory = None if "://" in location else Path(location)
+    directory = None if "://" in location or session.source.is_export else Path(location)
     work = [(each, target) for each in releases for target in each.to_read]
     total = sum(target.size for _, target in work)
     on_total(total)

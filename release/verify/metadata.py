@@ -6,31 +6,43 @@ from its cache while the server's copy is damaged. This module checks the server
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from tuf.api.exceptions import BadVersionNumberError, RepositoryError
 from tuf.api.metadata import Metadata, MetaFile, Root, Targets
 
+from release.reproduce.store import Fetch
 from release.verify.report import Problem
 from services.lib.trust import LIMITS, Session, TrustError
 
 _ROLES_BELOW_ROOT = ("timestamp", "snapshot", "targets")
 
 
-def check_published_metadata(session: Session) -> Iterator[Problem]:
-    """Yield a problem for each current metadata file that is missing or invalid on the server."""
+def check_published_metadata(
+    session: Session, channels: Sequence[str] | None = None, read: Fetch | None = None
+) -> Iterator[Problem]:
+    """Yield a problem for each current metadata file that is missing or invalid on the server.
+
+    Args:
+        channels: the channels to check. The default is all that the source holds.
+        read: downloads the files in place of `Session.unsigned`.
+    """
+    read = read or session.unsigned
+    held = session.source.has_channel if channels is None else channels.__contains__
     snapshot = session.timestamp.snapshot_meta
     named: Mapping[str, MetaFile] = {"snapshot.json": snapshot, **session.snapshot.meta}
     for name, meta in named.items():
-        path = f"metadata/{meta.version}.{name}"
-        yield from _check_role(session, path, name.removesuffix(".json"), meta)
+        role = name.removesuffix(".json")
+        if role in _ROLES_BELOW_ROOT or held(role.partition("-")[0]):
+            yield from _check_role(session, read, role, meta)
     for version in range(1, session.root.version + 1):
-        yield from _check_root(session, version)
+        yield from _check_root(session, read, version)
 
 
-def _check_role(session: Session, path: str, name: str, meta: MetaFile) -> Iterator[Problem]:
+def _check_role(session: Session, read: Fetch, name: str, meta: MetaFile) -> Iterator[Problem]:
+    path = f"metadata/{meta.version}.{name}.json"
     try:
-        data = session.unsigned(path, LIMITS.targets_max_length)
+        data = read(path, LIMITS.targets_max_length)
         if data is None:
             yield Problem(path, "is missing")
             return
@@ -56,11 +68,11 @@ def _check_unhashed_role(
         raise BadVersionNumberError(f"{name} differs from the trusted metadata")
 
 
-def _check_root(session: Session, version: int) -> Iterator[Problem]:
+def _check_root(session: Session, read: Fetch, version: int) -> Iterator[Problem]:
     """Check one version of the root. Clients need every version to reach the newest root."""
     path = _root(version)
     try:
-        data = session.unsigned(path, LIMITS.root_max_length)
+        data = read(path, LIMITS.root_max_length)
         if data is None:
             if not _may_be_unpublished(session, version):
                 yield Problem(path, "is missing: clients that start from an older root need it")

@@ -4,6 +4,7 @@ This package has no network code. `services.lib.trust.registry` is the client.
 
 - `reference`: the syntax of `oci://HOST/NAME[:TAG]`.
 - `artifact`: the manifests that hold a repository.
+- `challenge`: the header with which a registry asks for a login.
 - `logins`: podman's `auth.json` and credential helpers.
 - `endpoints`: podman's `registries.conf` and `certs.d`.
 """

@@ -5,9 +5,11 @@ Servers, mirrors and the network are not trusted. Starting from a pinned root, T
 metadata lists every target file with its length and SHA-256. python-tuf does the verification.
 
 - `session`: the entry point. It refreshes the metadata and downloads verified targets.
+- `source`: the location of a repository, and `expiry`: how old its metadata may be.
 - `fetch`: the fetchers for a local directory and for HTTP. The latter consists of `http_fetch`
   (retries and ranges), `http_get` (redirects and logins), `http_route` (proxies and TLS),
   `http_body` (encodings), `http_errors` and `pacing` (the lowest and highest rate).
+- `oci_fetch`: the fetcher for an OCI export, in one of the `oci_stores`. `registry` is the client.
 - `cache`: the local store of trusted metadata.
 - `layout` and `file_names`: the roles, target paths and custom fields of a repository.
 - `errors` and `explain`: the exceptions, and the mapping from python-tuf's exceptions.
@@ -40,12 +42,12 @@ from services.lib.trust.session import (
     LIMITS,
     Delta,
     Session,
-    Source,
     Target,
     first_trusted_session,
     matches_target,
     session,
 )
+from services.lib.trust.source import Source, is_url
 
 __all__ = [
     "LIMITS",
@@ -79,6 +81,7 @@ __all__ = [
     "RangeNotSupportedError",
     "Withdrawal",
     "first_trusted_session",
+    "is_url",
     "matches_target",
     "session",
 ]

@@ -20,7 +20,7 @@ from services.lib.trust.errors import (
     TrustError,
     UnreachableError,
 )
-from services.lib.trust.http_errors import FetchError, StatusError
+from services.lib.trust.http_errors import FetchError, MissingFileError, StatusError
 from services.lib.trust.http_get import StalledError
 
 
@@ -86,7 +86,7 @@ def explain(
             pause = error.retry_after_s
             message = f"download failed: {detail} (retry after {pause:.0f} s)"
             return ServerBusyError(message, error.hint, retry_after_s=pause)
-        case StatusError() | FetchError():
+        case StatusError() | FetchError() | MissingFileError():
             return UnreachableError(f"download failed: {detail}", error.hint)
         case tuf_errors.DownloadHTTPError():
             return UnreachableError(

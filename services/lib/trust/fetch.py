@@ -6,13 +6,14 @@ import errno
 import io
 import os
 import stat
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from tuf.api.exceptions import DownloadError, DownloadHTTPError
+from tuf.api.exceptions import DownloadError
 from tuf.ngclient.fetcher import FetcherInterface
 
+from services.lib.trust.http_errors import FetchError, MissingFileError
 from services.lib.trust.http_fetch import HttpFetcher
 from services.lib.trust.pacing import MinimumRate
 
@@ -23,12 +24,22 @@ _NOT_FOUND = 404
 
 
 class DirectoryFetcher(FetcherInterface):
-    """A fetcher for a repository in a local directory. Its URLs start with `BASE`."""
+    """A fetcher for a repository in a local directory. Its URLs start with `BASE`.
+
+    `opener` returns a descriptor for a relative path, if this process cannot open files itself.
+    """
 
     BASE = "directory:"
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, opener: Callable[[str], int] | None = None) -> None:
+        self.directory = directory
+        self._opener = opener
+
+    def has(self, relative: str) -> bool:
+        """Return whether a file exists and can be opened."""
+        with suppress(DownloadError), self._open(self.BASE + relative):
+            return True
+        return False
 
     def part(self, url: str, start: int, length: int) -> Iterator[bytes]:
         """Yield `length` bytes of a file from offset `start`.
@@ -51,15 +62,17 @@ class DirectoryFetcher(FetcherInterface):
     def _open(self, url: str) -> Iterator[io.FileIO]:
         relative = url.removeprefix(self.BASE)
         if relative == url or ".." in relative.split("/"):
-            raise DownloadError(f"{url} is not inside {self._directory}")
-        path = self._directory / relative.lstrip("/")
+            raise DownloadError(f"{url} is not inside {self.directory}")
+        relative = relative.lstrip("/")
+        path = self.directory / relative
         try:
-            with open_file(path) as file:
+            with _regular(self._opener(relative), path) if self._opener else open_file(path) as file:
                 yield file
         except (FileNotFoundError, NotADirectoryError):
-            raise DownloadHTTPError(f"{path} does not exist", _NOT_FOUND) from None
+            raise MissingFileError(f"{path} does not exist", _NOT_FOUND) from None
         except OSError as error:
-            raise DownloadError(f"{path}: {error.strerror}") from error
+            hint = "check that the medium is still attached, intact and readable"
+            raise FetchError(f"{path}: {error.strerror}", hint) from error
 
 
 def open_file(path: Path) -> io.FileIO:
@@ -68,7 +81,10 @@ def open_file(path: Path) -> io.FileIO:
     Raises:
         OSError: the path cannot be opened, or is not a regular file.
     """
-    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    return _regular(os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC), path)
+
+
+def _regular(descriptor: int, path: Path) -> io.FileIO:
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise OSError(errno.EINVAL, "not a file", str(path))

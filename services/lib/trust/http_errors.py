@@ -8,12 +8,14 @@ import http.client
 import socket
 import ssl
 import time
+from contextlib import suppress
 from http import HTTPStatus
 
 from tuf.api.exceptions import DownloadError, DownloadHTTPError
 
 BUSY_STATUSES = frozenset({408, 429, 500, 502, 503, 504})
 
+_MAX_ERROR_BYTES = 4096
 _LOGIN = "DOWNLOAD_USER and DOWNLOAD_PASSWORD in the machine's /etc/coreos/update.conf"
 _LATER = "a machine tries again by itself"
 _NOT_YET_VALID, _EXPIRED, _HOST_MISMATCH, _IP_MISMATCH = 9, 10, 62, 64
@@ -30,6 +32,12 @@ class FetchError(DownloadError):
         self.transient = transient
 
 
+class MissingFileError(DownloadHTTPError):
+    """A repository in a directory lacks a file."""
+
+    hint = "check that the directory holds a complete repository, and that its medium is attached"
+
+
 class StatusError(DownloadHTTPError):
     """The server answered with an error status. `retry_after_s` is 0 unless it named a pause."""
 
@@ -40,6 +48,10 @@ class StatusError(DownloadHTTPError):
         self.hint = _status_hint(response.status, sent_login, has_login)
         self.retry_after_s = _retry_after(response.headers)
         self.from_cache = "Age" in response.headers
+        self.url, self.headers, self.body = url, response.headers, b""
+        if response.headers.get_content_subtype() == "json":
+            with suppress(OSError, http.client.HTTPException, DownloadError):
+                self.body = response.read(_MAX_ERROR_BYTES)
 
 
 def printable(text: str) -> str:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import AbstractContextManager
 from http import HTTPStatus
+from typing import Protocol
 
 from tuf.api.exceptions import DownloadError
 from tuf.ngclient.fetcher import FetcherInterface
@@ -17,6 +19,7 @@ from services.lib.trust import http_body
 from services.lib.trust.errors import RangeNotSupportedError
 from services.lib.trust.http_errors import BUSY_STATUSES, FetchError, StatusError
 from services.lib.trust.http_get import Client, StalledError, without_secrets
+from services.lib.trust.http_route import Response
 from services.lib.trust.pacing import MinimumRate, Progress
 
 _PAUSES_S = (1.0, 2.0, 4.0)
@@ -31,6 +34,14 @@ _RANGE_REFUSALS = frozenset({400, 405, 416, 501})
 _CHANGING_FILES = ("/timestamp.json", ".root.json")
 """A cache must not answer for these: the one file that changes, and the probe for a new root."""
 _NO_CACHE = {"Cache-Control": "no-cache", "Pragma": "no-cache"}
+
+
+class Getter(Protocol):
+    """What makes the requests of a download: a web client or a registry client."""
+
+    def get(
+        self, url: str, headers: Mapping[str, str], progress: Progress, /
+    ) -> AbstractContextManager[Response]: ...
 
 
 class HttpFetcher(FetcherInterface):
@@ -56,7 +67,7 @@ class HttpFetcher(FetcherInterface):
         rate_limit: int = 0,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        self._client = Client(timeout, agent, login, proxies or {})
+        self.client = Client(timeout, agent, login, proxies or {})
         self._pace = pace or MinimumRate()
         self._rate_limit = rate_limit
         self._clock = clock
@@ -70,22 +81,29 @@ class HttpFetcher(FetcherInterface):
                 any request, even after others have succeeded.
             DownloadError: the download failed.
         """
-        yield from self._download(url, start, start + length)
+        yield from self.download(self.client, url, without_secrets(url), (start, length))
 
     def _fetch(self, url: str) -> Iterator[bytes]:
-        yield from self._download(url, 0, None)
+        yield from self.download(self.client, url, without_secrets(url))
 
-    def _download(self, url: str, start: int, end: int | None) -> Iterator[bytes]:
-        shown, clock = without_secrets(url), self._clock
-        progress = Progress(shown, self._pace, self._rate_limit, clock, self._sleep, clock())
-        return _Download(self._client, url, progress, start, end).run()
+    def download(
+        self, server: Getter, url: str, shown: str, span: tuple[int, int] | None = None
+    ) -> Iterator[bytes]:
+        """Yield a file, or its range (start, length). `shown` names it in error messages."""
+        start, end = (span[0], sum(span)) if span else (0, None)
+        return _Download(server, url, self.progress(shown), start, end).run()
+
+    def progress(self, shown: str) -> Progress:
+        """Start the pacing of a transfer."""
+        clock = self._clock
+        return Progress(shown, self._pace, self._rate_limit, clock, self._sleep, clock())
 
 
 class _Download:
     """A file from offset `start` to `end`, or all of it, in as many requests as that takes."""
 
     def __init__(
-        self, client: Client, url: str, progress: Progress, start: int, end: int | None
+        self, client: Getter, url: str, progress: Progress, start: int, end: int | None
     ) -> None:
         self._client = client
         self._url = url

@@ -1,4 +1,4 @@
-"""One HTTP GET request, with its redirects.
+"""One HTTP request, with its redirects.
 
 Each request has a connection of its own, so a server cannot close an idle one under the client.
 """
@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import functools
 import http.client
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+import ssl
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 
@@ -36,6 +38,7 @@ from services.lib.trust.pacing import Progress
 _MAX_REDIRECTS = 10
 _REDIRECTS = frozenset({301, 302, 303, 307, 308})
 _CONTENT = frozenset({200, 203, 206})
+_DONE = frozenset({200, 201, 202, 204})
 _URL_SAFE = "%/:?=&~#!$'()*+,;@[]"
 
 
@@ -43,43 +46,94 @@ class StalledError(SlowRetrievalError):
     """The server has sent nothing for the length of the timeout."""
 
 
-class Client:
-    """An HTTP client. `timeout` limits each socket operation, in seconds.
+@dataclass(frozen=True, slots=True)
+class Body:
+    """The body of a request. `chunks` is called again if the request has to be repeated."""
 
-    As with curl, `login` follows a redirect only within the same server.
-    """
+    size: int
+    chunks: Callable[[], Iterable[bytes]]
+
+    @classmethod
+    def of(cls, data: bytes) -> Body:
+        """Return a body that is in memory."""
+        return cls(len(data), lambda: (data,))
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A request. As with curl, `authorization` follows a redirect only within the same server."""
+
+    method: str
+    url: str
+    headers: Mapping[str, str] = field(default_factory=dict)
+    body: Body | None = None
+    authorization: str = field(default="", repr=False)
+
+    def may_authorize(self, url: str) -> bool:
+        """Return whether `url` is on the server of this request."""
+        try:
+            return _may_log_in(_parse(self.url)[0], _parse(url)[0])
+        except ValueError:
+            return False
+
+
+class Client:
+    """An HTTP client. `timeout` limits each socket operation, in seconds."""
 
     def __init__(
-        self, timeout: float, agent: str, login: tuple[str, str] | None, proxies: Mapping[str, str]
+        self,
+        timeout: float,
+        agent: str,
+        login: tuple[str, str] | None,
+        proxies: Mapping[str, str],
+        tls: Callable[[], ssl.SSLContext] = client_context,
     ) -> None:
+        self.login = login
         self._timeout = timeout
         self._agent = agent
-        self._login = login
         self._proxies = proxies
-        self._tls = functools.cache(client_context)
+        self._tls = functools.cache(tls)
+
+    def with_tls(self, tls: Callable[[], ssl.SSLContext]) -> Client:
+        """Return a client without a login, whose TLS context comes from `tls`."""
+        return Client(self._timeout, self._agent, None, self._proxies, tls)
 
     @contextmanager
     def get(self, url: str, headers: Mapping[str, str], progress: Progress) -> Iterator[Response]:
-        """Yield a response with content. Failures while it is read are translated as well.
+        """Send a GET request with the login of the URL or of the client. See `send`."""
+        try:
+            login = _parse(url)[1] or self.login
+        except ValueError as error:
+            raise connection_error(without_secrets(url), error) from error
+        header = basic(login) if login else ""
+        with self.send(Request("GET", url, headers, None, header), progress) as response:
+            yield response
+
+    @contextmanager
+    def send(self, sent: Request, progress: Progress) -> Iterator[Response]:
+        """Yield a successful response. Failures while it is read are translated as well.
 
         Raises:
             DownloadError: as `FetchError`, `StatusError` or `SlowRetrievalError`.
         """
+        url, successes = sent.url, _CONTENT if sent.method == "GET" else _DONE
         try:
-            first, login = _parse(url)
-            login = login or self._login
-            place = first
+            first = place = _parse(url)[0]
             for _ in range(_MAX_REDIRECTS + 1):
                 url = without_secrets(place.geturl())
-                sent_login = login if _may_log_in(first, place) else None
-                with self._exchange(place, headers, sent_login, progress) as response:
-                    if response.status in _CONTENT:
+                authorization = sent.authorization if _may_log_in(first, place) else ""
+                with self._exchange(place, sent, authorization, progress) as response:
+                    response.url = place.geturl()
+                    if response.status in successes:
                         yield response
                         return
                     location = response.getheader("Location")
                     if response.status not in _REDIRECTS or not location:
                         raise StatusError(
-                            url, response, sent_login=bool(sent_login), has_login=bool(login)
+                            url,
+                            response,
+                            sent_login=bool(authorization),
+                            has_login=bool(sent.authorization),
                         )
                 # http.client has decoded the header's bytes as Latin-1.
                 place, _ = _parse(
@@ -96,11 +150,7 @@ class Client:
 
     @contextmanager
     def _exchange(
-        self,
-        url: SplitResult,
-        extra: Mapping[str, str],
-        login: tuple[str, str] | None,
-        progress: Progress,
+        self, url: SplitResult, sent: Request, authorization: str, progress: Progress
     ) -> Iterator[Response]:
         shown = urlsplit(without_secrets(url.geturl()))
         route = Route(shown, proxy_for(url, self._proxies), self._timeout, self._tls, progress)
@@ -114,15 +164,20 @@ class Client:
             "Accept": "*/*",
             "Accept-Encoding": "identity",
             "Connection": "close",
-            **extra,
-            **({"Authorization": basic(login)} if login else {}),
+            **sent.headers,
+            **({"Authorization": authorization} if authorization else {}),
+            **({"Content-Length": str(sent.body.size)} if sent.body else {}),
         }
         if route.proxy is not None and route.is_forwarded:
             target = f"http://{host}{target}"
             headers |= route.proxy.headers
         with closing(route.connect()) as sock:
-            sock.sendall(request(f"GET {target}", headers))
-            with Response(sock, progress) as response:
+            sock.sendall(request(f"{sent.method} {target}", headers))
+            # A server that refuses the body may close early. Its response then says why.
+            with suppress(ConnectionError, ssl.SSLEOFError):
+                for chunk in sent.body.chunks() if sent.body else ():
+                    sock.sendall(chunk)
+            with Response(sock, progress, sent.method) as response:
                 _begin(response)
                 if response.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
                     raise proxy_refusal(shown.geturl(), str(route.proxy or host), response)

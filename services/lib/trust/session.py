@@ -16,13 +16,13 @@ from __future__ import annotations
 import datetime
 import hashlib
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from tuf.api.exceptions import DownloadHTTPError, RepositoryError
-from tuf.api.metadata import Root, Snapshot, TargetFile, Targets, Timestamp
+from tuf.api.metadata import MetaFile, Root, Snapshot, TargetFile, Targets, Timestamp
 from tuf.ngclient import Updater, UpdaterConfig
 from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
 from tuf.ngclient.fetcher import FetcherInterface
@@ -40,9 +40,8 @@ from services.lib.trust.errors import (
     TestKeyError,
     TrustError,
 )
-from services.lib.trust.expiry import Expiry, Freshness
+from services.lib.trust.expiry import Freshness
 from services.lib.trust.explain import explained
-from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher
 from services.lib.trust.layout import (
     SIGNED_AT,
     TEST_KEY,
@@ -55,6 +54,8 @@ from services.lib.trust.layout import (
     parse_time,
     release_role,
 )
+from services.lib.trust.oci_fetch import OciFetcher
+from services.lib.trust.source import Source
 from services.lib.version import Version
 
 CLOCK_TOLERANCE = datetime.timedelta(hours=1)
@@ -63,37 +64,13 @@ CLOCK_TOLERANCE = datetime.timedelta(hours=1)
 _DAMAGED_COPY = "a mirror or a cache holds a damaged copy, or a proxy changes the file"
 """The hint for a download that does not match the signed metadata."""
 
+_PARTIAL_COPY = "the connection was cut, or a mirror or medium has only part of the file; try again"
+
 _NOT_FOUND_STATUSES = frozenset({403, 404})
 """HTTP status codes for a missing file. Object stores respond with 403."""
 
 LIMITS = UpdaterConfig(root_max_length=64_000, snapshot_max_length=1_000_000)
 """Maximum metadata sizes in bytes, far above the real sizes."""
-
-
-@dataclass(frozen=True, slots=True)
-class Source:
-    """The location of a repository: its metadata and targets URLs, and the fetcher to use.
-
-    `base` is the URL of the common parent directory, or empty if there is none. `expiry` says how
-    old the metadata from this source may be.
-    """
-
-    metadata: str
-    targets: str
-    fetcher: FetcherInterface
-    base: str = ""
-    expiry: Expiry = Expiry()
-
-    @classmethod
-    def at(cls, place: str, fetcher: FetcherInterface | None = None) -> Source:
-        """Return the source for an HTTP or HTTPS URL, or for the path of a local directory."""
-        if place.startswith(("http://", "https://")):
-            base = place.rstrip("/")
-            server = fetcher or HttpFetcher()
-            return cls(f"{base}/metadata/", f"{base}/targets/", server, f"{base}/")
-        base = DirectoryFetcher.BASE
-        reader = fetcher or DirectoryFetcher(Path(place))
-        return cls(f"{base}metadata/", f"{base}targets/", reader, base)
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +184,7 @@ class Session:
     ) -> None:
         self._cache = cache
         self._source = source
-        self._fetcher = _TrackingFetcher(source.fetcher)
+        self._fetcher = _TrackingFetcher(source.fetcher, self._listed_sha256)
         try:
             self._updater = Updater(
                 str(cache.directory),
@@ -262,6 +239,15 @@ class Session:
     def targets(self) -> Targets:
         """The top-level targets metadata, with the channel delegations and the public keys."""
         return self._trusted.targets
+
+    @property
+    def source(self) -> Source:
+        """The place that the session reads from."""
+        return self._source
+
+    def timestamp_bytes(self) -> bytes:
+        """Return the file of the trusted timestamp. The source's may have changed since."""
+        return (self._cache.directory / "timestamp.json").read_bytes()
 
     def test_keys_sign(self, channel: str) -> bool:
         """Return whether any top-level key or any key of `channel` is a public test key."""
@@ -392,7 +378,7 @@ class Session:
         if size != target.size:
             raise MismatchError(
                 f"{target.path} is truncated: {size} of {target.size} bytes",
-                "the connection was cut, or a mirror has only part of the file; try again",
+                _PARTIAL_COPY,
             )
         if any(hasher.hexdigest() != target.digests[name] for name, hasher in hashers.items()):
             raise MismatchError(
@@ -411,6 +397,7 @@ class Session:
             raise RangeNotSupportedError(
                 f"{target.path}: the source does not support range requests"
             )
+        beyond_end = max(start + length - target.size, 0)
         with self._explained():
             for chunk in part(self._source.targets + target.location, start, length):
                 length -= len(chunk)
@@ -419,6 +406,8 @@ class Session:
                         f"{target.path}: the response exceeds the requested range"
                     )
                 yield chunk
+        if length > beyond_end:
+            raise MismatchError(f"{target.path} is truncated", _PARTIAL_COPY)
 
     def read(self, target: Target) -> bytes:
         """Download and verify a small target, and return its contents."""
@@ -482,7 +471,17 @@ class Session:
             return self._updater._load_targets(name, delegator)
 
     def _published(self, role: str) -> bool:
-        return f"{role}.json" in self._trusted.snapshot.meta
+        listed = f"{role}.json" in self._trusted.snapshot.meta
+        return listed and self._source.has_channel(role.partition("-")[0])
+
+    def _listed_sha256(self, file: str) -> str | None:
+        """Return the SHA-256 that the timestamp or the snapshot gives for `VERSION.ROLE.json`."""
+        name = file.partition(".")[2]
+        if name == "snapshot.json":
+            meta: MetaFile | None = self.timestamp.snapshot_meta
+        else:
+            meta = None if name in ("json", "root.json") else self.snapshot.meta.get(name)
+        return meta.hashes.get("sha256") if meta and meta.hashes else None
 
     def _target(self, file: TargetFile) -> Target:
         location = file.path
@@ -503,9 +502,15 @@ class Session:
 
 
 class _TrackingFetcher(FetcherInterface):
-    """A wrapper that records the last URL, which python-tuf's exceptions omit."""
+    """A wrapper that records the last URL, which python-tuf's exceptions omit.
 
-    def __init__(self, fetcher: FetcherInterface) -> None:
+    It also gives an export the digests of metadata files, which python-tuf asks for by name.
+    """
+
+    def __init__(self, fetcher: FetcherInterface, sha256: Callable[[str], str | None]) -> None:
+        if isinstance(fetcher, OciFetcher):
+            fetcher.forget()
+        self._sha256 = sha256
         self._fetcher = fetcher
         self._url = ""
 
@@ -515,6 +520,8 @@ class _TrackingFetcher(FetcherInterface):
 
     def _fetch(self, url: str) -> Iterator[bytes]:
         self._url = url
+        if isinstance(self._fetcher, OciFetcher) and (digest := self._sha256(self.name())):
+            return self._fetcher.known(url, digest)
         return self._fetcher.fetch(url)
 
 

@@ -1,0 +1,9 @@
+python_sources(sources=["*.py", "!*_test.py", "!testkit*.py", "!conftest.py"])
+
+python_test_utils(name="kit", sources=["testkit*.py", "conftest.py"], skip_mypy=True)
+
+python_tests(
+    name="tests",
+    # The registry, skopeo and oras come from the package store.
+    extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+)

@@ -1,0 +1,162 @@
+"""The steps of an export."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Protocol
+
+from tuf.api.exceptions import RepositoryError
+from tuf.api.metadata import Metadata, Root, Timestamp
+
+from release.export.oci.contents import ExportError, Selection, collect
+from services.lib.oci import artifact
+from services.lib.oci.artifact import Catalog, File, Head
+from services.lib.oci.reference import OciError
+from services.lib.trust import LIMITS, Session
+from services.lib.version import Version
+
+Chunks = Callable[[], Iterator[bytes]]
+
+_REPLACE = "choose another destination, or pass --replace to overwrite it"
+
+
+class Destination(Protocol):
+    """A registry or a directory. Its string form names it. Methods raise StrakeError."""
+
+    def current(self) -> bytes | None:
+        """Return the tagged index or manifest, or None if there is none."""
+
+    def has(self, file: File) -> bool:
+        """Return whether the blob is there already."""
+
+    def put(self, file: File, chunks: Chunks) -> None:
+        """Store a blob."""
+
+    def publish(self, manifest: bytes, index: bytes) -> None:
+        """Store the manifest and the index, and then move the tag."""
+
+
+class Progress(Protocol):
+    """A counter of copied bytes."""
+
+    def set_total(self, total: int) -> None: ...
+    def advance(self, count: int) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The result of an export: all its blobs, those that were copied, and the tag's digest."""
+
+    releases: dict[str, tuple[Version, ...]]
+    blobs: tuple[File, ...]
+    copied: tuple[File, ...]
+    digest: str
+
+
+def export(
+    session: Session,
+    destination: Destination,
+    selection: Selection,
+    progress: Progress | None = None,
+    *,
+    overwrite: bool = False,
+) -> Summary:
+    """Copy what the destination lacks, and then move its tag.
+
+    Channels that the destination already has are updated too, because machines may follow them.
+
+    Args:
+        overwrite: ignore what the tag points to now.
+
+    Raises:
+        StrakeError: the export failed. The tag is where it was.
+    """
+    before = None if overwrite else _earlier_export(session, destination)
+    if before and selection.channels:
+        channels = {*selection.channels, *(set(before.channels) & set(session.channel_names()))}
+        selection = replace(selection, channels=tuple(channels))
+    selection = replace(selection, channels=tuple(sorted(set(selection.channels))))
+    contents = collect(session, selection)
+    if lost := set(before.channels if before else ()) - set(contents.releases):
+        names = ", ".join(sorted(lost))
+        raise ExportError(f"{destination} has channels that the source lacks: {names}", _REPLACE)
+
+    files: dict[File, Chunks] = {
+        File(f"targets/{target.location}", target.sha256, target.size): partial(
+            session.stream, target
+        )
+        for target in contents.targets
+    }
+    documents = {File.of(path, data): data for path, data in contents.documents.items()}
+    catalog = Catalog({file.path: file.sha256 for file in documents}, selection.filters).encode()
+    config = File.of("the catalog", catalog)
+    head = Head(contents.timestamp, contents.root, config.sha256, tuple(sorted(contents.releases)))
+    manifest = artifact.manifest(head, config, [*files, *documents])
+    if len(manifest) > artifact.MAX_MANIFEST_BYTES:
+        raise ExportError(
+            f"{len(files)} files are too many for one manifest", "leave out old releases with --since"
+        )
+    for file, data in (documents | {config: catalog}).items():
+        files[file] = partial(_at_once, data)
+
+    blobs = tuple({file.sha256: file for file in files}.values())
+    missing = tuple(file for file in blobs if not destination.has(file))
+    if progress:
+        progress.set_total(sum(file.size for file in missing))
+    for file in missing:
+        destination.put(file, partial(_counted, files[file], progress))
+    index = artifact.index(head, manifest)
+    if not overwrite:
+        _earlier_export(session, destination)  # another export may have finished meanwhile
+    destination.publish(manifest, index)
+    return Summary(contents.releases, blobs, missing, f"sha256:{File.of('', index).sha256}")
+
+
+def _earlier_export(session: Session, destination: Destination) -> Head | None:
+    """Return the export that is about to be replaced. Raises ExportError if it must stay."""
+    top = destination.current()
+    if top is None:
+        return None
+    try:
+        head = artifact.parse_head(top, str(destination))
+        timestamp = Metadata[Timestamp].from_bytes(head.timestamp)
+    except (OciError, RepositoryError) as error:
+        raise ExportError(f"{destination} holds something else than releases", _REPLACE) from error
+
+    def is_signed_under(root: Root) -> bool:
+        payload, signatures = timestamp.signed_bytes, timestamp.signatures
+        return root.get_verification_result(Timestamp.type, payload, signatures).verified
+
+    its_root = session.unsigned(f"metadata/{head.root}.root.json", LIMITS.root_max_length)
+    if its_root and not is_signed_under(_parse_root(its_root)):
+        raise ExportError(f"{destination} holds releases that other keys have signed", _REPLACE)
+    # After a rotation of the timestamp key, versions may start again.
+    is_newer = timestamp.signed.version > session.timestamp.version
+    if not its_root or (is_newer and is_signed_under(session.root)):
+        raise ExportError(
+            f"{destination} has newer metadata than the source, and machines refuse older metadata",
+            "export from the current repository, or pass --replace",
+        )
+    return head
+
+
+def _parse_root(data: bytes) -> Root:
+    try:
+        return Metadata[Root].from_bytes(data).signed
+    except RepositoryError as error:
+        raise ExportError(
+            "the source has a damaged root", "check the repository", command="./strake verify"
+        ) from error
+
+
+def _at_once(data: bytes) -> Iterator[bytes]:
+    yield data
+
+
+def _counted(chunks: Chunks, progress: Progress | None) -> Iterator[bytes]:
+    for chunk in chunks():
+        yield chunk
+        if progress:
+            progress.advance(len(chunk))

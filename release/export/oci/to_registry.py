@@ -1,0 +1,139 @@
+"""Push an export to a registry."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from http import HTTPStatus
+from typing import TypeVar
+from urllib.parse import urljoin
+
+from tuf.api.exceptions import DownloadError
+
+from release.export.oci.contents import ExportError
+from release.export.oci.run import Chunks
+from services.lib.oci import artifact, endpoints, reference
+from services.lib.oci.artifact import File
+from services.lib.oci.endpoints import Places
+from services.lib.oci.logins import Login
+from services.lib.trust import HttpFetcher, MinimumRate
+from services.lib.trust.http_errors import BUSY_STATUSES, FetchError, StatusError
+from services.lib.trust.http_get import Body
+from services.lib.trust.http_route import Response
+from services.lib.trust.oci_stores import NoExportError, read_tag
+from services.lib.trust.registry import Registry
+
+_TIMEOUT_S = 300.0
+"""A registry may move a large blob into its store before it answers."""
+_PAUSES_S = (1.0, 4.0, 15.0)
+_MAX_RETRY_AFTER_S = 120.0
+_HINTS: dict[int, str] = {
+    HTTPStatus.METHOD_NOT_ALLOWED: "the registry is read-only, or it is a pull-through cache",
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE: "raise the upload limit of the registry or of its proxy",
+    HTTPStatus.NOT_FOUND: "check the URL; some registries need the repository to be created first",
+    HTTPStatus.BAD_REQUEST: "the registry must accept OCI artifacts, and let a tag be moved",
+}
+_T = TypeVar("_T")
+
+
+class RegistryDestination:
+    """A tag in a registry. Raises OciError if the URL or podman's settings are not valid."""
+
+    def __init__(
+        self, url: str, podman: Places | None = None, sleep: Callable[[float], None] = time.sleep
+    ) -> None:
+        places = podman or Places()
+        (endpoint,) = endpoints.endpoints(reference.parse(url), places, push=True)
+        _, user, password = reference.split_login(url)
+        login = Login(user, password, "the URL") if user else None
+        self._http = HttpFetcher(_TIMEOUT_S, MinimumRate(grace=math.inf), sleep=sleep)
+        self._registry = Registry(endpoint, self._http.client, places, login, push=True)
+        self._sleep = sleep
+
+    def __str__(self) -> str:
+        return str(self._registry.reference)
+
+    def current(self) -> bytes | None:
+        """Return the tagged document, or None if the tag does not exist."""
+        try:
+            return read_tag(self._registry, self._http)
+        except NoExportError:
+            return None
+        except DownloadError as error:
+            raise self._failure("the tag", error) from error
+
+    def has(self, file: File) -> bool:
+        """Return whether the registry has a blob of that digest and size."""
+
+        def ask() -> bool:
+            try:
+                size = self._send("HEAD", f"blobs/sha256:{file.sha256}").getheader("Content-Length")
+            except StatusError as error:
+                if error.status_code == HTTPStatus.NOT_FOUND:
+                    return False
+                raise
+            return size in (None, str(file.size))
+
+        return self._retried(file.path, ask)
+
+    def put(self, file: File, chunks: Chunks) -> None:
+        """Upload a blob in one piece. The registry checks it against its digest."""
+
+        def upload() -> None:
+            opened = self._send("POST", "blobs/uploads/", body=Body.of(b""))
+            if not (location := opened.getheader("Location")):
+                raise FetchError("the server did not open an upload", "check that it is a registry")
+            url = urljoin(opened.url, location)
+            url += f"{'&' if '?' in url else '?'}digest=sha256:{file.sha256}"
+            self._send("PUT", url, "application/octet-stream", Body(file.size, chunks))
+
+        self._retried(file.path, upload)
+        if not self.has(file):
+            raise ExportError(
+                f"{self} does not have {file.path} intact after its upload",
+                f"delete the damaged blob sha256:{file.sha256} from the registry, and export again",
+            )
+
+    def publish(self, manifest: bytes, index: bytes) -> None:
+        """Move the tag, and read it back.
+
+        The manifest gets a tag too: some registries collect untagged manifests that an index needs.
+        """
+        tag = self._registry.reference.tag
+        self._put_manifest(f"{tag}-files", artifact.MANIFEST, manifest)
+        self._put_manifest(tag, artifact.INDEX, index)
+        if self.current() != index:
+            raise ExportError(
+                f"{self} does not serve what was pushed",
+                "another export may be running, or a cache is in the way; export again",
+            )
+
+    def _put_manifest(self, tag: str, kind: str, data: bytes) -> None:
+        body = Body.of(data)
+        self._retried(f"the tag {tag}", lambda: self._send("PUT", f"manifests/{tag}", kind, body))
+
+    def _send(self, method: str, path: str, kind: str = "", body: Body | None = None) -> Response:
+        headers, progress = {"Content-Type": kind} if kind else {}, self._http.progress(str(self))
+        with self._registry.send(method, path, progress, headers, body) as response:
+            return response
+
+    def _retried(self, what: str, action: Callable[[], _T]) -> _T:
+        pauses = iter(_PAUSES_S)
+        while True:
+            try:
+                return action()
+            except DownloadError as error:
+                busy = isinstance(error, StatusError) and error.status_code in BUSY_STATUSES
+                pause = next(pauses, None) if busy or getattr(error, "transient", False) else None
+                if pause is None:
+                    raise self._failure(what, error) from error
+                self._sleep(min(getattr(error, "retry_after_s", 0), _MAX_RETRY_AFTER_S) or pause)
+
+    def _failure(self, what: str, error: DownloadError) -> ExportError:
+        hint = getattr(error, "hint", "run the export again; it continues where it stopped")
+        if isinstance(error, StatusError) and error.status_code in BUSY_STATUSES:
+            hint = "the registry is busy, down or full; another export continues where this stopped"
+        elif isinstance(error, StatusError):
+            hint = _HINTS.get(error.status_code, hint)
+        return ExportError(f"cannot push {what} to {self}: {error}", hint)

@@ -1,0 +1,105 @@
+"""The python-tuf fetcher for a repository that was exported as an OCI artifact.
+
+TUF and OCI both name a file by its SHA-256, so nearly every file is fetched without a lookup. The
+catalog is read only for the few files whose digest TUF does not give, such as a new root.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import cached_property
+from http import HTTPStatus
+
+from tuf.api.exceptions import DownloadError, DownloadHTTPError
+from tuf.ngclient.fetcher import FetcherInterface
+
+from services.lib.oci import artifact
+from services.lib.oci.reference import OciError
+from services.lib.trust.errors import MetadataError, UnreachableError
+from services.lib.trust.http_errors import FetchError, printable
+from services.lib.trust.oci_stores import Store, bounded
+
+_TARGET = re.compile(r"(targets/(?:.*/)?)([0-9a-f]{64})\.([^/]*)")
+_ROOT = re.compile(r"metadata/(\d+)\.root\.json")
+_GONE = (HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
+
+
+class OciFetcher(FetcherInterface):
+    """A fetcher for one state of an export. Its URLs start with `BASE`."""
+
+    BASE = "oci:"
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._head: artifact.Head | None = None
+
+    @property
+    def head(self) -> artifact.Head:
+        """The annotations of the tag, which are read once. Raises DownloadError or TrustError."""
+        if self._head is None:
+            try:
+                self._head = artifact.parse_head(self._store.top(), str(self._store))
+            except OciError as error:
+                raise UnreachableError(error.message, error.hint) from error
+        return self._head
+
+    def forget(self) -> None:
+        """Read the tag again at the next request. Each session begins with this."""
+        self._head = None
+        self.__dict__.pop("_catalog", None)
+
+    def part(self, url: str, start: int, length: int) -> Iterator[bytes]:
+        """Yield `length` bytes of a file from offset `start`. Raises DownloadError."""
+        return self._file(url.removeprefix(self.BASE), (start, length))
+
+    def known(self, url: str, sha256: str) -> Iterator[bytes]:
+        """Yield a metadata file whose SHA-256 trusted metadata has given."""
+        return self._blob(artifact.checked_sha256(sha256), url.removeprefix(self.BASE))
+
+    def _fetch(self, url: str) -> Iterator[bytes]:
+        return self._file(url.removeprefix(self.BASE), None)
+
+    def _file(self, path: str, span: tuple[int, int] | None) -> Iterator[bytes]:
+        head, root = self.head, _ROOT.fullmatch(path)
+        if path == "metadata/timestamp.json":
+            yield head.timestamp
+        elif target := _TARGET.fullmatch(path):
+            yield from self._blob(target[2], target[1] + target[3], span)
+        elif (root and int(root[1]) > head.root) or path not in self._catalog.files:
+            raise DownloadHTTPError(f"{self._store} has no {path}", HTTPStatus.NOT_FOUND)
+        else:
+            yield from self._blob(self._catalog.files[path], path, span)
+
+    @cached_property
+    def _catalog(self) -> artifact.Catalog:
+        name = "the catalog"
+        data = bounded(self._blob(self.head.catalog, name), name)
+        try:
+            intact = hashlib.sha256(data).hexdigest() == self.head.catalog
+            return artifact.parse_catalog(data if intact else b"", str(self._store))
+        except OciError as error:
+            raise MetadataError(error.message, error.hint) from error
+
+    def _blob(self, sha256: str, path: str, span: tuple[int, int] | None = None) -> Iterator[bytes]:
+        """Yield a blob. Its loss is never reported as 403 or 404, which TUF takes as an answer."""
+        try:
+            yield from self._store.blob(sha256, path, span)
+        except DownloadHTTPError as error:
+            if error.status_code in _GONE:
+                message = f"{self._store} is missing the blob sha256:{sha256} ({path})"
+                raise FetchError(message, self._why_missing(path)) from error
+            if error.status_code == HTTPStatus.FORBIDDEN:
+                raise FetchError(f"{path}: {error}", getattr(error, "hint", "")) from error
+            raise
+        except OciError as error:
+            raise UnreachableError(error.message, error.hint) from error
+
+    def _why_missing(self, path: str) -> str:
+        with suppress(DownloadError, MetadataError):
+            if path.startswith("targets/") and self._catalog.filters:
+                filters = printable(self._catalog.filters)
+                return f"the export was made with {filters}; export again, if need be without that"
+        return "the blob was lost, the copy is incomplete, or the medium was removed; export again"

@@ -1,0 +1,233 @@
+"""A client for one repository of a registry, after the OCI distribution specification.
+
+It logs in when the registry asks, with basic authentication or Docker's token protocol. A login or
+a token goes to the registry and to its token service only, and never to the store that a blob is
+redirected to.
+
+If the registry answers TLS with plain HTTP, the client continues anonymously in plain HTTP: TUF
+protects the content. A login is sent unencrypted only if the owner has allowed that, or on loopback.
+"""
+
+from __future__ import annotations
+
+import http.client
+import ipaddress
+import json
+import re
+import ssl
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property, partial
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+from tuf.api.exceptions import DownloadError
+
+from services.lib.oci import artifact, challenge, endpoints, logins
+from services.lib.oci.endpoints import Endpoint, Places
+from services.lib.trust.http_errors import FetchError, StatusError, printable
+from services.lib.trust.http_get import Body, Client, Request
+from services.lib.trust.http_route import Response, basic
+from services.lib.trust.pacing import Progress
+
+_ACCEPT = {"Accept": f"{artifact.INDEX},{artifact.MANIFEST}"}
+"""Without this header, a registry says that the manifest does not exist."""
+_API_HOSTS = {"docker.io": "registry-1.docker.io"}
+_NOT_TLS = frozenset({"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL"})
+_MAX_TOKEN_BYTES = 1 << 20
+_TOKEN = re.compile(r"[!-~]+")
+_REFUSED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+
+class Registry:
+    """The requests to a repository. Paths are relative to `/v2/NAME/`.
+
+    Args:
+        login: takes precedence over podman's logins.
+        push: whether tokens must allow writing.
+    """
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        client: Client,
+        places: Places,
+        login: logins.Login | None = None,
+        *,
+        push: bool = False,
+    ) -> None:
+        self.reference = endpoint.reference
+        self._endpoint = endpoint
+        self._client = client.with_tls(partial(endpoints.tls_context, endpoint, places))
+        self._places = places
+        self._given_login = login
+        self._scope = f"repository:{self.reference.name}:{'pull,push' if push else 'pull'}"
+        self._host = _API_HOSTS.get(self.reference.host, self.reference.host)
+        self._scheme = "http" if self.reference.plain else "https"
+        self._scheme_is_known = self.reference.plain
+        self._authorization = ""
+        self._login_withheld = False
+        self._stores: dict[str, str] = {}
+
+    @contextmanager
+    def get(self, path: str, headers: Mapping[str, str], progress: Progress) -> Iterator[Response]:
+        """Yield a manifest or a blob. Further ranges of a blob go straight to its store."""
+        with ExitStack() as stack:
+            response = None
+            if store := self._stores.pop(path, ""):
+                with suppress(DownloadError):  # its signed URL may have expired
+                    response = stack.enter_context(
+                        self._client.send(Request("GET", store, headers), progress)
+                    )
+            response = response or stack.enter_context(self.send("GET", path, progress, headers))
+            if path.startswith("blobs/") and not self._is_own(response.url):
+                self._stores[path] = response.url
+            yield response
+
+    @contextmanager
+    def send(
+        self,
+        method: str,
+        path: str,
+        progress: Progress,
+        headers: Mapping[str, str] | None = None,
+        body: Body | None = None,
+    ) -> Iterator[Response]:
+        """Yield a successful response. `path` may also be a URL that the registry has named.
+
+        Raises:
+            DownloadError: the request failed.
+            OciError: podman's settings are not valid.
+        """
+        fields = {**(_ACCEPT if path.startswith("manifests/") else {}), **(headers or {})}
+        logged_in = False
+        with ExitStack() as stack:
+            while True:
+                url = path if "://" in path else f"{self._base}/v2/{self.reference.name}/{path}"
+                own = self._authorization if self._is_own(url) else ""
+                try:
+                    request = Request(method, url, fields, body, own)
+                    response = stack.enter_context(self._client.send(request, progress))
+                    break
+                except StatusError as error:
+                    self._scheme_is_known = True
+                    asked = error.status_code == HTTPStatus.UNAUTHORIZED and self._is_own(error.url)
+                    if logged_in or not asked or not self._log_in(error.headers, progress):
+                        raise self._described(error) from None
+                    logged_in = True
+                except FetchError as error:
+                    if not self._fall_back_to_http(error):
+                        raise self._with_certificate_hint(error) from error.__cause__
+            self._scheme_is_known = True
+            yield response
+
+    @property
+    def _base(self) -> str:
+        return f"{self._scheme}://{self._host}"
+
+    def _is_own(self, url: str) -> bool:
+        return Request("", self._base).may_authorize(url)
+
+    def _fall_back_to_http(self, error: FetchError) -> bool:
+        cause = error.__cause__
+        not_tls = isinstance(cause, ssl.SSLError) and getattr(cause, "reason", "") in _NOT_TLS
+        if self._scheme_is_known or not (not_tls or self._endpoint.insecure):
+            return False
+        self._scheme, self._scheme_is_known = "http", True
+        return True
+
+    @cached_property
+    def _login(self) -> logins.Login | None:
+        return self._given_login or logins.find(self.reference, self._places)
+
+    def _login_for(self, url: str) -> logins.Login | None:
+        """Return the login, unless it would travel unencrypted, or to where such a reply says."""
+        allowed = self.reference.plain or self._endpoint.insecure
+        safe = allowed or all(map(_is_private, (url, self._base)))
+        self._login_withheld = self._login is not None and not safe
+        return self._login if safe else None
+
+    def _log_in(self, headers: http.client.HTTPMessage, progress: Progress) -> bool:
+        """Answer a challenge. Return False if there is nothing to answer it with."""
+        schemes = challenge.parse(headers.get_all("WWW-Authenticate", []))
+        if schemes.get("bearer", {}).get("realm"):
+            self._authorization = f"Bearer {self._token(schemes['bearer'], progress)}"
+            return True
+        login = self._login_for(self._base) if "basic" in schemes else None
+        if login:
+            self._authorization = basic((login.user, login.password))
+        return login is not None
+
+    def _token(self, asked: Mapping[str, str], progress: Progress) -> str:
+        realm, login = asked["realm"], self._login_for(asked["realm"])
+        fields = [("service", asked["service"])] if asked.get("service") else []
+        scopes = dict.fromkeys((self._scope, *asked.get("scope", "").split()))
+        fields += [("scope", scope) for scope in scopes]
+        if login and login.user == logins.TOKEN_USER:
+            fields += [("grant_type", "refresh_token"), ("refresh_token", login.password)]
+            form = Body.of(urlencode([*fields, ("client_id", "update-engine")]).encode())
+            kind = {"Content-Type": "application/x-www-form-urlencoded"}
+            request = Request("POST", realm, kind, form)
+        else:
+            url = f"{realm}{'&' if '?' in realm else '?'}{urlencode(fields)}"
+            header = basic((login.user, login.password)) if login else ""
+            request = Request("GET", url, authorization=header)
+        try:
+            with self._client.send(request, progress) as response:
+                document = _json_object(response.read(_MAX_TOKEN_BYTES))
+        except StatusError as error:
+            raise self._described(error) from None
+        token = document.get("token") or document.get("access_token")
+        if not isinstance(token, str) or not _TOKEN.fullmatch(token):
+            raise FetchError(
+                f"the token service {printable(realm)} gave no token",
+                "a proxy or a login page may be in the way",
+            )
+        return token
+
+    def _described(self, error: StatusError) -> StatusError:
+        """Add the registry's own explanation to an error, and a hint about logins."""
+        with suppress(LookupError, TypeError):
+            said = _json_object(error.body)["errors"][0]["message"]
+            error.args = (f"{error} ({printable(str(said))})",)
+        if error.status_code not in _REFUSED:
+            return error
+        host, login = self.reference.host, self._login
+        if self._login_withheld:
+            error.hint = (
+                f"{host} does not use TLS, so the login was not sent; to allow that, write the"
+                " URL with oci+http://, or mark the registry as insecure in registries.conf"
+            )
+        elif login:
+            error.hint = f"the login from {login.origin} is wrong, or has no access to the repository"
+        else:
+            error.hint = (
+                f"the repository needs a login, or does not exist; log in with `podman login {host}`"
+                " (on a machine: with sudo, and with --authfile /etc/containers/auth.json)"
+            )
+        return error
+
+    def _with_certificate_hint(self, error: FetchError) -> FetchError:
+        if "certificate authority is unknown" in error.hint:
+            error.hint = (
+                "the certificate authority is unknown; to trust it for this registry, save its"
+                f" certificate as /etc/containers/certs.d/{self.reference.host}/ca.crt"
+            )
+        return error
+
+
+def _is_private(url: str) -> bool:
+    """Return whether nothing on the network can read a request to `url`."""
+    with suppress(ValueError):
+        parts = urlsplit(url)
+        host = parts.hostname or ""
+        return parts.scheme == "https" or host == "localhost" or ipaddress.ip_address(host).is_loopback
+    return False
+
+
+def _json_object(data: bytes) -> dict[str, Any]:
+    with suppress(ValueError, RecursionError):
+        if isinstance(document := json.loads(data), dict):
+            return document
+    return {}
