@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import click
 
+from cli.commands.export_oci import oci
 from cli.groups import SubcommandGroup
 
 
 @click.group(cls=SubcommandGroup)
 def export() -> None:
     """Export releases to a registry, a USB stick or OSTree."""
+
+
+export.add_command(oci)

@@ -21,12 +21,15 @@ from cli.release_options import (
     pinned_root,
     source_location,
 )
+from release.artifacts import FORMATS_FILE
 from release.export import oci as exports
 from services.lib import trust
 from services.lib.oci import reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
 from services.lib.version import parse_version
+from tools.formats import table
+from tools.workspace import repo_root
 
 
 @click.command()
@@ -90,7 +93,8 @@ def oci(
     kept up to date. Only missing files are copied, each is verified against the signed metadata,
     and the metadata changes last. No signing key is needed. Export again after each refresh.
     """
-    selection = exports.Selection(names, parse_version(since) if since else None, updates_only)
+    left_out = _installation_kinds() if updates_only else frozenset()
+    selection = exports.Selection(names, parse_version(since) if since else None, left_out)
     podman = Places(auth_file=str(authfile or ""))
     source = trust.Source.at(source_location(repository, brand), podman=podman)
     source = replace(source, expiry=trust.Expiry(ignore=accept_expired))
@@ -132,6 +136,11 @@ def oci(
         f"the metadata {'expires' if expires > now() else 'expired'} on {expires:%Y-%m-%d %H:%M}"
         " UTC; after that, machines need --accept-expired or MAX_METADATA_AGE"
     )
+
+
+def _installation_kinds() -> frozenset[str]:
+    """Return the kinds of the disk image and of the platforms' formats."""
+    return frozenset({"disk", *(row.name for row in table.load(repo_root() / FORMATS_FILE))})
 
 
 def _open(destination: str, podman: Places, stack: ExitStack) -> exports.Destination:

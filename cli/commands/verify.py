@@ -82,10 +82,10 @@ def verify(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Verify the repository at LOCATION, a directory, a URL or an OCI export, against a trusted TUF root.
+    """Verify the repository at LOCATION, a directory or a URL, against a trusted TUF root.
 
     LOCATION defaults to the brand's repository: dist/repository or dist/repository-BRAND. A
-    directory is verified offline.
+    directory is verified offline. An OCI export, in a registry or a directory, works too.
 
     \b
     ./strake verify
@@ -111,9 +111,7 @@ def verify(
     with tempfile.TemporaryDirectory() as scratch, DelayedProgressBar("verifying") as bar:
         known = Rebuilders(load_rebuilder_keys(trusted), min_rebuilders)
         apply_delta = verify_delta if apply_deltas else None
-        report = _verify(
-            location, pinned, cache, selection, known, Path(scratch), bar, apply_delta
-        )
+        report = _verify(location, pinned, cache, selection, known, Path(scratch), bar, apply_delta)
     if as_json:
         click.echo(json.dumps(report.as_json(), indent=2))
     else:

@@ -16,7 +16,6 @@ from services.lib.trust.layout import target_path
 from services.lib.version import Version
 
 _TIMESTAMP = "metadata/timestamp.json"
-_DISK = "disk"
 
 
 class ExportError(ReleaseError):
@@ -30,17 +29,20 @@ class Selection:
     Attributes:
         channels: the channels, or none for all of them.
         since: leave out the files of older releases, unless a newer one needs them as its barrier.
-        updates_only: leave out the disk images, which only new machines need.
+        without_kinds: leave out these kinds of artifacts: those that only new machines need.
     """
 
     channels: tuple[str, ...] = ()
     since: Version | None = None
-    updates_only: bool = False
+    without_kinds: frozenset[str] = frozenset()
 
     @property
     def filters(self) -> str:
         """The options that leave out files, as they are written on the command line."""
-        words = (f"--since {self.since}" if self.since else "", "--updates-only" * self.updates_only)
+        words = (
+            f"--since {self.since}" if self.since else "",
+            "--updates-only" if self.without_kinds else "",
+        )
         return " ".join(filter(None, words))
 
 
@@ -73,9 +75,10 @@ def collect(session: Session, selection: Selection) -> Contents:
     """
     channels = [session.channel(name) for name in selection.channels or session.channel_names()]
     chosen = {channel.name: _complete_offers(channel, selection.since) for channel in channels}
-    if not any(chosen.values()) and (selection.since or not channels):
+    since = selection.since
+    if not any(chosen.values()) and (since or not channels):
         raise ExportError(
-            f"there is no release to export{f' since {selection.since}' if selection.since else ''}",
+            f"there is no release to export{f' since {since}' if since else ''}",
             "list the releases",
             command="./strake channels",
         )
@@ -115,9 +118,11 @@ def _release_files(
     session: Session, channel: str, offer: Offer, manifest: Target, selection: Selection
 ) -> Iterator[Target]:
     disks = set()
-    if selection.updates_only:
+    if selection.without_kinds:
         artifacts = parse_manifest(session.read(manifest), manifest.path).artifacts
-        disks = {artifact.name for artifact in artifacts if artifact.kind == _DISK}
+        disks = {
+            artifact.name for artifact in artifacts if artifact.kind in selection.without_kinds
+        }
     for target in session.files(channel, offer.version):
         if target.path.rpartition("/")[2].removesuffix(SUFFIX) not in disks:
             yield target

@@ -96,7 +96,8 @@ def export(
     manifest = artifact.manifest(head, config, [*files, *documents])
     if len(manifest) > artifact.MAX_MANIFEST_BYTES:
         raise ExportError(
-            f"{len(files)} files are too many for one manifest", "leave out old releases with --since"
+            f"{len(files)} files are too many for one manifest",
+            "leave out old releases with --since",
         )
     for file, data in (documents | {config: catalog}).items():
         files[file] = partial(_at_once, data)

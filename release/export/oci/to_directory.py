@@ -83,7 +83,9 @@ class DirectoryDestination:
         ours = File.of("", index).descriptor(artifact.INDEX)
         old = self._entries()
         replaced = self._reachable([entry for entry in old if _is_ours(entry)])
-        entries = [e for e in old if _name(e) != DEFAULT_TAG and (_name(e) or _sha(e) not in replaced)]
+        entries = [
+            e for e in old if _name(e) != DEFAULT_TAG and (_name(e) or _sha(e) not in replaced)
+        ]
         entries.append({**ours, "annotations": {REF_NAME: DEFAULT_TAG}})
         document = {"schemaVersion": 2, "mediaType": artifact.INDEX, "manifests": entries}
         self._write(LAYOUT_INDEX, artifact.encode(document))

@@ -128,7 +128,7 @@ def parse_head(data: bytes, where: str) -> Head:
     """Parse the annotations of an index or a manifest. Raises OciError."""
     try:
         found = json.loads(data)["annotations"]
-        channels = tuple(filter(None, found["tuf.channels"].split(",")))
+        channels = tuple(name for name in found["tuf.channels"].split(",") if name)
         catalog = checked_sha256(found["tuf.catalog"])
         return Head(found["tuf.timestamp"].encode(), int(found["tuf.root"]), catalog, channels)
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:

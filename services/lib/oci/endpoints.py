@@ -54,7 +54,9 @@ def endpoints(wanted: Reference, places: Places, *, push: bool = False) -> list[
         return [Endpoint(wanted)]
     prefix, (path, table) = max(tables, key=lambda each: len(each[0]))
     if table.get("blocked"):
-        raise OciError(f"{wanted} is blocked in {path}", "remove `blocked`, or use another registry")
+        raise OciError(
+            f"{wanted} is blocked in {path}", "remove `blocked`, or use another registry"
+        )
     if push:
         return [Endpoint(wanted, table.get("insecure") is True)]
     rest = wanted.repository.removeprefix(_matched(prefix, wanted))

@@ -77,7 +77,9 @@ def _files(places: Places) -> Iterator[Path]:
         yield Path(named)
         return
     candidates = (
-        Path(variables.get("XDG_RUNTIME_DIR") or places.run / f"user/{uid}", "containers/auth.json"),
+        Path(
+            variables.get("XDG_RUNTIME_DIR") or places.run / f"user/{uid}", "containers/auth.json"
+        ),
         places.run / f"containers/{uid}/auth.json",
         places.user_config / "auth.json",
         Path(variables.get("DOCKER_CONFIG") or places.home / ".docker", "config.json"),

@@ -66,7 +66,9 @@ class DirectoryFetcher(FetcherInterface):
         relative = relative.lstrip("/")
         path = self.directory / relative
         try:
-            with _regular(self._opener(relative), path) if self._opener else open_file(path) as file:
+            with (
+                _regular(self._opener(relative), path) if self._opener else open_file(path) as file
+            ):
                 yield file
         except (FileNotFoundError, NotADirectoryError):
             raise MissingFileError(f"{path} does not exist", _NOT_FOUND) from None

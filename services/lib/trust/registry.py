@@ -5,7 +5,7 @@ a token goes to the registry and to its token service only, and never to the sto
 redirected to.
 
 If the registry answers TLS with plain HTTP, the client continues anonymously in plain HTTP: TUF
-protects the content. A login is sent unencrypted only if the owner has allowed that, or on loopback.
+protects the content. A login is sent unencrypted only with the owner's consent, or on loopback.
 """
 
 from __future__ import annotations
@@ -200,10 +200,12 @@ class Registry:
                 " URL with oci+http://, or mark the registry as insecure in registries.conf"
             )
         elif login:
-            error.hint = f"the login from {login.origin} is wrong, or has no access to the repository"
+            error.hint = (
+                f"the login from {login.origin} is wrong, or has no access to the repository"
+            )
         else:
             error.hint = (
-                f"the repository needs a login, or does not exist; log in with `podman login {host}`"
+                f"the repository needs a login, or does not exist; run `podman login {host}`"
                 " (on a machine: with sudo, and with --authfile /etc/containers/auth.json)"
             )
         return error
@@ -222,7 +224,9 @@ def _is_private(url: str) -> bool:
     with suppress(ValueError):
         parts = urlsplit(url)
         host = parts.hostname or ""
-        return parts.scheme == "https" or host == "localhost" or ipaddress.ip_address(host).is_loopback
+        return (
+            parts.scheme == "https" or host == "localhost" or ipaddress.ip_address(host).is_loopback
+        )
     return False
 
 
