@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import json
 import time
 from collections.abc import Mapping
@@ -25,7 +26,7 @@ ACTIONS = tuple(
         "lock": "updated released deleted",
         "token": "created revoked",
         "user": "logged-in deleted",
-        "webhook": "created tested deleted",
+        "webhook": "created deleted",
     }.items()
     for verb in verbs.split()
 )
@@ -72,7 +73,7 @@ async def record(
     # The lock keeps a webhook from being deleted before its delivery is inserted.
     hooks = await conn.execute(sa.select(webhooks).with_for_update(read=True, key_share=True))
     queued = [
-        {"webhook_id": hook.id, "body": json.dumps({**entry, "text": _text(entry)}), "due_at": now}
+        {"webhook_id": hook.id, "body": message(entry), "due_at": now}
         for hook in hooks
         if hook.app_id in (None, app_id)
         and hook.group_id in (None, group_id)
@@ -82,8 +83,9 @@ async def record(
         await conn.execute(sa.insert(deliveries), queued)
 
 
-def _text(entry: Mapping[str, Any]) -> str:
-    """Return the line that chat services show. They treat `<…>` as a link or a mention."""
+def message(entry: Mapping[str, Any]) -> str:
+    """Return the body of a delivery: the entry, and in `text` a line for chat services."""
     group = f"in {entry['group_id']}" if entry["group_id"] else ""
     line = " ".join(filter(None, (entry["action"], entry["target"], group, "by", entry["actor"])))
-    return line.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    # Chat services treat <...> as a link or a mention, and a machine chooses its own ID.
+    return json.dumps({**entry, "text": html.escape(line, quote=False)})
