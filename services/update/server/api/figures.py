@@ -29,6 +29,7 @@ _FAILURES = (State.FAILED.value, State.ROLLED_BACK.value, State.SILENT.value)
 _MAX_CAUSES = 50
 _EXAMPLES = 5
 _DAY = 86400
+_POINTS, _MAX_POINTS = 240, 5000
 
 
 class Period(Scope):
@@ -120,9 +121,18 @@ async def get_history(access: Authenticated, query: Annotated[Series, Query()]) 
     versions, states = (defaultdict[float, Counter[str]](Counter) for _ in range(2))
     async with access.db.read() as conn:
         mine = await access.scoped(conn, schema.groups, query.app_id, query.group_id)
-        chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id).where(mine)
-        for app_id, group_id in (await conn.execute(chosen)).all():
-            for one in await samples.history(conn, app_id, group_id, start, end, query.resolution):
+        # The groups' samples add up only if they have the same times, and so the same resolution.
+        stored = schema.samples.c.time
+        within = sa.select(sa.func.min(stored)).where(stored.between(int(start), int(end)))
+        scope = schema.samples.c.app_id == schema.groups.c.app_id
+        scope &= schema.samples.c.group_id == schema.groups.c.id
+        oldest = within.where(scope).scalar_subquery()
+        chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id, oldest).where(mine)
+        found = [row for row in await conn.execute(chosen) if row[2] is not None]
+        length = min(end, access.now) - min((row[2] for row in found), default=end)
+        step = max(query.resolution or length / _POINTS, length / _MAX_POINTS)
+        for app_id, group_id, _ in found:
+            for one in await samples.history(conn, app_id, group_id, start, end, step):
                 versions[one.time].update(one.versions)
                 states[one.time].update(one.states)
     return items([Sample(time=t, versions=versions[t], states=states[t]) for t in sorted(versions)])

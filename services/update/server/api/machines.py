@@ -18,8 +18,8 @@ from services.update.server.api import exports, routing
 from services.update.server.api.access import Access, AppId, Authenticated, one
 from services.update.server.api.figures import Period, seen_within
 from services.update.server.api.routing import MAX_INTEGER, Input, Items, Paging, Scope, items
-from services.update.server.auth.roles import ForbiddenError, Role
-from services.update.server.store import groups, orders, rollouts
+from services.update.server.auth.roles import Role
+from services.update.server.store import orders
 from services.update.server.store.schema import events, machines, tallies
 
 router = routing.router("machines")
@@ -215,7 +215,6 @@ async def order_update(
     async with access.db.write() as conn:
         machine = await _operate(access, conn, app_id, machine_id)
         done = await orders.order(conn, app_id, machine.id, version, access.now, access.caller.user)
-        await _require_approved(conn, done)
         return await _record(access, conn, "ordered", machine, version=done.ordered_version)
 
 
@@ -226,19 +225,6 @@ async def cancel_order(access: Authenticated, app_id: AppId, machine_id: str) ->
         machine = await _operate(access, conn, app_id, machine_id)
         await orders.cancel(conn, app_id, machine.id, access.now, access.caller.user)
         await _record(access, conn, "order-cancelled", machine)
-
-
-async def _require_approved(conn: AsyncConnection, machine: model.Machine) -> None:
-    """Refuse an order that would get around a group's approvals, one machine at a time."""
-    group = await groups.lock(conn, machine.app_id, machine.group_id)
-    if not group.policy.require_approval:
-        return
-    rollout = await rollouts.get(conn, group.rollout_id) if group.rollout_id else None
-    if not (rollout and rollout.approved_by and rollout.version == machine.ordered_version):
-        raise ForbiddenError(
-            f"the group {group.id} requires approval, which {machine.ordered_version} does not have",
-            "start a rollout of that version, and have it approved",
-        )
 
 
 async def _find(access: Access, conn: AsyncConnection, app_id: str, machine_id: str) -> Machine:
