@@ -4,8 +4,8 @@ Times are seconds since the epoch, and durations are seconds. A record that an o
 raises `InvalidError` when it is created with a value that is not valid.
 """
 
+from services.update.omaha import OS_APP_ID
 from services.update.server.model.catalog import (
-    OS_APP_ID,
     Application,
     Channel,
     Group,
@@ -15,6 +15,7 @@ from services.update.server.model.catalog import (
 )
 from services.update.server.model.machine import (
     BUSY,
+    FAILURES,
     Event,
     EventKind,
     Machine,
@@ -28,6 +29,7 @@ from services.update.server.model.versions import is_version, version_key
 
 __all__ = [
     "BUSY",
+    "FAILURES",
     "OS_APP_ID",
     "Application",
     "Channel",

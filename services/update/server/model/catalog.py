@@ -6,9 +6,6 @@ from dataclasses import dataclass, field
 
 from services.update.server.model.settings import Policy
 
-OS_APP_ID = "e96281a6-d1af-4bde-9a0a-97b76e56dc57"
-"""The operating system's application ID, which is Container Linux's."""
-
 
 def normal_app_id(text: str) -> str:
     """Return an application ID as it is stored: in lower case, without braces."""
@@ -51,7 +48,8 @@ class Package:
     """One version of an application.
 
     Attributes:
-        url: the directory that holds the file `name`. It is empty for a signed package.
+        url: the directory that holds the file `name`. For a signed package, it is relative to
+            the repository.
         sha1: the file's SHA-1 in base64, as Omaha sends it, or empty. So is `sha256`.
         offers: for a signed package, the repository's channels that have or had it.
     """

@@ -34,6 +34,8 @@ BUSY = frozenset(
 )
 """The states that count as updating, for the limits."""
 
+FAILURES = frozenset({State.FAILED, State.ROLLED_BACK, State.SILENT})
+
 
 class Reason(enum.StrEnum):
     """Why a machine gets no update, or must not reboot."""
@@ -61,6 +63,8 @@ class Reason(enum.StrEnum):
     ROLLED_BACK = "rolled-back"
     WINDOW = "window"
     REBOOT_HELD = "reboot-held"
+    MACHINE = "machine"
+    """The machine itself declined the update, or puts off the reboot."""
     MAX_CONCURRENT = "max-concurrent"
     MAX_PER_PERIOD = "max-per-period"
     MAX_PER_ZONE = "max-per-zone"
@@ -82,6 +86,7 @@ class EventKind(enum.StrEnum):
     DOWNLOAD_FINISHED = "download-finished"
     INSTALLED = "installed"
     DEFERRED = "deferred"
+    DECLINED = "declined"
     REBOOTED = "rebooted"
     COMPLETE = "complete"
     FAILED = "failed"
@@ -99,6 +104,7 @@ class Event:
         event_type: Omaha's number, like `event_result`, if the machine sent the event.
         error_code: Omaha's error code, without its flags.
         detail: a sentence. It may come from the machine.
+        event_id: the ID that the machine repeats if it sends the event again, or empty.
     """
 
     kind: EventKind
@@ -112,6 +118,7 @@ class Event:
     event_result: int | None = None
     error_code: int | None = None
     detail: str = ""
+    event_id: str = ""
 
 
 @dataclass(slots=True)
@@ -124,6 +131,7 @@ class Machine:
         changed_at: when `state` last changed.
         reason: a `Reason` from its last check, or empty. `reason_text` is the sentence.
         cleared: whether the reboot into `target` has been counted towards the limit per period.
+        failed_version: the version of its last error or rollback, which was at `failed_at`.
         error_code: Omaha's code for its last failure, if it sent one. `error_text` says more.
         ordered_version: the version that an operator ordered at `ordered_at`.
         interval: the time between its checks, if an operator set one for this machine.
@@ -147,6 +155,8 @@ class Machine:
     reason: str = ""
     reason_text: str = ""
     cleared: bool = False
+    failed_version: str = ""
+    failed_at: float = 0.0
     error_code: int | None = None
     error_text: str = ""
     ordered_version: str | None = None
@@ -164,6 +174,8 @@ class Report:
         pin: the version to which its own settings pin it.
         channel: the repository's channel whose signatures it accepts.
         failed: the versions that it refuses, because they failed on it.
+        wait_reason: why the machine itself puts off the reboot.
+        dry_run: whether it only wants to know the answer.
     """
 
     app_id: str
@@ -181,3 +193,5 @@ class Report:
     pin: str = ""
     channel: str = ""
     failed: tuple[str, ...] = ()
+    wait_reason: str = ""
+    dry_run: bool = False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from typing import Any, TypeVar
 
 import pydantic
@@ -11,9 +10,13 @@ import sqlalchemy as sa
 _Record = TypeVar("_Record")
 
 
-@functools.cache
+_adapters: dict[type, pydantic.TypeAdapter[Any]] = {}
+
+
 def _adapter(kind: type) -> pydantic.TypeAdapter[Any]:
-    return pydantic.TypeAdapter(kind)
+    if kind not in _adapters:
+        _adapters[kind] = pydantic.TypeAdapter(kind)
+    return _adapters[kind]
 
 
 def load(kind: type[_Record], row: sa.Row[Any]) -> _Record:

@@ -1,0 +1,9 @@
+"""The rules of rollouts, as functions of records and the time. This package does no I/O.
+
+- `catalog`: which versions a channel can give, and which one it stands for.
+- `shares`: which machines a percentage includes.
+- `limits`: what a group's limits still allow.
+- `decision`: the answer to one update check, with the reason for every wait.
+- `lifecycle`: what a request, or silence, does to a machine and its rollout.
+- `rollouts`: what operators, failures and time do to a rollout. `progress` describes the result.
+"""

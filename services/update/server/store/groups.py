@@ -1,0 +1,102 @@
+"""The lock on a group, and the counts that its limits need."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.update.server.errors import NotFoundError
+from services.update.server.model import BUSY, Group
+from services.update.server.policy.limits import Usage
+from services.update.server.store import rows
+from services.update.server.store.database import insert
+from services.update.server.store.schema import applications, grants, groups, tallies
+
+_APP, _GROUP = sa.bindparam("app", type_=sa.Text), sa.bindparam("group", type_=sa.Text)
+
+WITH_REVISION = sa.select(groups, applications.c.revision).join(applications)
+"""All groups, each with the revision of its application's catalog."""
+
+# FOR NO KEY UPDATE leaves other transactions free to add rows that refer to the group.
+_LOCK = WITH_REVISION.where(groups.c.app_id == _APP, groups.c.id == _GROUP).with_for_update(
+    key_share=True, of=groups
+)
+_BUSY = sa.select(tallies.c.zone, tallies.c.machines).where(
+    tallies.c.app_id == _APP,
+    tallies.c.group_id == _GROUP,
+    sa.or_(*(tallies.c.state == state.value for state in sorted(BUSY))),
+)
+
+
+def _totals_at(time: sa.ColumnElement[Any]) -> Any:
+    return (
+        sa.select(grants.c.time, grants.c.downloads, grants.c.reboots)
+        .where(grants.c.app_id == _APP, grants.c.group_id == _GROUP, grants.c.time <= time)
+        .order_by(grants.c.time.desc())
+        .limit(1)
+    )
+
+
+_NEVER = 1e18
+_LATEST = _totals_at(sa.literal(_NEVER))
+_LATEST_AND_EARLIER = sa.union_all(
+    sa.select(_LATEST.subquery()),
+    sa.select(_totals_at(sa.bindparam("start", type_=sa.Double)).subquery()),
+)
+
+
+async def try_lock(conn: AsyncConnection, app_id: str, group_id: str) -> tuple[Group, str] | None:
+    """Lock a group until the transaction ends, and return it with its catalog's revision."""
+    row = (await conn.execute(_LOCK, {"app": app_id, "group": group_id})).first()
+    return None if row is None else (rows.load(Group, row), row.revision)
+
+
+async def lock(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
+    """Lock a group until the transaction ends, and return it. Raises NotFoundError."""
+    found = await try_lock(conn, app_id, group_id)
+    if found is None:
+        raise NotFoundError(f"there is no group {group_id}")
+    return found[0]
+
+
+async def get(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
+    """Return a group without locking it. Raises NotFoundError."""
+    query = sa.select(groups).where(groups.c.app_id == app_id, groups.c.id == group_id)
+    row = (await conn.execute(query)).first()
+    if row is None:
+        raise NotFoundError(f"there is no group {group_id}")
+    return rows.load(Group, row)
+
+
+async def usage(conn: AsyncConnection, group: Group, now: float) -> Usage:
+    """Return what a locked group uses of the limits that it has."""
+    policy, key = group.policy, {"app": group.app_id, "group": group.id}
+    busy: Counter[str] = Counter()
+    if policy.max_concurrent or policy.max_per_zone or policy.max_zones:
+        for row in await conn.execute(_BUSY, key):
+            busy[row.zone] += row.machines
+    if not policy.max_per_period:
+        return Usage(busy)
+    found = await conn.execute(_LATEST_AND_EARLIER, {**key, "start": now - policy.period})
+    zero = (0.0, 0, 0)
+    totals = sorted(((row.time, row.downloads, row.reboots) for row in found), reverse=True)
+    latest, earlier, *_ = *totals, zero, zero
+    return Usage(busy, latest[1] - earlier[1], latest[2] - earlier[2])
+
+
+async def add_grants(
+    conn: AsyncConnection, group: Group, downloads: int, reboots: int, now: float
+) -> None:
+    """Add to the running totals of a locked group."""
+    found = await conn.execute(_LATEST, {"app": group.app_id, "group": group.id})
+    time, total_downloads, total_reboots = found.first() or (now, 0, 0)
+    totals = {"downloads": total_downloads + downloads, "reboots": total_reboots + reboots}
+    # The totals must grow with the time, even if another replica's clock is ahead.
+    await conn.execute(
+        insert(conn, grants)
+        .values(app_id=group.app_id, group_id=group.id, time=max(time, now), **totals)
+        .on_conflict_do_update(index_elements=grants.primary_key, set_=totals)
+    )

@@ -1,0 +1,173 @@
+"""Machines and their timelines. Every change to a machine also changes the tallies."""
+
+from __future__ import annotations
+
+import dataclasses
+import operator
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import AsyncConnection
+
+from services.update.locksmith.fleet_lock import node_id
+from services.update.server.model import BUSY, Event, Machine, State
+from services.update.server.policy import shares
+from services.update.server.policy.progress import Count
+from services.update.server.store.database import among, sha256
+from services.update.server.store.schema import events, machines, tallies
+
+_FIELDS = tuple(field.name for field in dataclasses.fields(Machine))
+_values = operator.attrgetter(*_FIELDS)
+_without_time = operator.attrgetter(*(name for name in _FIELDS if name != "last_seen"))
+_EVENT_FIELDS = tuple(field.name for field in dataclasses.fields(Event))
+_event_values = operator.attrgetter(*_EVENT_FIELDS)
+_TALLY_FIELDS = tuple(tallies.columns.keys())
+_MACHINE_ID = re.compile(r"[0-9a-f]{32}")
+
+_SELECT = sa.select(*(machines.c[name] for name in _FIELDS))
+_UPDATE = machines.update().where(
+    machines.c.app_id == sa.bindparam("old_app_id"), machines.c.id == sa.bindparam("old_id")
+)
+
+_Tally = tuple[str, str, str, str, str, str]
+
+
+async def lock(conn: AsyncConnection, app_id: str, ids: Collection[str]) -> dict[str, Machine]:
+    """Lock the machines that exist among `ids`, and return them by ID."""
+    query = _SELECT.where(machines.c.app_id == app_id, among(conn, machines.c.id, ids))
+    found = await conn.execute(query.order_by(machines.c.id).with_for_update())
+    return {machine.id: machine for machine in map(_machine, found)}
+
+
+async def lock_unseen(
+    conn: AsyncConnection, group: tuple[str, str], states: Iterable[State], since: float, most: int
+) -> list[Machine]:
+    """Lock up to `most` machines of a group that are in one of `states` and unseen since then."""
+    query = _SELECT.where(
+        machines.c.app_id == group[0],
+        machines.c.group_id == group[1],
+        machines.c.state.in_(sorted(states)),
+        machines.c.last_seen < since,
+    )
+    found = await conn.execute(query.limit(most).with_for_update(skip_locked=True))
+    return list(map(_machine, found))
+
+
+async def save(conn: AsyncConnection, changes: Iterable[tuple[Machine | None, Machine]]) -> None:
+    """Write machines. A pair is the locked record (None for a new machine) and its successor."""
+    added, updated = [], []
+    seen: dict[tuple[str, float], list[str]] = {}
+    difference: Counter[_Tally] = Counter()
+    for old, new in changes:
+        if old and _without_time(old) == _without_time(new):
+            seen.setdefault((new.app_id, new.last_seen), []).append(new.id)
+            continue
+        row = dict(zip(_FIELDS, _values(new), strict=True))
+        difference[_tally(new)] += 1
+        if old:
+            difference[_tally(old)] -= 1
+            row["old_app_id"], row["old_id"] = row.pop("app_id"), row.pop("id")
+            updated.append(row)
+        else:
+            row["lock_id"] = node_id(new.id) if _MACHINE_ID.fullmatch(new.id) else new.id
+            added.append(row)
+    for (app_id, time), ids in seen.items():
+        await conn.execute(
+            machines.update()
+            .where(machines.c.app_id == app_id, among(conn, machines.c.id, ids))
+            .values(last_seen=time)
+        )
+    if updated:
+        await conn.execute(_UPDATE, updated)
+    if added:
+        await conn.execute(machines.insert(), added)
+    await _add_to_tallies(conn, difference)
+
+
+async def delete(conn: AsyncConnection, app_id: str, locked: Sequence[Machine]) -> None:
+    """Delete machines of one application, with their timelines."""
+    ids = [machine.id for machine in locked]
+    for table, column in ((events, events.c.machine_id), (machines, machines.c.id)):
+        await conn.execute(table.delete().where(table.c.app_id == app_id, among(conn, column, ids)))
+    difference: Counter[_Tally] = Counter()
+    difference.subtract(map(_tally, locked))
+    await _add_to_tallies(conn, difference)
+
+
+async def add_events(conn: AsyncConnection, entries: Iterable[Event]) -> None:
+    """Append entries to their machines' timelines."""
+    values = [dict(zip(_EVENT_FIELDS, _event_values(each), strict=True)) for each in entries]
+    if values:
+        await conn.execute(events.insert(), values)
+
+
+async def stored_events(
+    conn: AsyncConnection, app_id: str, sent: Collection[tuple[str, str]]
+) -> set[tuple[str, str]]:
+    """Return those pairs of a machine's ID and an event's ID that are stored already."""
+    if not sent:
+        return set()
+    query = sa.select(events.c.machine_id, events.c.event_id).where(
+        events.c.app_id == app_id,
+        among(conn, events.c.machine_id, {pair[0] for pair in sent}),
+        among(conn, events.c.event_id, {pair[1] for pair in sent}),
+    )
+    return {(row.machine_id, row.event_id) for row in await conn.execute(query)}
+
+
+async def counts(conn: AsyncConnection, app_id: str, group_id: str) -> list[Count]:
+    """Count a group's machines, without reading them."""
+    query = sa.select(*(tallies.c[name] for name in Count._fields)).where(
+        tallies.c.app_id == app_id, tallies.c.group_id == group_id, tallies.c.machines > 0
+    )
+    return [Count._make(row) for row in await conn.execute(query)]
+
+
+async def counts_in_share(
+    conn: AsyncConnection, group: tuple[str, str], version: str, percent: float
+) -> list[Count]:
+    """Count the machines that a percentage includes. Below 100, this reads the whole group."""
+    bound = shares.bound(percent)
+    if bound >= shares.PLACES:
+        return await counts(conn, *group)
+    columns = machines.c.state, machines.c.version, machines.c.reason
+    query = sa.select(*columns, sa.func.count()).where(
+        machines.c.app_id == group[0],
+        machines.c.group_id == group[1],
+        sha256(conn, machines.c.id + f" {version}") < bound.to_bytes(4, "big"),
+    )
+    return [Count._make(row) for row in await conn.execute(query.group_by(*columns))]
+
+
+def _machine(row: Sequence[Any]) -> Machine:
+    machine = Machine(*row)
+    machine.state = State(machine.state)
+    return machine
+
+
+def _tally(machine: Machine) -> _Tally:
+    zone = machine.zone if machine.state in BUSY else ""
+    return machine.app_id, machine.group_id, machine.state, machine.version, machine.reason, zone
+
+
+async def _add_to_tallies(conn: AsyncConnection, difference: Counter[_Tally]) -> None:
+    # All transactions change the rows in the same order, so they cannot deadlock.
+    values = [
+        dict(zip(_TALLY_FIELDS, (*key, number), strict=True))
+        for key, number in sorted(difference.items())
+        if number
+    ]
+    if values:
+        await conn.execute(_ADD_TO_TALLY, values)
+
+
+# SQLAlchemy compiles its own form of this statement again for every execution.
+_ADD_TO_TALLY = sa.text(
+    "INSERT INTO tallies (app_id, group_id, state, version, reason, zone, machines)"
+    " VALUES (:app_id, :group_id, :state, :version, :reason, :zone, :machines)"
+    " ON CONFLICT (app_id, group_id, state, version, reason, zone)"
+    " DO UPDATE SET machines = tallies.machines + excluded.machines"
+)
