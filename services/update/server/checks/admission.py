@@ -1,0 +1,43 @@
+"""The limit on new machine IDs per address, which keeps one client from filling the database."""
+
+from __future__ import annotations
+
+import ipaddress
+
+DEFAULT_PER_MINUTE = 6000
+_MAX_ADDRESSES = 50_000
+
+
+class Admission:
+    """A token bucket for each address. Machines that are known already never use it."""
+
+    def __init__(self, per_minute: int | None = None) -> None:
+        """0 turns the limit off. None is the default limit, from which loopback is exempt."""
+        self._exempt_loopback = per_minute is None
+        self._size = DEFAULT_PER_MINUTE if per_minute is None else per_minute
+        self._buckets: dict[str, tuple[float, float]] = {}
+
+    def admit(self, address: str, now: float) -> bool:
+        """Return whether `address` may register one more machine, and count it if so."""
+        network, loopback = _network(address)
+        if not self._size or (loopback and self._exempt_loopback):
+            return True
+        tokens, then = self._buckets.pop(network, (self._size, now))
+        tokens = min(tokens + max(now - then, 0) * self._size / 60, self._size)
+        if len(self._buckets) >= _MAX_ADDRESSES:
+            del self._buckets[next(iter(self._buckets))]
+        self._buckets[network] = tokens - (tokens >= 1), now
+        return tokens >= 1
+
+
+def _network(address: str) -> tuple[str, bool]:
+    """Return what counts as one address, and whether it is loopback. An IPv6 host has a /64."""
+    try:
+        parsed = ipaddress.ip_address(address)
+    except ValueError:
+        return address, False
+    if isinstance(parsed, ipaddress.IPv6Address):
+        if parsed.ipv4_mapped is None:
+            return parsed.packed[:8].hex(), parsed.is_loopback
+        parsed = parsed.ipv4_mapped
+    return str(parsed), parsed.is_loopback
