@@ -27,3 +27,11 @@ class UnsupportedError(UpdateError):
 
 class NotOfferedError(UpdateError):
     """The requested release is not available."""
+
+
+class UpdateServerError(UpdateError):
+    """The update server gave no usable answer. `retry_after_s` is 0 unless it named a pause."""
+
+    def __init__(self, message: str, hint: str = "", retry_after_s: float = 0) -> None:
+        super().__init__(message, hint)
+        self.retry_after_s = retry_after_s

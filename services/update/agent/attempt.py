@@ -152,7 +152,8 @@ def _check_channel(
         def obstacle(version: Version) -> follow.UpdateHeldBackError | None:
             return extensions.obstacle(version) if extensions else None
 
-        offered = session.channel(request.channel, machine.version, requested or state.pin)
+        wanted = requested or state.pin or (request.grant.version if request.grant else None)
+        offered = session.channel(request.channel, machine.version, wanted)
         next_boot_version = machine.next_boot_version
         cancel = next_boot_version is not None and (
             requested == machine.version
@@ -173,6 +174,7 @@ def _check_channel(
             state.failed,
             next_boot_version,
             request.settings.wariness,
+            request.grant,
         )
         choice = choose(offered, criteria)
         held = obstacle(choice.offer.version) if choice.offer else None

@@ -5,10 +5,30 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from services.lib.trust.layout import Channel, Offer
 from services.lib.version import Version
 from services.update.errors import NotOfferedError
+
+if TYPE_CHECKING:  # Status queries import this module, and should not load the TUF client.
+    from services.lib.trust.layout import Channel, Offer
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """An update server's decision. It selects among the channel's signed releases.
+
+    Attributes:
+        version: the version to install, or None if the machine has to wait.
+        why: the decision as a sentence.
+        ordered: an operator ordered the update, so the signed percentage does not apply.
+        retry: the version is to be installed even if it has failed on this machine.
+    """
+
+    version: Version | None
+    why: str
+    ordered: bool = False
+    retry: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +43,7 @@ class ReleaseCriteria:
         next_boot_version: the version in the inactive slot, if it boots next.
         wariness: Zincati's `rollout_wariness`, from 0 (first) to 1 (last). It replaces the
             machine's own place in a phased rollout.
+        grant: the update server's decision. It replaces the search for the newest release.
     """
 
     running: Version
@@ -32,6 +53,7 @@ class ReleaseCriteria:
     failed: Collection[Version] = ()
     next_boot_version: Version | None = None
     wariness: float | None = None
+    grant: Grant | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +68,7 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
     """Choose the release to install next.
 
     Raises:
-        NotOfferedError: the requested or pinned version is not in the channel.
+        NotOfferedError: the requested, pinned or granted version is not in the channel.
     """
     target = criteria.requested or criteria.pin
     if target is not None:
@@ -58,6 +80,8 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
         if criteria.requested is None and target in criteria.failed:
             return ReleaseChoice(None, f"{target} is pinned, but previously failed on this machine")
         return ReleaseChoice(_require_offer(channel, target), f"{target} is {by}")
+    if criteria.grant is not None:
+        return _choose_granted(channel, criteria.grant, criteria)
     if criteria.next_boot_version is not None and criteria.next_boot_version < criteria.running:
         return ReleaseChoice(
             None, f"rollback to {criteria.next_boot_version} is staged, reboot required"
@@ -68,13 +92,35 @@ def choose(channel: Channel, criteria: ReleaseCriteria) -> ReleaseChoice:
         if offer.version in criteria.failed:
             why = f"{offer.version} previously failed on this machine: waiting for a newer release"
         elif not in_rollout(criteria.machine_id, offer, criteria.wariness):
-            why = (
-                f"{offer.version} is rolled out to {offer.rollout}% of machines,"
-                " which do not include this machine yet"
-            )
+            why = _not_included(offer)
         else:
-            return _respect_minimum_version(channel, offer, criteria)
+            why = f"{offer.version} is the newest release in {channel.name}"
+            return _respect_minimum_version(channel, offer, criteria, why)
     return ReleaseChoice(None, why)
+
+
+def _choose_granted(channel: Channel, grant: Grant, criteria: ReleaseCriteria) -> ReleaseChoice:
+    if grant.version is None:
+        return ReleaseChoice(None, grant.why)
+    if any(each.version == grant.version for each in channel.withdrawn):
+        return ReleaseChoice(None, f"{grant.version} was withdrawn from {channel.name}")
+    offer = _require_offer(channel, grant.version)
+    if offer.version == criteria.next_boot_version:
+        return ReleaseChoice(None, f"{offer.version} is staged, reboot required")
+    if offer.version in criteria.failed and not grant.retry:
+        return ReleaseChoice(None, f"{offer.version} previously failed on this machine")
+    if offer.version < criteria.running:
+        return ReleaseChoice(offer, grant.why)
+    if not (grant.ordered or in_rollout(criteria.machine_id, offer, criteria.wariness)):
+        return ReleaseChoice(None, _not_included(offer))
+    return _respect_minimum_version(channel, offer, criteria, grant.why)
+
+
+def _not_included(offer: Offer) -> str:
+    return (
+        f"{offer.version} is rolled out to {offer.rollout}% of machines,"
+        " which do not include this machine yet"
+    )
 
 
 def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> bool:
@@ -86,10 +132,9 @@ def in_rollout(machine_id: str, offer: Offer, wariness: float | None = None) -> 
 
 
 def _respect_minimum_version(
-    channel: Channel, offer: Offer, criteria: ReleaseCriteria
+    channel: Channel, offer: Offer, criteria: ReleaseCriteria, why: str
 ) -> ReleaseChoice:
     """Choose `offer`, or the intermediate release that its minimum version requires first."""
-    why = f"{offer.version} is the newest release in {channel.name}"
     while offer.floor is not None and criteria.running < offer.floor:
         first = channel.offer(offer.floor)
         if first is None or first == offer:

@@ -9,19 +9,24 @@ from __future__ import annotations
 import datetime
 import errno
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Protocol
 
 from services.lib.errors import StrakeError
-from services.lib.version import Version
-from services.update.agent import status
+from services.lib.version import Version, parse_version
+from services.update.agent import follower, ledger, status
+from services.update.agent.choice import Grant
+from services.update.agent.installer_protocol import Installer as Installer
+from services.update.agent.installer_protocol import Outcome as Outcome
+from services.update.agent.installer_protocol import Preview
 from services.update.agent.origin import CONFIGURED, Origin
 from services.update.agent.request import UpdateRequest
+from services.update.agent.server_link import ServerAccess, ServerLink
 from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status
-from services.update.errors import UpdateError
+from services.update.errors import UnsupportedError, UpdateError
+from services.update.locksmith import host
 
 INTERVAL = datetime.timedelta(minutes=45)
 MAX_INTERVAL = datetime.timedelta(hours=4)
@@ -29,47 +34,9 @@ MAX_INTERVAL = datetime.timedelta(hours=4)
 _FUZZ = datetime.timedelta(minutes=10)
 """Tolerance for a timer that fires early."""
 _MAX_SECONDS = 1 << 31
+_HEALTH_POLL_S = 20
+"""How often a new release looks whether it is marked good, so that it can tell the server."""
 _RESTING = (Operation.IDLE, Operation.UPDATED_NEED_REBOOT)
-
-
-class Outcome(Protocol):
-    """The staged version, if any, the reason for it, and the number of bytes downloaded."""
-
-    @property
-    def staged(self) -> Version | None: ...
-    @property
-    def why(self) -> str: ...
-    @property
-    def size(self) -> int: ...
-
-
-class Preview(Protocol):
-    """The result of a dry run."""
-
-    def as_json(self) -> dict[str, object]: ...
-
-
-class Installer(Protocol):
-    """The operations that change the disk. `services.update.agent.installer` implements them."""
-
-    @property
-    def running(self) -> Version: ...
-    @property
-    def boot_unconfirmed(self) -> bool:
-        """Whether the running version has not been marked good yet."""
-
-    @property
-    def next_boot_version(self) -> Version | None:
-        """The version in the inactive slot, if it boots next."""
-
-    def boot_result(self, version: Version) -> Result:
-        """Return what became of a version that was staged in an earlier boot."""
-
-    def attempt(self, request: UpdateRequest) -> Outcome: ...
-    def preview(self, request: UpdateRequest) -> Preview: ...
-    def roll_back(self) -> Outcome: ...
-    def cancel_staged(self) -> None:
-        """Cancel a staged update or rollback, so that the running release boots next."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +51,7 @@ class Environment:
     boot_id: str
     now: Callable[[], datetime.datetime]
     state_path: Path = status.STATE
+    server: ServerAccess = field(default_factory=ServerAccess)
 
 
 def effective_channel(settings: Settings, state: State) -> str:
@@ -111,6 +79,13 @@ def is_due(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
     return not last <= now < max(last + backoff - _FUZZ, state.retry_after or last)
 
 
+def _may_ask(state: State, now: datetime.datetime, interval_s: int = 0) -> bool:
+    """Return whether a periodic check may ask the update server. Its link paces the retries."""
+    if state.last_error is None:
+        return is_due(state, now, interval_s)
+    return not state.last_error.time <= now < (state.retry_after or now)
+
+
 class Engine:
     """The update state machine.
 
@@ -123,6 +98,8 @@ class Engine:
         self._status = status.resting_status(self._state, env.boot_id)
         self._attempt_announced = False
         self._reported_size = 0
+        self._link: ServerLink | None = None
+        """The link to the update server during an operation, if the machine has a server."""
 
     def legacy_status(self) -> tuple[int, float, str, str, int]:
         """Return update_engine's status: last check, progress, operation, new version, new size."""
@@ -155,12 +132,16 @@ class Engine:
             settings = self._env.settings()
         except SettingsError:
             settings = Settings()  # `update` records the error
+        has_server = settings.update_server_url(effective_channel(settings, state))
+        due = (_may_ask if has_server else is_due)(
+            state, self._env.now(), settings.check_interval_s
+        )
         if settings.updates_off_reason:
             print(f"automatic updates are off: {settings.updates_off_reason}", flush=True)
-        elif is_due(state, self._env.now(), settings.check_interval_s):
-            self.update()
+        elif due:
+            self.update(periodic=True)
             return
-        if state.staged is not None:
+        if state.staged is not None or ledger.load(self._ledger_path).outbox:
             with self._operation():
                 pass
 
@@ -191,21 +172,32 @@ class Engine:
         settings = self._env.settings()
         try:
             request = self._request(settings, state, requested, channel, origin)
-            return self._env.installer().preview(request)
+            installer = self._env.installer()
+            link = self._open_link(installer.running, state, channel)
+            if link is not None and not _is_owners_choice(request, link):
+                answer = link.ask(state, on_demand=True, dry_run=True)
+                grant = follower.grant(answer, installer.running, link.ledger.spent_order)
+                request = replace(request, grant=grant)
+            return installer.preview(request)
         except OSError as error:
             raise _to_update_error(error) from error
         finally:
             self._publish(status.resting_status(state, self._env.boot_id))
 
     def update(
-        self, requested: Version | None = None, channel: str = "", origin: Origin = CONFIGURED
+        self,
+        requested: Version | None = None,
+        channel: str = "",
+        origin: Origin = CONFIGURED,
+        *,
+        periodic: bool = False,
     ) -> Outcome:
-        """Stage the release that the channel offers, or the requested version.
+        """Stage the release that the channel or the update server offers, or the requested version.
 
         A downgrade is pinned, so that the next check does not undo it. An existing pin moves to the
         requested version. A given channel is remembered for later checks.
         """
-        with self._operation() as installer:
+        with self._operation(channel) as installer:
             settings = self._env.settings()
             pin = self._state.pin
             if requested is not None and (pin is not None or requested < installer.running):
@@ -214,15 +206,23 @@ class Engine:
                 # old pin is written back if the attempt fails.
                 status.save(replace(self._state, pin=pin), self._env.state_path)
             request = self._request(settings, self._state, requested, channel, origin)
-            outcome = installer.attempt(request)
+            outcome = self._attempt(installer, request, periodic=periodic)
             self._state = self._state.after_check(self._env.now())
             configured = effective_channel(settings, replace(self._state, channel=""))
             self._update_state(followed=self._state.followed or configured)
             if channel:
                 self._update_state(channel="" if channel == configured else channel)
             self._update_state(pin=pin)
-            self._record_staged(installer, outcome)
-        return outcome
+            return self._record_staged(installer, outcome)
+
+    def confirm_reboot(self) -> str:
+        """Ask the update server whether to reboot now. Return the reason against it, or ""."""
+        with self._operation(rebooting=True) as installer:
+            if self._link is None or not self._link.ledger.governs(self._state):
+                return ""
+            reason = follower.confirm(self._link, installer, self._state)
+            self._state = self._state.after_check(self._env.now())
+            return reason
 
     def roll_back(self) -> Outcome:
         """Stage a rollback to the inactive slot, and mark the running version as failed.
@@ -231,7 +231,8 @@ class Engine:
         """
         with self._operation() as installer:
             outcome = installer.roll_back()
-            self._record_staged(installer, outcome)
+            self._take_over()
+            outcome = self._record_staged(installer, outcome)
             self._update_state(failed=self._state.failed | {installer.running}, pin=None)
         return outcome
 
@@ -249,6 +250,51 @@ class Engine:
                 installer.cancel_staged()
             self._update_state(pin=version)
 
+    def _attempt(self, installer: Installer, request: UpdateRequest, *, periodic: bool) -> Outcome:
+        """Let the update server choose, unless there is none or the owner has chosen."""
+        link = self._link
+        if link is None:
+            with suppress(OSError):
+                self._ledger_path.unlink()
+            return installer.attempt(request)
+        if request.version is not None or request.origin.location:
+            outcome = installer.attempt(request)
+            self._take_over()
+            return outcome
+        if installer.boot_unconfirmed:
+            why = (
+                f"{installer.running} is not marked good yet: the update server is asked after that"
+            )
+            return follower.Result(None, why)
+        if not _is_owners_choice(request, link):
+            return follower.follow(link, installer, request, self._env.now(), periodic=periodic)
+        with suppress(StrakeError):  # The server only gets to know about the machine.
+            link.ask(self._state, on_demand=not periodic, own_wait=link.own_wait(self._state))
+        self._take_over()
+        if request.state.pin is None:
+            request = replace(request, grant=Grant(None, f"{request.state.staged} is staged"))
+        return installer.attempt(request)
+
+    def _take_over(self) -> None:
+        """Note that the owner has chosen what boots next, so the update server cannot hold it."""
+        if self._link is not None:
+            self._link.remember(granted="", waiting=None)
+
+    @property
+    def _ledger_path(self) -> Path:
+        return self._env.state_path.with_name(ledger.PATH.name)
+
+    def _open_link(self, running: Version, state: State, channel: str) -> ServerLink | None:
+        try:
+            settings = self._env.settings()
+        except SettingsError:
+            return None  # An update fails for the same reason, and a rollback needs no settings.
+        channel = channel or effective_channel(settings, state)
+        if not settings.update_server_url(channel):
+            return None
+        env = self._env
+        return ServerLink(env.server, settings, channel, running, env.boot_id, self._ledger_path)
+
     def _request(
         self,
         settings: Settings,
@@ -261,12 +307,13 @@ class Engine:
         return UpdateRequest(settings, state, self._report, channel, version, origin)
 
     @contextmanager
-    def _operation(self) -> Iterator[Installer]:
+    def _operation(self, channel: str = "", *, rebooting: bool = False) -> Iterator[Installer]:
         """Wrap an operation: load the state, then record the result and schedule any reboot."""
         self._state = status.load(self._env.state_path)
-        installer, self._reported_size = None, 0
+        installer, self._link, self._reported_size = None, None, 0
         try:
-            installer = self._env.installer()
+            installer = self._installer(channel)
+            self._link = self._open_link(installer.running, self._state, channel)
             self._reconcile_after_boot(installer)
             yield installer
         except (StrakeError, OSError) as error:
@@ -277,12 +324,35 @@ class Engine:
         finally:
             if installer is not None:
                 self._reconcile_with_disk(installer)
-            self._save()
-            self._schedule_reboot()
+            try:
+                self._save()
+            finally:
+                self._finish_link(installer, rebooting=rebooting)
+            if not rebooting:
+                self._schedule_reboot()
+
+    def _installer(self, channel: str) -> Installer:
+        """Return the installer. A machine that has none still shows up on the update server."""
+        try:
+            return self._env.installer()
+        except UnsupportedError as error:
+            with suppress(StrakeError):
+                if link := self._open_link(parse_version(host.running()), self._state, channel):
+                    link.flush(self._state, own_wait=error.message)
+            raise
+
+    def _finish_link(self, installer: Installer | None, *, rebooting: bool) -> None:
+        if self._link is None or installer is None:
+            return
+        if installer.boot_unconfirmed:  # The server would take this version as a success.
+            self._env.server.schedule_check(_HEALTH_POLL_S)
+        else:
+            self._link.finish(self._state, rebooting=rebooting)
 
     def _schedule_reboot(self) -> None:
         staged = self._status.operation is Operation.UPDATED_NEED_REBOOT
-        if staged and not self._state.reboot_is_futile:
+        held = self._link is not None and self._link.ledger.hold(self._state) is not None
+        if staged and not held and not self._state.reboot_is_futile:
             self._env.schedule_reboot()
 
     def _save(self) -> None:
@@ -299,12 +369,18 @@ class Engine:
 
     def _reconcile_after_boot(self, installer: Installer) -> None:
         """Record what became of a version that was staged in an earlier boot."""
-        self._state = self._state.after_boot(
-            installer.running,
-            self._env.boot_id,
-            boot_unconfirmed=installer.boot_unconfirmed,
-            result=installer.boot_result,
+        before, self._state = (
+            self._state,
+            self._state.after_boot(
+                installer.running,
+                self._env.boot_id,
+                boot_unconfirmed=installer.boot_unconfirmed,
+                result=installer.boot_result,
+            ),
         )
+        if self._link is not None:
+            self._link.observe(before)  # A power failure may have come between the two files.
+            self._link.observe(self._state)
 
     def _reconcile_with_disk(self, installer: Installer) -> None:
         """Record the staged version as dropped if the ESP says that it no longer boots next."""
@@ -313,12 +389,22 @@ class Engine:
         if staged is not None and this_boot and installer.next_boot_version != staged:
             self._state = self._state.with_result(Result.DROPPED)
 
-    def _record_staged(self, installer: Installer, outcome: Outcome) -> None:
-        if outcome.staged is not None and outcome.staged != self._state.staged:
-            self._state = self._state.after_staging(
-                outcome.staged, installer.running, self._env.boot_id, self._env.now()
-            )
-            self._update_state(staged_size=self._reported_size)
+    def _record_staged(self, installer: Installer, outcome: Outcome) -> Outcome:
+        staged, link = outcome.staged, self._link
+        if staged is None or staged == self._state.staged:
+            return outcome
+        self._state = self._state.after_staging(
+            staged, installer.running, self._env.boot_id, self._env.now()
+        )
+        self._update_state(staged_size=self._reported_size)
+        if link is None or staged > installer.running:
+            return outcome
+        if link.ledger.governs(self._state):
+            self._update_state(downgraded_from=self._state.downgraded_from | {installer.running})
+        if note := link.prepare_for(staged):
+            print(note, flush=True)
+            return follower.Result(staged, f"{outcome.why}; {note}", outcome.size)
+        return outcome
 
     def _update_state(self, **fields: object) -> None:
         self._state = replace(self._state, **fields)  # type: ignore[arg-type]  # keyed by field name
@@ -339,6 +425,13 @@ class Engine:
         if current != self._status:
             self._status = current
             self._env.on_status(current)
+
+
+def _is_owners_choice(request: UpdateRequest, link: ServerLink) -> bool:
+    """Return whether the owner has asked for, pinned or staged a version."""
+    state = request.state
+    staged = state.staged is not None and not link.ledger.governs(state)
+    return bool(request.version or request.origin.location or state.pin or staged)
 
 
 _OS_HINTS: dict[int | None, tuple[str, str]] = {

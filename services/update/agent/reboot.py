@@ -4,7 +4,8 @@
 `update-reboot.service` shortly or in the reboot window, so no process has to wait. That service
 runs `main`, which takes the reboot lock, warns logged-in users, drains the machine and reboots.
 Each condition is checked again after each wait. While the lock or the quorum is in the way, `main`
-exits and systemd runs it again.
+exits and systemd runs it again. While the update server holds the reboot, the agent asks it at each
+check, and schedules the reboot when it is allowed.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pathlib import Path
 
 from services.lib.errors import StrakeError
 from services.lib.proc import run
-from services.update.agent import hooks, reboot_notice, settings, status
+from services.update.agent import hooks, reboot_consent, reboot_notice, settings, status
 from services.update.agent.engine import INTERVAL, boot_id, utc_now
 from services.update.agent.reboot_notice import NOTICE
 from services.update.agent.reboot_report import Report as Report
@@ -79,7 +80,8 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
     """Describe the pending reboot and the reboot lock, for `strakectl status`."""
     pending = need(state)
     at = None
-    if pending is not None and not (pending.version and state.reboot_is_futile):
+    held = reboot_consent.hold(config, state) is not None
+    if pending is not None and not held and not (pending.version and state.reboot_is_futile):
         at = next_reboot(config, now, pending.since)
     window = ""
     if at is not None and at > now and config.window is not None:
@@ -95,7 +97,24 @@ def report(config: Settings, state: State, now: datetime.datetime) -> Report:
         notices.load(notices.POSTPONED) if at else None,
         notices.load(notices.HOLDING),
         (*hooks.skipped(hooks.DRAIN, "drain hook"), *hooks.skipped(hooks.HEALTH, "health check")),
+        held,
     )
+
+
+def own_wait() -> str:
+    """Return why the machine itself delays a pending reboot, for the update server, or ""."""
+    try:
+        config = settings.load()
+        found = report(config, status.load(), utc_now())
+    except StrakeError as error:
+        return error.message
+    if found.postponed is not None:
+        return found.postponed.message
+    if found.at is not None and found.window:
+        return f"the machine reboots at {found.at:%Y-%m-%d %H:%M} UTC, {found.window}"
+    if found.at is not None or found.held or not found.pending:
+        return ""
+    return _off(config) if config.strategy is Strategy.OFF else "the reboot is left to the owner"
 
 
 def schedule(delay: datetime.timedelta = GRACE) -> None:
@@ -138,6 +157,7 @@ def perform_reboot(
     """Take the lock, warn logged-in users, drain the machine and reboot.
 
     Raises:
+        HeldError: the update server does not allow the reboot, or cannot be asked.
         LockError: the reboot has to wait, and may be tried again soon.
         StrakeError: a hook or an inhibitor blocked the reboot, or it failed. Trying again soon
             would run the hooks over and over.
@@ -152,6 +172,7 @@ def perform_reboot(
     lock = locks.choose(config, etcd)
     with departure.departing(lock, etcd, host.running(), version, boot_id()) as leaving:
         notices.clear(notices.POSTPONED)
+        reboot_consent.obtain(config, status.load())
         if terminals:
             print(f"warning users on {', '.join(terminals)}", flush=True)
             reboot_notice.broadcast(reboot_notice.text(version), [*terminals, "console"])
@@ -162,6 +183,7 @@ def perform_reboot(
         leaving.drain(min(DRAIN_TIMEOUT_S, _spare_time(config).total_seconds() / 2))
         _check_again(config, version)
         hooks.drain(hooks.DRAIN)
+        reboot_consent.obtain(config, status.load())
         leaving.confirm()
         _check_again(config, version)
         leaving.reboot()
@@ -172,14 +194,25 @@ def main() -> int:
     try:
         with claim.exclusive(wait=True):
             return _attempt()
+    except reboot_consent.HeldError as error:
+        print(f"the reboot waits: {error.message}", flush=True)
+        notices.clear(notices.POSTPONED)
     except LockError as error:
-        notices.post(notices.POSTPONED, error)
+        _postpone(error)
         return RETRY
     except StrakeError as error:
-        notices.post(notices.POSTPONED, error)
+        _postpone(error)
         with contextlib.suppress(StrakeError):
             schedule(INTERVAL)
     return 0
+
+
+def _postpone(error: StrakeError) -> None:
+    is_first = notices.load(notices.POSTPONED) is None
+    notices.post(notices.POSTPONED, error)
+    if is_first and isinstance(error, LockError):
+        with contextlib.suppress(StrakeError):
+            reboot_consent.announce_wait(settings.load(), status.load())
 
 
 def _attempt() -> int:
@@ -190,6 +223,8 @@ def _attempt() -> int:
         REQUESTED.unlink(missing_ok=True)
         notices.clear(notices.POSTPONED)
         return 0
+    if (hold := reboot_consent.hold(config, state)) is not None:
+        raise reboot_consent.HeldError(hold.text)
     at = next_reboot(config, now, pending.since)
     if at == now:
         perform_reboot(config, pending.version)

@@ -20,6 +20,7 @@ class Report:
         postponed: why the last attempt to reboot did not succeed.
         holding: why the machine has not released the lock of its last reboot.
         notes: drain hooks and health checks that cannot be run.
+        held: whether the reboot waits for the update server.
     """
 
     pending: bool = False
@@ -28,13 +29,16 @@ class Report:
     postponed: Notice | None = None
     holding: Notice | None = None
     notes: tuple[str, ...] = ()
+    held: bool = False
 
     def lines(self) -> Iterator[tuple[str, str]]:
         """Yield the labels and texts of the status lines."""
         if self.postponed is not None:
             yield "reboot", f"postponed: {self.postponed.message}"
             yield "hint", self.postponed.hint
-        if self.at is not None and self.window:
+        if self.held:
+            yield "reboot", "when the update server allows it"
+        elif self.at is not None and self.window:
             when = self.at.astimezone().strftime("%Y-%m-%d %H:%M %Z")
             yield "reboot", f"{when}, {self.window}"
         elif self.pending and self.postponed is None:

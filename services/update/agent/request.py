@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from services.lib.version import Version
+from services.update.agent.choice import Grant
 from services.update.agent.origin import CONFIGURED, Origin
 from services.update.agent.settings import Settings
 from services.update.agent.status import Report, State
@@ -19,6 +20,7 @@ class UpdateRequest:
         channel: the channel to update from, already resolved by the engine.
         version: an explicitly requested version, which may be a downgrade. It overrides the pin
             and the rollout percentage.
+        grant: the update server's decision, if the machine has asked one.
     """
 
     settings: Settings
@@ -27,3 +29,4 @@ class UpdateRequest:
     channel: str
     version: Version | None = None
     origin: Origin = CONFIGURED
+    grant: Grant | None = None

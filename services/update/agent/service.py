@@ -22,6 +22,7 @@ from services.update.agent import reboot, settings, status
 from services.update.agent.bus import Method, Object, Service, Values
 from services.update.agent.engine import Engine, Environment, Installer, boot_id, utc_now
 from services.update.agent.origin import Origin
+from services.update.agent.server_link import ServerAccess
 from services.update.agent.status import Result, Status
 from services.update.errors import UpdateError
 
@@ -31,6 +32,9 @@ MANAGER = f"{NAME}.Manager"
 CONTROL = f"{NAME}.Control"
 REFUSED = f"{NAME}.Error.Refused"
 STATUS_SIGNATURE = "xdssx"
+
+_TIMER = "update-engine.timer"
+_CHECK = "update-engine-check"
 
 _MIN_PROGRESS_STEP = 0.01
 _MAX_SILENCE_S = 10.0
@@ -64,6 +68,9 @@ _INTROSPECTION_XML = """\
    <arg name="why" type="s" direction="out"/>
   </method>
   <method name="Check"/>
+  <method name="ConfirmReboot">
+   <arg name="objection" type="s" direction="out"/>
+  </method>
   <method name="GetBootResult">
    <arg name="version" type="s" direction="in"/>
    <arg name="result" type="s" direction="out"/>
@@ -155,6 +162,9 @@ def on_bus(engine: Engine) -> Object:
         (MANAGER, "ResetStatus"): Method("", "", engine.reset, long_running=True),
         (CONTROL, "Check"): Method("", "", engine.check, long_running=True, reply_immediately=True),
         (CONTROL, "Attempt"): Method("", "ss", attempt, long_running=True),
+        (CONTROL, "ConfirmReboot"): Method(
+            "", "s", lambda: (engine.confirm_reboot(),), long_running=True
+        ),
         (CONTROL, "GetBootResult"): Method(
             "s", "s", lambda text: (str(boot_result(parse_version(text))),)
         ),
@@ -227,6 +237,7 @@ def run(connection: DBusConnection, installer: Callable[[], Installer]) -> None:
         on_status=StatusPublisher(emit_status, time.monotonic),
         boot_id=boot_id(),
         now=utc_now,
+        server=ServerAccess(_schedule_check, reboot.own_wait),
     )
     engine = Engine(env)
     service = Service(connection, on_bus(engine))
@@ -241,7 +252,19 @@ def _resume_checks() -> None:
     Only a start by hand does this. If the unit wanted the timer, so would every status query.
     """
     if not settings.load().updates_off_reason:
-        proc.run(["systemctl", "--no-block", "start", "update-engine.timer"], check=False)
+        proc.run(["systemctl", "--no-block", "start", _TIMER], check=False)
+
+
+def _schedule_check(seconds: float) -> None:
+    """Start an additional check after some seconds. With 0, only cancel the one that is planned.
+
+    The transient timer depends on the regular one, so whatever stops periodic checks stops both.
+    """
+    proc.run(["systemctl", "stop", f"{_CHECK}.timer"], check=False)
+    if seconds:
+        properties = ("AccuracySec=1s", f"Requisite={_TIMER}", f"After={_TIMER}")
+        argv = ["systemd-run", "--quiet", f"--unit={_CHECK}.service", f"--on-active={seconds:.0f}s"]
+        proc.run([*argv, *(f"--timer-property={each}" for each in properties)], check=False)
 
 
 def _installer() -> Installer:

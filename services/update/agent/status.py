@@ -127,6 +127,8 @@ class State:
             promoted image still names the channel that it was built for.
         history: the installations, oldest first. A staged version is the last entry.
         failed: versions that were rolled back. They are reinstalled only on explicit request.
+        downgraded_from: versions that an update server took the machine back from. They are stored
+            as failed too, so that a release without a client for the server does not undo that.
         staged_during: the ID of the boot in which the staged version was installed.
         staged_size: the full size of the staged version, in bytes.
         retry_after: the time before which the server asked not to be contacted again.
@@ -139,6 +141,7 @@ class State:
     followed: str = ""
     history: tuple[Installation, ...] = ()
     failed: frozenset[Version] = frozenset()
+    downgraded_from: frozenset[Version] = frozenset()
     staged_during: str = ""
     staged_size: int = 0
     retry_after: datetime.datetime | None = None
@@ -176,7 +179,13 @@ class State:
         """Return the state after staging `version`. A previously staged version is dropped."""
         entry = Installation(version, running, now)
         history = (*self.with_result(Result.DROPPED).history, entry)[-MAX_HISTORY:]
-        return replace(self, history=history, staged_during=boot_id, failed=self.failed - {version})
+        return replace(
+            self,
+            history=history,
+            staged_during=boot_id,
+            failed=self.failed - {version},
+            downgraded_from=self.downgraded_from - {version},
+        )
 
     def with_result(self, result: Result) -> State:
         """Return the state with `result` recorded for the staged version, if there is one."""
@@ -232,7 +241,7 @@ def save(state: State, path: Path = STATE) -> None:
     Raises:
         StateError: the file cannot be written, for example because the disk is full.
     """
-    _write(path, {**state.unknown, **_state_to_json(state)})
+    write_json(path, {**state.unknown, **_state_to_json(state)})
 
 
 def load_status(path: Path = STATUS) -> Status:
@@ -261,10 +270,11 @@ def save_status(status: Status, path: Path = STATUS) -> None:
         "size": status.size,
         "failure": _failure_to_json(status.failure),
     }
-    _write(path, document)
+    write_json(path, document)
 
 
-def _write(path: Path, document: Mapping[str, object]) -> None:
+def write_json(path: Path, document: Mapping[str, object]) -> None:
+    """Write one of the agent's files atomically and durably. Raises StateError."""
     data = (json.dumps(document, indent=1) + "\n").encode()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -291,7 +301,8 @@ def _state_to_json(state: State) -> dict[str, object]:
             }
             for entry in state.history
         ],
-        "failed": [str(version) for version in sorted(state.failed)],
+        "failed": list(map(str, sorted(state.failed | state.downgraded_from))),
+        "downgraded_from": list(map(str, sorted(state.downgraded_from - state.failed))),
         "staged_during": state.staged_during,
         "staged_size": state.staged_size,
         "retry_after": _text(state.retry_after),
@@ -317,12 +328,14 @@ def _failure(document: Mapping[str, str] | None) -> Failure | None:
 
 def _state_from_json(document: dict[str, Any]) -> State:
     known = _state_to_json(State())
+    downgraded_from = frozenset(map(parse_version, document.get("downgraded_from", ())))
     return State(
         pin=_version(document.get("pin")),
         channel=str(document.get("channel", "")),
         followed=str(document.get("followed", "")),
         history=tuple(_history(document.get("history", ()))),
-        failed=frozenset(map(parse_version, document.get("failed", ()))),
+        failed=frozenset(map(parse_version, document.get("failed", ()))) - downgraded_from,
+        downgraded_from=downgraded_from,
         staged_during=str(document.get("staged_during", "")),
         staged_size=int(document.get("staged_size", 0)),
         retry_after=_time(document.get("retry_after")),

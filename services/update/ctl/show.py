@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import os
+import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,9 +14,11 @@ from pathlib import Path
 from services.lib import image_policy
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
-from services.update.agent import origin, reboot, service, settings, status, system_disk
+from services.update.agent import ledger, origin, reboot, service, settings, status, system_disk
 from services.update.agent.engine import boot_id, effective_channel, utc_now
+from services.update.agent.ledger import Ledger
 from services.update.agent.reboot_report import Report as RebootReport
+from services.update.agent.server_link import MIN_INTERVAL_S, TIMER_INTERVAL_S
 from services.update.agent.settings import Settings, SettingsError, Strategy
 from services.update.agent.status import Failure, Operation, Result, State, Status
 from services.update.ctl.call import call, connect
@@ -57,6 +60,7 @@ class Snapshot:
     machine_notes: tuple[str, ...] = ()
     """Warnings about the disks and about /etc."""
     expired: origin.Acceptance | None = None
+    ledger: Ledger = field(default_factory=Ledger)
 
     @property
     def notes(self) -> list[str]:
@@ -111,6 +115,7 @@ def read_snapshot() -> Snapshot:
         extensions,
         notes,
         origin.accepted(),
+        ledger.load(),
     )
 
 
@@ -154,6 +159,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "version": snapshot.version,
         "channel": effective_channel(snapshot.settings, state),
         "server": _server(snapshot)[0] or None,
+        "update_server": _update_server(snapshot),
         "operation": snapshot.status.operation,
         "progress": snapshot.status.progress,
         "new_version": snapshot.status.version or None,
@@ -187,6 +193,8 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "version", snapshot.version
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
+    link = _update_server(snapshot) or {}
+    yield "group", f"{link['group']}, on the update server {link['url']}" if link else ""
     yield (
         "rate limit",
         f"{rate:,} bytes per second" if (rate := snapshot.settings.rate_limit) else "",
@@ -197,6 +205,8 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
             version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
         ),
     )
+    if link and snapshot.ledger.waiting:
+        yield "waiting", snapshot.ledger.waiting.text
     yield from snapshot.reboot.lines()
     if snapshot.settings.window is not None and not snapshot.reboot.window:
         yield "window", str(snapshot.settings.window)
@@ -205,6 +215,10 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "last check", _when(state.last_check) if state.last_check else "never"
     if retry_after := _retry_after(state, now):
         yield "next check", f"not before {_when(retry_after)}, as the server asked"
+    elif seconds := link.get("poll_interval"):
+        yield "next check", f"every {seconds} s, as the update server asked"
+    if count := link.get("unsent_events"):
+        yield "reports", f"{count} not yet delivered to the update server"
     if snapshot.failure is not None:
         yield "error", f"{snapshot.failure.message} ({_when(snapshot.failure.time)})"
         yield "hint", snapshot.failure.hint
@@ -223,6 +237,21 @@ def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | No
 def _channel(snapshot: Snapshot) -> str:
     channel = effective_channel(snapshot.settings, snapshot.state)
     return f"{channel} (set with --channel)" if snapshot.state.channel else channel
+
+
+def _update_server(snapshot: Snapshot) -> dict[str, object] | None:
+    """Return the `update_server` object of the JSON output, or None if there is no server."""
+    channel, found = effective_channel(snapshot.settings, snapshot.state), snapshot.ledger
+    if not (url := snapshot.settings.update_server_url(channel)):
+        return None
+    interval = max(found.poll_interval_s, MIN_INTERVAL_S)
+    return {
+        "url": re.sub(r"(?<=://)[^/]*@|\?.*", "", url),
+        "group": snapshot.settings.group or channel,
+        "waiting": found.waiting and {"code": found.waiting.code, "message": found.waiting.text},
+        "poll_interval": interval if 0 < found.poll_interval_s < TIMER_INTERVAL_S else None,
+        "unsent_events": len(found.outbox),
+    }
 
 
 def _server(snapshot: Snapshot) -> tuple[str, str]:

@@ -65,8 +65,10 @@ def test_idle_status() -> None:
             "server:     none: updates are disabled: SERVER=disabled",
         ),
         (
-            replace(PLAIN, settings=Settings(channel="alpha", server="https://x.org/v1/update/")),
-            "is a CoreOS (Omaha) update server",
+            replace(
+                PLAIN, settings=Settings(channel="alpha", server="http://public.update.core-os.net")
+            ),
+            "is the public Omaha server of another operating system",
         ),
         (
             replace(PLAIN, state=State().after_failure(UpdateError("wrong key", "ask"), NOW)),

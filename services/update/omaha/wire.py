@@ -264,7 +264,7 @@ def _document(body: bytes, name: str) -> Element:
     parser.EndElementHandler = builder.end
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
-        parser.Parse(body.lstrip(), True)  # noqa: FBT003 - expat takes no keywords
+        parser.Parse(body.lstrip(), True)  # - expat takes no keywords
     except (expat.ExpatError, ValueError, LookupError) as error:  # the last two: its encoding
         raise ProtocolError(f"the {name} is not well-formed XML: {error}") from error
     root = builder.close()

@@ -10,6 +10,7 @@ there.
     units        masks, presets, conditions and drop-ins of the units that update and reboot
     unit_files   finds and parses the files of a unit, as systemd does
     zincati      Zincati's TOML fragments
+    portable     rewrites update.conf for releases that cannot ask an update server
     host         the files and the service manager of the machine
 """
 

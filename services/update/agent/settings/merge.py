@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import datetime
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from zoneinfo import ZoneInfo
 
 from services.lib.errors import StrakeError
 from services.lib.oci import reference
+from services.lib.version import BRANCHES
 from services.update.agent.settings import model, units, update_conf, zincati
 from services.update.agent.settings.host import Host
 from services.update.agent.settings.model import (
@@ -26,7 +28,12 @@ from services.update.agent.settings.model import (
     SettingsError,
     Strategy,
 )
-from services.update.agent.settings.update_conf import CHANNEL_SERVER, WINDOW_KEYS, Source
+from services.update.agent.settings.update_conf import (
+    CHANNEL_SERVER,
+    UPDATE_SERVER_KEYS,
+    WINDOW_KEYS,
+    Source,
+)
 from services.update.agent.settings.zincati import Zincati
 from services.update.agent.windows import Window, WindowError, Windows, parse_window
 
@@ -71,7 +78,19 @@ def load(host: Host = _THIS_HOST) -> Settings:
         limits.append(RebootRestriction(cause, "to see why, run: sudo strakectl config status"))
     settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments)
     notes = (*settings.notes, *from_units.notes, *fragments.notes)
-    return replace(settings, channel_is_explicit="GROUP" in owner, notes=notes)
+    explicit = "GROUP" in owner
+    if group_is_not_a_channel(settings):
+        settings, explicit = replace(settings, channel=defaults.get("GROUP", "").lower()), False
+    return replace(settings, channel_is_explicit=explicit, notes=notes)
+
+
+def group_is_not_a_channel(settings: Settings) -> bool:
+    """Return whether GROUP names a group on the update server, as on CoreOS, and no channel.
+
+    The machine then stays on its channel. The server never decides which signatures it accepts.
+    """
+    name = settings.values.get("GROUP", "").lower()
+    return bool(name and name not in BRANCHES and settings.update_server_url())
 
 
 def _files(host: Host) -> Iterator[Source]:
@@ -116,7 +135,7 @@ def _merged(
             values[key] = other
         elif other and value != other:
             cause = f"{name} and {other_name} set {key} differently"
-            downloads = key in ("GROUP", "SERVER", update_conf.RATE_LIMIT)
+            downloads = key in ("GROUP", "SERVER", update_conf.RATE_LIMIT, *UPDATE_SERVER_KEYS)
             limits.append(RebootRestriction(cause, "remove one of the two", downloads))
     return values
 
@@ -141,6 +160,8 @@ def from_values(
             for key, value in values.items()
             if key.startswith(CHANNEL_SERVER)
         },
+        update_server=values.get("UPDATE_SERVER", ""),
+        group=values.get("UPDATE_GROUP", ""),
         values=values,
         user=values.get("DOWNLOAD_USER") or user,
         password=values.get("DOWNLOAD_PASSWORD") or password,
@@ -152,7 +173,14 @@ def from_values(
         wariness=fragments.values.get("rollout_wariness"),
         check_interval_s=fragments.values.get("steady_interval_secs", 0),
     )
-    found = [*limits, *_server_limits(settings)]
+    found = [*limits, *_server_limits(settings), *_update_server_limits(settings)]
+    if group_is_not_a_channel(settings):
+        settings = replace(settings, group=settings.group or values["GROUP"])
+    try:
+        keep = update_conf.parse_keep_releases(values.get(update_conf.KEEP_RELEASES, ""))
+        settings = replace(settings, keep_releases=keep)
+    except SettingsError as error:
+        found.append(RebootRestriction.of(error, stops_updates=True))
     try:
         rate = update_conf.parse_rate(values.get(update_conf.RATE_LIMIT, ""))
         settings = replace(settings, rate_limit=rate)
@@ -205,10 +233,28 @@ def _server_limits(settings: Settings) -> Iterator[RebootRestriction]:
             yield RebootRestriction(f"SERVER={settings.server}", stops_updates=True)
         elif settings.server:
             model.checked_server(settings.server)
-        if settings.channel:
+        if settings.channel and not group_is_not_a_channel(settings):
             model.check_channel(settings.channel)
     except SettingsError as error:
         yield RebootRestriction.of(error)
+
+
+def _update_server_limits(settings: Settings) -> Iterator[RebootRestriction]:
+    """A machine that is meant to obey an update server must not update without it."""
+    values, problems = settings.values, []
+    if settings.update_server and not model.is_http_url(settings.update_server):
+        problems.append(("UPDATE_SERVER is not a valid URL", "use https://HOST/v1/update/"))
+    if not re.fullmatch(r"[!-~]*", values.get(update_conf.TOKEN, "")):
+        problems.append((f"{update_conf.TOKEN} has invalid characters", "copy the token again"))
+    if settings.group and group_is_not_a_channel(settings):
+        problems.append(("GROUP and UPDATE_GROUP both name a group", "set GROUP to the channel"))
+    if not (settings.update_server_url() or settings.disabled):
+        problems += (
+            (f"{key} is set, but there is no update server", "set UPDATE_SERVER, or remove it")
+            for key in ("UPDATE_GROUP", update_conf.TOKEN)
+            if values.get(key)
+        )
+    return (RebootRestriction(*problem, stops_updates=True) for problem in problems)
 
 
 def _with_strategy(settings: Settings, fragments: Zincati) -> Settings:

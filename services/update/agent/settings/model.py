@@ -13,12 +13,14 @@ from services.lib.errors import StrakeError
 from services.lib.oci import reference
 from services.update.agent.windows import Window, Windows
 from services.update.errors import UpdateError
+from services.update.omaha import REPOSITORY_PATH, UPDATE_PATH
 
 UPDATE_CONF = "/etc/coreos/update.conf"
 
+DEFAULT_KEEP_RELEASES = 3
+
 _CHANNEL = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
-_OMAHA_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
-_OMAHA_PATH = "/v1/update"
+_FOREIGN_HOSTS = ("public.update.core-os.net", "public.update.flatcar-linux.net")
 _OFF = frozenset({"disabled", "off", "none", "false"})
 
 
@@ -62,6 +64,8 @@ class Settings:
     Attributes:
         channel_is_explicit: whether the channel is the owner's choice, and not the image's default.
         servers: the default repository URL of each channel, used if `server` is empty.
+        update_server: the value of UPDATE_SERVER. See `update_server_url`.
+        group: the machine's group on the update server, or "" if it is named after the channel.
         strategy: the strategy in force. It is OFF if anything forbids automatic reboots.
         requested_strategy: the strategy as it was written, which tells where a lock may be held.
         off_reason: why `strategy` is OFF.
@@ -72,6 +76,7 @@ class Settings:
             Commands that download outside the agent's unit need them too.
         rate_limit: the highest download rate in bytes per second, or 0 for no limit.
         max_metadata_age: the age up to which metadata is accepted, in place of its expiry dates.
+        keep_releases: the number of earlier releases that stay available without a network.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
         notes: lines for `strakectl status`. Each names a setting and its consequence.
@@ -81,6 +86,8 @@ class Settings:
     channel_is_explicit: bool = False
     server: str = ""
     servers: Mapping[str, str] = field(default_factory=dict)
+    update_server: str = field(default="", repr=False)
+    group: str = ""
     strategy: Strategy = Strategy.BEST_EFFORT
     requested_strategy: Strategy = Strategy.BEST_EFFORT
     off_reason: str = ""
@@ -93,6 +100,7 @@ class Settings:
     proxies: Mapping[str, str] = field(default_factory=dict, repr=False)
     rate_limit: int = 0
     max_metadata_age: datetime.timedelta | None = None
+    keep_releases: int = DEFAULT_KEEP_RELEASES
     wariness: float | None = None
     check_interval_s: int = 0
     notes: tuple[str, ...] = ()
@@ -101,6 +109,16 @@ class Settings:
     def disabled(self) -> bool:
         """Whether SERVER turns updates off."""
         return self.server.lower() in _OFF
+
+    def update_server_url(self, channel: str = "") -> str:
+        """Return the URL of the update server that chooses releases, or "" if there is none.
+
+        It is UPDATE_SERVER, or else the channel's server if that is an Omaha endpoint.
+        """
+        server = self.server or self.servers.get(channel or self.channel, "")
+        if self.disabled:
+            return ""
+        return self.update_server or (server if is_update_server(server) else "")
 
     def repository_url(self, channel: str = "") -> str:
         """Return the repository URL of a channel, by default of the configured channel.
@@ -145,13 +163,27 @@ def checked_server(server: str) -> str:
         return server
     if not is_http_url(server):
         raise SettingsError(f"SERVER={server} is not a valid URL", "set SERVER=https://…")
-    parts = urlsplit(server)
-    if parts.hostname in _OMAHA_HOSTS or parts.path.rstrip("/").endswith(_OMAHA_PATH):
+    if urlsplit(server).hostname in _FOREIGN_HOSTS:
         raise SettingsError(
-            f"SERVER={server} is a CoreOS (Omaha) update server, which is not supported",
-            f"remove that line from {UPDATE_CONF}, or set it to the URL of a repository",
+            f"SERVER={server} is the public Omaha server of another operating system",
+            f"remove that line from {UPDATE_CONF}, or name your own repository or update server",
         )
-    return server.rstrip("/")
+    return repository_of(server) if is_update_server(server) else server.rstrip("/")
+
+
+def is_update_server(url: str) -> bool:
+    """Return whether a value of SERVER is the Omaha endpoint of an update server."""
+    if not is_http_url(url):
+        return False
+    parts = urlsplit(url)
+    return parts.path.rstrip("/").endswith(UPDATE_PATH) and parts.hostname not in _FOREIGN_HOSTS
+
+
+def repository_of(update_server: str) -> str:
+    """Return the URL at which an update server serves its repository."""
+    parts = urlsplit(update_server)
+    path = parts.path.rstrip("/").removesuffix(UPDATE_PATH) + REPOSITORY_PATH
+    return parts._replace(path=path, query="", fragment="").geturl()
 
 
 def local_directory(url: str) -> str:

@@ -157,7 +157,6 @@ def test_password_is_used_verbatim() -> None:
         ("SERVER=disabled", "updates are disabled"),
         ("SERVER=Disabled", "updates are disabled"),
         ("SERVER=https://public.update.core-os.net/v1/update/", "Omaha"),
-        ("SERVER=http://coreupdate.example.org/v1/update", "Omaha"),
         ("SERVER=example.org", "not a valid URL"),
         ("SERVER=ftp://example.org", "not a valid URL"),
         ("SERVER=https://example.org:port/", "not a valid URL"),

@@ -9,12 +9,19 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from services.lib import textfile
-from services.update.agent.settings.model import RebootRestriction, SettingsError
+from services.update.agent.settings.model import (
+    DEFAULT_KEEP_RELEASES,
+    RebootRestriction,
+    SettingsError,
+)
 
 CHANNEL_SERVER = "SERVER_"
 """The prefix of the keys that give each channel its default server."""
 RATE_LIMIT = "DOWNLOAD_RATE_LIMIT"
 MAX_AGE = "MAX_METADATA_AGE"
+KEEP_RELEASES = "KEEP_RELEASES"
+UPDATE_SERVER_KEYS = ("UPDATE_SERVER", "UPDATE_GROUP")
+TOKEN = "UPDATE_SERVER_TOKEN"  # - the name of a key
 WINDOW_KEYS = tuple(f"LOCKSMITHD_REBOOT_WINDOW_{name}" for name in ("START", "LENGTH", "ZONE"))
 RELEASE_KEYS = tuple(
     f"{system}_RELEASE_{name}"
@@ -28,6 +35,7 @@ PROXY_KEYS = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
 _DOWNLOAD_KEYS = (
     "GROUP",
     "SERVER",
+    *UPDATE_SERVER_KEYS,
     *(f"{CHANNEL_SERVER}{channel}" for channel in ("ALPHA", "BETA", "STABLE")),
     RATE_LIMIT,
     *RELEASE_KEYS,
@@ -44,7 +52,10 @@ KEYS = frozenset(
         "DOWNLOAD_PASSWORD",
         "REGISTRY_AUTH_FILE",
         MAX_AGE,
+        KEEP_RELEASES,
+        TOKEN,
         "MACHINE_ALIAS",
+        "MACHINE_ZONE",
         "REBOOT_STRATEGY",
         "FLEET_LOCK_URL",
         "LOCKSMITHD_FLEET_LOCK_ID",
@@ -58,6 +69,7 @@ _ASSIGNMENT = re.compile(r"(?:export\s+)?([^\s=]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s*#.*)?""")
 _RATE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kKmMgG])i?)?(?:B(?:/s)?)?", re.ASCII)
 _MIN_RATE = 1024
+_MAX_KEEP_RELEASES = 20
 _AGE = re.compile(r"(\d{1,6}) ?(h|hours?|d|days?|w|weeks?)", re.ASCII | re.IGNORECASE)
 _HOURS = {"h": 1, "d": 24, "w": 7 * 24}
 
@@ -155,6 +167,17 @@ def parse_age(text: str) -> datetime.timedelta | None:
     return datetime.timedelta(hours=int(match[1]) * _HOURS[match[2][0].lower()])
 
 
+def parse_keep_releases(text: str) -> int:
+    """Parse the number of releases to keep. Raises SettingsError."""
+    if not text:
+        return DEFAULT_KEEP_RELEASES
+    if not re.fullmatch(r"[0-9]{1,2}", text) or int(text) > _MAX_KEEP_RELEASES:
+        raise SettingsError(
+            f"{KEEP_RELEASES}={text} is not valid", f"use a number from 0 to {_MAX_KEEP_RELEASES}"
+        )
+    return int(text)
+
+
 def _unknown_key(name: str, key: str) -> RebootRestriction:
     nearest = next(iter(difflib.get_close_matches(key, sorted(KEYS), 1, 0.6)), "")
     return RebootRestriction(
@@ -179,4 +202,5 @@ def _value(text: str) -> str:
 
 def _excerpt(line: str) -> str:
     """Quote a malformed line, unless it may be part of a password."""
-    return f" ({line[:60]})" if is_about_updates(line) and "PASS" not in line.upper() else ""
+    secret = re.search("PASS|TOKEN", line.upper())
+    return f" ({line[:60]})" if is_about_updates(line) and not secret else ""

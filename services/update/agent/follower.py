@@ -1,0 +1,181 @@
+"""Follow the update server's answers: install, wait, hold the reboot, or cancel a staged update.
+
+The server only names a version. The installer takes it from the channel's signed metadata, and
+ignores the URLs and hashes in the answer.
+"""
+
+from __future__ import annotations
+
+import datetime
+from dataclasses import dataclass, replace
+
+from services.lib.errors import StrakeError
+from services.lib.version import Version, VersionError, parse_version
+from services.update.agent import reporting
+from services.update.agent.choice import Grant
+from services.update.agent.installer_protocol import Installer, Outcome
+from services.update.agent.ledger import Backoff
+from services.update.agent.request import UpdateRequest
+from services.update.agent.server_link import ServerLink
+from services.update.agent.status import Operation, Report, State
+from services.update.errors import NotOfferedError
+from services.update.omaha import Event, EventKind, Reason, UpdateCheck
+
+UP_TO_DATE = "up-to-date"
+"""The reason code of a machine that has nothing to wait for."""
+
+_BACKOFF_S = 5 * 60
+_MAX_BACKOFF_S = 4 * 3600
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """An `Outcome` that the installer did not produce."""
+
+    staged: Version | None
+    why: str
+    size: int = 0
+
+
+def grant(answer: UpdateCheck, running: Version, spent_order: str) -> Grant:
+    """Translate the server's answer.
+
+    Raises:
+        NotOfferedError: the answer names something that cannot be a release.
+    """
+    if answer.version in ("", str(running)):
+        return Grant(None, _refusal(answer).text)
+    try:
+        version = parse_version(answer.version)
+    except VersionError as error:
+        raise NotOfferedError(
+            f"the update server offers {answer.version}: not a release"
+        ) from error
+    if version < running and not answer.downgrade:
+        return Grant(None, f"the update server offers the older {version} without a downgrade")
+    why = f"the update server {'ordered' if answer.order else 'offers'} {version}"
+    return Grant(version, why, bool(answer.order), answer.order not in ("", spent_order))
+
+
+def follow(
+    link: ServerLink,
+    installer: Installer,
+    request: UpdateRequest,
+    now: datetime.datetime,
+    *,
+    periodic: bool,
+) -> Outcome:
+    """Ask the server, and stage the version that it grants. Raises StrakeError or OSError."""
+    state = request.state
+    request.report(Operation.CHECKING_FOR_UPDATE)
+    answer = link.ask(state, on_demand=not periodic, own_wait=link.own_wait(state))
+    _apply_to_staged(link, installer, state, answer)
+    if not answer.version:
+        return Result(None, _refusal(answer).text)
+    backoff = link.ledger.backoff
+    if backoff and (backoff.version, backoff.order) != (answer.version, answer.order):
+        backoff = None
+    if periodic and backoff and 0 < backoff.until - now.timestamp() <= _MAX_BACKOFF_S:
+        return _decline(link, installer, answer, _postponed(backoff))
+    try:
+        granted = grant(answer, link.running, link.ledger.spent_order)
+        if granted.version is None:
+            return _decline(link, installer, answer, granted.why)
+        report = _progress(link, state, request.report, answer.version)
+        outcome = installer.attempt(replace(request, grant=granted, report=report))
+    except (StrakeError, OSError) as error:
+        _record_failure(link, answer, error, now, backoff.attempts + 1 if backoff else 1)
+        raise
+    link.remember(backoff=None)
+    if outcome.staged is None or str(outcome.staged) != link.ledger.granted:
+        return _decline(link, installer, answer, outcome.why)
+    link.remember(spent_order=answer.order or link.ledger.spent_order)
+    hold = link.ledger.waiting
+    why = f"{outcome.why}; the reboot waits: {hold.text}" if hold else outcome.why
+    return Result(outcome.staged, why, outcome.size)
+
+
+def confirm(link: ServerLink, installer: Installer, state: State) -> str:
+    """Ask the server just before the reboot. Return why it must not happen, or ""."""
+    _apply_to_staged(link, installer, state, link.ask(state))
+    if link.ledger.waiting is not None:
+        return link.ledger.waiting.text
+    return "" if link.ledger.governs(state) else "the update server no longer offers the update"
+
+
+def _apply_to_staged(
+    link: ServerLink, installer: Installer, state: State, answer: UpdateCheck
+) -> None:
+    """Record the reason for a wait, and cancel a staged update that is no longer granted.
+
+    The slot keeps its content, but no reboot starts it, not even an unplanned one.
+    """
+    waiting = None if answer.version else _refusal(answer)
+    if answer.version and answer.hold_reboot:
+        waiting = answer.reason or Reason("held", "the update server holds the reboot")
+    link.remember(waiting=None if waiting and waiting.code == UP_TO_DATE else waiting)
+    if link.ledger.governs(state) and answer.version != link.ledger.offered:
+        installer.cancel_staged()
+        link.queue(
+            Event.of(
+                EventKind.DEFERRED, link.ledger.granted, message="cancelled before the reboot"
+            ),
+            staged="",
+            granted="",
+            held=False,
+        )
+
+
+def _progress(link: ServerLink, state: State, inner: Report, offered: str) -> Report:
+    """Return a callback that also reports the start and the end of the download to the server."""
+    sent: set[EventKind] = set()
+
+    def report(
+        operation: Operation, progress: float = 0.0, version: str = "", size: int = 0
+    ) -> None:
+        inner(operation, progress, version, size)
+        done = operation in (Operation.FINALIZING, Operation.UPDATED_NEED_REBOOT)
+        kind = EventKind.DOWNLOADED if done and sent else EventKind.DOWNLOADING
+        if version and kind not in sent:
+            sent.add(kind)
+            link.queue(Event.of(kind, version), granted=version, offered=offered)
+            link.save()  # Without this record, the reboot would not wait for the server.
+            link.flush(state)
+
+    return report
+
+
+def _decline(link: ServerLink, installer: Installer, answer: UpdateCheck, why: str) -> Outcome:
+    if str(installer.next_boot_version) != link.ledger.granted:
+        event = Event.of(EventKind.DEFERRED, answer.version, message=why)
+        link.queue(event, waiting=Reason("declined", why))
+    return Result(None, why)
+
+
+def _record_failure(
+    link: ServerLink,
+    answer: UpdateCheck,
+    error: StrakeError | OSError,
+    now: datetime.datetime,
+    attempts: int,
+) -> None:
+    if link.ledger.staged:
+        return  # The update is installed. Only a later look at the repository has failed.
+    message = error.message if isinstance(error, StrakeError) else str(error)
+    until = now.timestamp() + min(_BACKOFF_S << min(attempts - 1, 8), _MAX_BACKOFF_S)
+    backoff = Backoff(answer.version, answer.order, message, attempts, until)
+    code = reporting.error_code(error)
+    event = Event.of(EventKind.ERROR, answer.version, error_code=code, message=message)
+    link.queue(event, backoff=backoff, waiting=Reason("failed", _postponed(backoff)))
+
+
+def _postponed(backoff: Backoff) -> str:
+    until = datetime.datetime.fromtimestamp(backoff.until, datetime.UTC)
+    return (
+        f"{backoff.version} is not tried again before {until:%Y-%m-%d %H:%M} UTC,"
+        f" because its installation failed: {backoff.message}"
+    )
+
+
+def _refusal(answer: UpdateCheck) -> Reason:
+    return answer.reason or Reason(UP_TO_DATE, "the update server offers no update")

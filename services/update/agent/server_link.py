@@ -1,0 +1,198 @@
+"""The conversation with the update server during one operation of the engine.
+
+Events go into the ledger's outbox first, and leave it when the server has acknowledged them, so
+they survive a reboot and an outage. `follower` decides what to do with the server's answers.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from services.lib.errors import StrakeError
+from services.lib.version import Version, parse_version
+from services.update import omaha
+from services.update.agent import ledger as ledgers
+from services.update.agent import reporting
+from services.update.agent.settings import Settings, portable
+from services.update.agent.status import State, StateError
+from services.update.locksmith import host
+from services.update.omaha import Event, EventKind, Reason
+
+MIN_INTERVAL_S = 5
+TIMER_INTERVAL_S = 40 * 60
+"""The interval of update-engine.timer. A server can only shorten it."""
+_RETRY_S = 60
+_JITTER = 0.1
+
+
+def _exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.AppResponse:
+    """Import the client lazily, so that status queries do not load TUF and cryptography."""
+    from services.update.agent.omaha_client import exchange
+
+    return exchange(settings, url, request)
+
+
+@dataclass(frozen=True, slots=True)
+class ServerAccess:
+    """What a link needs of the machine.
+
+    Attributes:
+        schedule_check: starts a periodic check after some seconds. With 0, it cancels that.
+        own_wait: returns why the machine itself delays its reboot, or "".
+    """
+
+    schedule_check: Callable[[float], None] = lambda _: None
+    own_wait: Callable[[], str] = lambda: ""
+    machine_id: Callable[[], str] = host.machine_id
+    exchange: Callable[[Settings, str, omaha.Request], omaha.AppResponse] = _exchange
+    make_portable: Callable[[Settings, str], str] = portable.rewrite
+
+
+class ServerLink:
+    """A machine's link to its update server."""
+
+    def __init__(
+        self,
+        access: ServerAccess,
+        settings: Settings,
+        channel: str,
+        running: Version,
+        boot_id: str,
+        path: Path,
+    ) -> None:
+        self.running = running
+        self.ledger = self._saved = ledgers.load(path)
+        self._access, self._settings, self._channel = access, settings, channel
+        self._boot_id, self._path = boot_id, path
+        self._unreachable = False
+
+    def remember(self, **fields: Any) -> None:
+        """Change the ledger. A full disk must not keep the machine from obeying or reporting."""
+        self.ledger = replace(self.ledger, **fields)
+        with suppress(StateError):
+            self.save()
+
+    def save(self) -> None:
+        """Write the ledger if it has changed. Raises StateError."""
+        if self.ledger != self._saved:
+            ledgers.save(self.ledger, self._path)
+            self._saved = self.ledger
+
+    def queue(self, event: Event | None, **fields: Any) -> None:
+        """Put an event into the outbox, and change the ledger's `fields` in the same write."""
+        outbox = self.ledger.outbox
+        if event is not None:
+            previous = event.previous_version or str(self.running)
+            outbox += (replace(event, previous_version=previous, id=uuid.uuid4().hex),)
+        self.remember(outbox=outbox[-ledgers.MAX_OUTBOX :], **fields)
+
+    def observe(self, state: State) -> None:
+        """Queue the events for what was staged, booted or cancelled since the last call."""
+        before, staged = self.ledger.staged, str(state.staged or "")
+        if before and before != staged:
+            granted = before == self.ledger.granted
+            event = reporting.result_event(state, before, granted=granted)
+            still_granted = "" if granted else self.ledger.granted
+            self.queue(event, staged="", granted=still_granted, held=False)
+        if staged and before != staged:
+            governed = self.ledger.governs(state)
+            self.queue(Event.of(EventKind.INSTALLED, staged) if governed else None, staged=staged)
+
+    def ask(
+        self, state: State, *, on_demand: bool = False, dry_run: bool = False, own_wait: str = ""
+    ) -> omaha.UpdateCheck:
+        """Send an update check with the pending events. Raises StrakeError."""
+        app = replace(self._describe(state, own_wait), update_check=True, dry_run=dry_run)
+        if dry_run:
+            return (
+                self._send(replace(app, events=()), on_demand).update_check or omaha.UpdateCheck()
+            )
+        try:
+            answer = self._send(app, on_demand).update_check or omaha.UpdateCheck()
+        except StrakeError:
+            why = "the machine does not update or reboot until the update server answers"
+            self.remember(waiting=Reason("unreachable", why))
+            raise
+        oldest = min(self.running, self._oldest_client() or self.running)
+        self.remember(outbox=(), poll_interval_s=answer.poll_interval_s, oldest_client=str(oldest))
+        return answer
+
+    def flush(self, state: State, own_wait: str = "") -> None:
+        """Try to deliver the outbox and the reason for a wait. Events that fail stay queued."""
+        if (self.ledger.outbox or own_wait) and not self._unreachable:
+            with suppress(StrakeError):
+                self._send(self._describe(state, own_wait), on_demand=False)
+                self.remember(outbox=())
+
+    def own_wait(self, state: State) -> str:
+        """Return why the machine itself delays a reboot that the server would allow."""
+        waits = state.staged is not None and self.ledger.hold(state) is None
+        return self._access.own_wait() if waits else ""
+
+    def finish(self, state: State, *, rebooting: bool = False) -> None:
+        """Report the result of the operation, and arrange the next check."""
+        self.observe(state)
+        own = "" if rebooting or not self.ledger.governs(state) else self.own_wait(state)
+        if bool(own) != self.ledger.held:
+            held = Event.of(EventKind.HELD, self.ledger.granted, message=own)
+            self.queue(held if own else None, held=bool(own))
+        if self.ledger.outbox:
+            self.flush(state, own)
+        self._access.schedule_check(self._next_check_s(state))
+
+    def prepare_for(self, older: Version) -> str:
+        """Keep the settings usable by an older release. Return a sentence for the owner, or ""."""
+        is_client = older >= (self._oldest_client() or self.running)
+        return "" if is_client else self._access.make_portable(self._settings, self._channel)
+
+    def _oldest_client(self) -> Version | None:
+        return parse_version(self.ledger.oldest_client) if self.ledger.oldest_client else None
+
+    def _next_check_s(self, state: State) -> float:
+        """Return the time until the next check, or 0 if the regular timer is soon enough."""
+        asked = self.ledger.poll_interval_s
+        seconds: float = max(asked, MIN_INTERVAL_S) if asked else TIMER_INTERVAL_S
+        if self._unreachable:
+            backoff = min(seconds, _RETRY_S) * 2 ** min(max(state.errors - 1, 0), 10)
+            seconds = min(backoff, max(seconds, _RETRY_S))
+        if state.retry_after and state.last_error:
+            seconds = max(seconds, (state.retry_after - state.last_error.time).total_seconds())
+        seconds = max(seconds, self._settings.check_interval_s)
+        return 0 if seconds >= TIMER_INTERVAL_S else seconds * random.uniform(1, 1 + _JITTER)
+
+    def _describe(self, state: State, own_wait: str) -> omaha.AppRequest:
+        values, staged = self._settings.values, self.ledger.staged
+        owners_choice = state.pin or ("" if staged == self.ledger.granted else staged)
+        return omaha.AppRequest(
+            f"{{{omaha.OS_APP_ID}}}",
+            str(self.running),
+            self._settings.group or self._channel,
+            self._access.machine_id(),
+            self._boot_id,
+            values.get("MACHINE_ALIAS") or os.uname().nodename,
+            ping=True,
+            events=self.ledger.outbox,
+            zone=values.get("MACHINE_ZONE", ""),
+            channel=self._channel,
+            staged_version=staged,
+            pinned_version=str(owners_choice),
+            failed_versions=tuple(map(str, sorted(state.failed)[-ledgers.MAX_OUTBOX :])),
+            wait_reason=own_wait,
+        )
+
+    def _send(self, app: omaha.AppRequest, on_demand: bool) -> omaha.AppResponse:
+        updater = f"update-engine-{self.running}"
+        request = omaha.Request((app,), on_demand, updater, "linux", os.uname().machine)
+        url = self._settings.update_server_url(self._channel)
+        try:
+            return self._access.exchange(self._settings, url, request)
+        except StrakeError:
+            self._unreachable = True
+            raise
