@@ -33,5 +33,9 @@ PROGRAMS: Final[Mapping[str, Program]] = MappingProxyType(
         "locksmithctl": Program(
             "services.update.locksmith.ctl.__main__", "Manage the reboot lock."
         ),
+        "update-server": Program("services.update.server.__main__", "Run the update server."),
+        "updateservicectl": Program(
+            "services.update.server.ctl.__main__", "The command-line client for the update server."
+        ),
     }
 )

@@ -47,6 +47,11 @@ class Mirror:
             known = await conn.scalar(sa.select(applications.c.signed).where(_OURS))
         await self.refresh(strict=not known)
 
+    async def catch_up(self) -> None:
+        """Read the repository now if it is a directory that has changed."""
+        if self._local_timestamp() != self._timestamp:
+            await self.refresh()
+
     async def refresh(self, *, strict: bool = False) -> None:
         """Store the repository's contents if it is time to. After an error, the old ones stay."""
         async with self._lock:
@@ -64,7 +69,7 @@ class Mirror:
             else:
                 async with self._server.db.write() as conn:
                     await _store(conn, contents, now)
-                self._warning = ""
+                self._warn("; ".join(contents.left_out))
             self._read_at, self._timestamp = now, timestamp
 
     def _local_timestamp(self) -> bytes:
@@ -74,10 +79,13 @@ class Mirror:
         except OSError:
             return b""
 
+    def _warn(self, warning: str) -> None:
+        if warning and warning != self._warning:
+            _log.warning("%s", warning)
+        self._warning = warning
+
     async def _report(self, error: StrakeError | OSError) -> None:
-        if str(error) != self._warning:
-            _log.warning("cannot read the repository %s: %s", self._location, error)
-        self._warning = str(error)
+        self._warn(f"cannot read the repository: {error}")
         # Machines would reject expired metadata too, and their failures would stop rollouts.
         if isinstance(error, trust.ExpiredError):
             async with self._server.db.write() as conn:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import datetime
 import hashlib
-import logging
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -15,7 +14,6 @@ from services.lib import trust
 from services.update.server.errors import InvalidError
 from services.update.server.model import OS_APP_ID, Offer, Package
 
-_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,12 +22,14 @@ class Contents:
 
     Attributes:
         root_digest: identifies the repository, and `snapshot` its version.
+        left_out: a sentence for each channel that machines would reject.
     """
 
     root_digest: str
     snapshot: int
     channels: tuple[str, ...]
     packages: dict[str, Package]
+    left_out: list[str]
 
 
 def is_url(location: str) -> bool:
@@ -48,14 +48,14 @@ def read(location: str, root_file: Path | None, cache: Path, now: float) -> Cont
     digest = hashlib.sha256(root).hexdigest()
     moment = datetime.datetime.fromtimestamp(now, datetime.UTC)
     with trust.session(cache / digest[:16], root, source, moment) as session:
-        channels = []
+        channels, left_out = [], []
         for name in session.channel_names():
             try:
                 channels.append(session.channel(name))
             except (trust.TestKeyError, trust.ExpiredError) as error:
-                _log.warning("leaving out channel %s: %s", name, error.message)
+                left_out.append(f"channel {name} is left out: {error.message}")
         names = tuple(channel.name for channel in channels)
-        return Contents(digest, session.snapshot.version, names, _packages(channels))
+        return Contents(digest, session.snapshot.version, names, _packages(channels), left_out)
 
 
 def _first_root(source: trust.Source, location: str) -> bytes:

@@ -1,3 +1,7 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit*.py", "!conftest.py"])
+python_sources(
+    sources=["*.py", "!*_test.py"],
+    # SQLAlchemy loads its driver by name.
+    overrides={"database.py": {"dependencies": ["3rdparty/python:default#aiosqlite"]}},
+)
 
-python_tests(name="tests")
+python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])
