@@ -12,9 +12,10 @@ import click
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_containers import containers
+from cli.commands.try_rollout import rollout
 from cli.commands.try_secure import secure
 from cli.commands.try_setup import new_lab, timed_log
-from cli.commands.try_upgrade import rollout, upgrade
+from cli.commands.try_upgrade import cluster_update, upgrade
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
 from cli.release_options import (
@@ -52,13 +53,14 @@ _DISK = "{brand}_{version}.raw.zst"
 def try_() -> None:
     """Run an end-to-end scenario and watch it.
 
-    `update`, `upgrade`, `rollout` and `released` use virtual machines. The other scenarios use
-    namespaces on this host if you are root, and virtual machines if you are not or if you pass
-    --vm.
+    `update`, `upgrade`, `cluster-update` and `released` use virtual machines, and `rollout`
+    simulates its machines. The other scenarios use namespaces on this host if you are root, and
+    virtual machines if you are not or if you pass --vm.
     """
 
 
 try_.add_command(upgrade)
+try_.add_command(cluster_update)
 try_.add_command(rollout)
 try_.add_command(secure)
 try_.add_command(containers)

@@ -1,4 +1,4 @@
-"""`./strake try upgrade` and `./strake try rollout`: automatic updates of machines in use."""
+"""`./strake try upgrade` and `cluster-update`: automatic updates of machines in use."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from cli.paths import CallerPath
 from cli.release_options import open_keys
 from qa.bench import Row, table
 from qa.scenarios import next_release
+from qa.scenarios.cluster_update import CLIENT, ClusterUpdate, Releases
 from qa.scenarios.next_release import EXTENSION_DIR, IMAGE_DIR
 from qa.scenarios.release import Release, adjacent_versions
 from qa.scenarios.repository import publish
-from qa.scenarios.rollout import CLIENT, Releases, Rollout
 from qa.scenarios.serving import serve_repository
 from qa.scenarios.update import Log, UpdateSetup
 from qa.scenarios.upgrade import run_upgrade
@@ -63,13 +63,13 @@ def upgrade(earlier: Path | None) -> None:
             run_upgrade(setup, following.version, log, copied)
 
 
-@click.command()
+@click.command("cluster-update")
 @click.option(
     "--reboots-only",
     is_flag=True,
     help="Run in namespaces, and request reboots instead of installing releases. Needs root.",
 )
-def rollout(reboots_only: bool) -> None:
+def cluster_update(reboots_only: bool) -> None:
     """Update five machines, three of them etcd members, while a client writes to etcd.
 
     No two machines may be down at once, and no acknowledged write may be lost. Afterwards, a bad
@@ -83,7 +83,7 @@ def rollout(reboots_only: bool) -> None:
         try:
             if reboots_only:
                 with Lab(containers()) as lab:
-                    rows += Rollout(lab, None, log).run()
+                    rows += ClusterUpdate(lab, None, log).run()
             else:
                 rows += _roll_out_releases(Path(scratch), log)
         finally:
@@ -102,7 +102,7 @@ def _roll_out_releases(work: Path, log: Log) -> Iterator[Row]:
         setup = replace(setup, automatic_reboots=True, cpus=1, memory=768)
         machines = VmBackend(partial(setup.machine, fresh=True))
         with Lab(ByName({CLIENT: client}, machines)) as lab:
-            yield from Rollout(lab, Releases(good.version, bad.version), log).run()
+            yield from ClusterUpdate(lab, Releases(good.version, bad.version), log).run()
 
 
 def _load(dist: Path) -> Release:

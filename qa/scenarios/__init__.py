@@ -4,7 +4,11 @@ Updates: `release` derives more releases from a built one, `repository` publishe
 keys, and `serving` serves the repository. `update` updates a virtual machine, optionally with a
 fault. `update_progress` tracks the stages of the update, and `power_cuts` interrupts them.
 `next_release` builds a real successor of this tree's release. `upgrade` installs it on the machine
-that `used_machine` describes, and `rollout` on a cluster, while `rollout_client` writes to etcd.
+that `used_machine` describes, and `cluster_update` on a cluster, while `cluster_update_client`
+writes to etcd.
+
+Rollouts: `update_server` runs the update server. `rollout` takes simulated machines through a good
+and a bad release, and `rollout_vm` a virtual machine.
 
 Clusters: `cluster` starts machines with etcd and fleet, `faults` injects faults into them, and
 `unit_history` reads from their journals where each unit ran.

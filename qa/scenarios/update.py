@@ -160,8 +160,13 @@ def expect_version(booted: Version, expected: Version) -> None:
 
 def with_failing_health_check(setup: UpdateSetup, bad: Version) -> UpdateSetup:
     """Return a copy of the setup with a health check that fails on the version `bad`."""
+    return replace(setup, files=(*setup.files, failing_health_check(bad)))
+
+
+def failing_health_check(bad: Version) -> File:
+    """Return a health check that fails on the version `bad`."""
     script = f"#!/bin/sh\n! grep -q strake.version={bad} /proc/cmdline\n"
-    return replace(setup, files=(*setup.files, File(_HEALTH_CHECK, script, "0755")))
+    return File(_HEALTH_CHECK, script, "0755")
 
 
 def run_update(setup: UpdateSetup, target: Version, log: Log, fault: Fault | None = None) -> None:

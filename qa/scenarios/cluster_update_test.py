@@ -2,8 +2,8 @@ import subprocess
 
 import pytest
 
-from qa.scenarios import rollout_client
-from qa.scenarios.rollout import Outage, overlaps
+from qa.scenarios import cluster_update_client
+from qa.scenarios.cluster_update import Outage, overlaps
 from qa.scenarios.upgrade import applicable
 from qa.scenarios.used_machine import FEATURES, Generation
 
@@ -14,9 +14,9 @@ def test_only_outages_that_share_time_overlap():
 
 
 def test_the_client_reports_an_acknowledged_write_that_a_member_lacks(monkeypatch, capsys):
-    monkeypatch.setattr(rollout_client, "write", lambda *_: ({"a", "b"}, 0.5))
-    monkeypatch.setattr(rollout_client, "stored", {"one": {"a", "b"}, "two": {"a", "c"}}.get)
-    rollout_client.main("stop", "0.2", "one", "two")
+    monkeypatch.setattr(cluster_update_client, "write", lambda *_: ({"a", "b"}, 0.5))
+    monkeypatch.setattr(cluster_update_client, "stored", {"one": {"a", "b"}, "two": {"a", "c"}}.get)
+    cluster_update_client.main("stop", "0.2", "one", "two")
     assert capsys.readouterr().out == '{"acknowledged": 2, "lost": ["b"], "pause": 0.5}\n'
 
 

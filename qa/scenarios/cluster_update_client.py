@@ -1,6 +1,6 @@
 """An etcd client that writes numbered keys until it is stopped, then verifies them.
 
-    python3 rollout_client.py STOP_FILE INTERVAL_SECONDS ADDRESS...
+    python3 cluster_update_client.py STOP_FILE INTERVAL_SECONDS ADDRESS...
 
 The rollout scenario copies this file to a machine, so it uses only the standard library. It prints
 a JSON object with the number of acknowledged writes, the lost ones, and the longest pause.
