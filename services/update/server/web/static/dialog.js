@@ -5,7 +5,10 @@ import { duration, parseDuration, sentence } from "./format.js";
 
 let fields = 0;
 
-/** Show a form. `submit` gets its elements; if it throws, the form stays open with the error. */
+/**
+ * Show a form and return its elements, which `submit` gets too. If `submit` throws, the form stays
+ * open with the error. If it returns a function, that runs once the form has closed.
+ */
 export function ask({ title, body, action, danger = false, wide = false, cancel = true, submit }) {
   const problem = h("p.note.bad", { role: "alert", hidden: true });
   const confirm = h(danger ? "button.danger" : "button.primary", { type: "submit" }, action);
@@ -16,8 +19,9 @@ export function ask({ title, body, action, danger = false, wide = false, cancel 
     busy = true;
     confirm.ariaDisabled = "true";
     try {
-      await submit?.(event.target.elements);
+      const next = await submit?.(event.target.elements);
       dialog.close();
+      next?.();
     } catch (error) {
       problem.textContent = explain(error);
       problem.hidden = false;
@@ -30,11 +34,12 @@ export function ask({ title, body, action, danger = false, wide = false, cancel 
   const dialog = h(wide ? "dialog.wide" : "dialog", { "aria-labelledby": heading },
     h("form", { onsubmit }, h("h2", { id: heading }, title), body, problem,
       h("div.actions",
-        cancel && h("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
+        cancel && h("button", { type: "button", onclick: () => dialog.close() }, "Close"),
         confirm)));
   dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();
+  return dialog.firstChild.elements;
 }
 
 export const explain = (error) => [error.message, error.hint].filter(Boolean).map(sentence).join(" ");
