@@ -29,9 +29,7 @@ SESSION_COOKIE = "update_session"
 CSRF_HEADER = "X-Requested-With"
 """Changes by a session need this header, which a browser does not let other origins send."""
 
-AppId = Annotated[
-    str, AfterValidator(app_id_of), Path(description="An application's ID, or `os`.")
-]
+AppId = Annotated[str, AfterValidator(app_id_of), Path(description="An application's ID, or `os`.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +76,9 @@ class Access:
 
         if app_id:
             self.caller.require_any_in(app_id)
-        if group_id and not any(g.allows(Role.VIEWER, app_id or g.app_id, group_id) for g in grants):
+        if group_id and not any(
+            g.allows(Role.VIEWER, app_id or g.app_id, group_id) for g in grants
+        ):
             self.caller.require(Role.VIEWER, app_id, group_id)
         allowed = sa.or_(sa.false(), *(within(g.app_id, g.group_id) for g in grants))
         return sa.and_(allowed, within(app_id, group_id))

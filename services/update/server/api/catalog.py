@@ -241,7 +241,9 @@ async def delete_channel(access: Authenticated, app_id: AppId, name: str) -> Non
     async with access.db.write() as conn:
         await require_app(conn, app_id, lock=True)
         await one(conn, channels.select().filter_by(**key), f"channel {name}")
-        if group := await conn.scalar(sa.select(groups.c.id).filter_by(app_id=app_id, channel=name)):
+        if group := await conn.scalar(
+            sa.select(groups.c.id).filter_by(app_id=app_id, channel=name)
+        ):
             raise ConflictError(f"the group {group} follows {name}", "give it another channel")
         await conn.execute(channels.delete().filter_by(**key))
         await catalog.changed(conn, app_id)

@@ -11,14 +11,15 @@ import io
 import json
 import re
 import time
-from itertools import starmap
-from services.update.server.store.database import Database
 from collections.abc import AsyncIterator, Iterable, Sequence
+from itertools import starmap
 from typing import Any, Literal
 
 import sqlalchemy as sa
 from pydantic import BaseModel
 from starlette.responses import StreamingResponse
+
+from services.update.server.store.database import Database
 
 Format = Literal["csv", "json"]
 _Batches = AsyncIterator[Sequence[BaseModel]]

@@ -111,7 +111,9 @@ async def count_versions(
         mine = await access.scoped(conn, table, query.app_id, query.group_id)
         counts = sa.select(*key, number.label("machines")).where(mine, *(bounds or [PRESENT]))
         found = [VersionCount(**row._asdict()) for row in await conn.execute(counts.group_by(*key))]
-    return items(sorted(found, key=lambda one: (one.app_id, one.group_id, version_key(one.version))))
+    return items(
+        sorted(found, key=lambda one: (one.app_id, one.group_id, version_key(one.version)))
+    )
 
 
 @router.get("/history")
@@ -184,7 +186,9 @@ async def count_failures(access: Authenticated, app_id: AppId, group_id: str) ->
     known = machines.c
     async with access.db.read() as conn:
         mine = await access.scoped(conn, machines, app_id, group_id)
-        failed = sa.select(known.state, known.error_code, known.id, known.error_text.label("detail"))
+        failed = sa.select(
+            known.state, known.error_code, known.id, known.error_text.label("detail")
+        )
         return await _by_cause(conn, app_id, failed.where(mine, known.state.in_(_FAILURES)))
 
 
@@ -201,7 +205,9 @@ async def count_rollout_failures(
         end = await conn.scalar(later.where(schema.rollouts.c.id > rollout.id, same))
         sent = events.c
         failed = (
-            sa.select(sent.kind.label("state"), sent.error_code, sent.machine_id.label("id"), sent.detail)
+            sa.select(
+                sent.kind.label("state"), sent.error_code, sent.machine_id.label("id"), sent.detail
+            )
             .filter_by(**scope, target=rollout.version)
             .where(sent.kind.in_(_FAILURES), sent.time >= rollout.created_at)
             .where(sent.time < end if end else sa.true())
@@ -219,7 +225,9 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
         some = sa.select(failed.c.id, failed.c.detail).where(key[0] == state, key[1] == code)
         details = {row.id: row.detail for row in await conn.execute(some.limit(_EXAMPLES))}
         named = sa.select(machines.c.id, machines.c.alias).filter_by(app_id=app_id)
-        aliases = {row.id: row.alias for row in await conn.execute(named.where(machines.c.id.in_(details)))}
+        aliases = {
+            row.id: row.alias for row in await conn.execute(named.where(machines.c.id.in_(details)))
+        }
         failure = Failure(
             state=state,
             error_code=code,

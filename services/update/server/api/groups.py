@@ -7,7 +7,6 @@ from collections import Counter, defaultdict
 from typing import Any, get_type_hints
 
 import pydantic
-import sqlalchemy as sa
 from pydantic import BaseModel, Field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
@@ -15,9 +14,9 @@ from services.update.omaha import normalize_id
 from services.update.server import model
 from services.update.server.api import rollouts, routing
 from services.update.server.api.access import Access, AppId, Authenticated, one, require_app
+from services.update.server.api.figures import PRESENT
 from services.update.server.api.routing import Input, Items, Name, Text, items
 from services.update.server.auth.roles import Role
-from services.update.server.api.figures import PRESENT
 from services.update.server.store import catalog, rows, schema
 from services.update.server.store.groups import lock
 from services.update.server.store.schema import groups, tallies

@@ -55,14 +55,18 @@ async def delete_lock(access: Authenticated, name: str) -> None:
 async def release_lock(access: Authenticated, name: str, holder: str) -> None:
     """Take a slot from its holder, which is named by its lock ID or by its machine ID."""
     async with access.db.write() as conn:
-        held = (c for group in await visible(access, conn) if group.name == name for c in group.holders)
+        held = (
+            c for group in await visible(access, conn) if group.name == name for c in group.holders
+        )
         client = next((client for client in held if holder in (client.id, client.machine_id)), None)
         if client is None:
             raise NotFoundError(f"{holder} holds no slot in the lock group {name}")
         scope = client.app_id, client.group_id
         access.caller.require(Role.OPERATOR, *scope)
         await semaphore.release(conn, name, client.id)
-        await access.record(conn, "lock.released", name, *scope, holder=client.id, alias=client.alias)
+        await access.record(
+            conn, "lock.released", name, *scope, holder=client.id, alias=client.alias
+        )
 
 
 async def visible(access: Access, conn: AsyncConnection) -> list[LockGroup]:
@@ -74,5 +78,7 @@ async def visible(access: Access, conn: AsyncConnection) -> list[LockGroup]:
     def own(clients: tuple[Client, ...]) -> tuple[Client, ...]:
         return tuple(c for c in clients if access.caller.has(Role.VIEWER, c.app_id, c.group_id))
 
-    groups = [dataclasses.replace(g, holders=own(g.holders), waiting=own(g.waiting)) for g in groups]
+    groups = [
+        dataclasses.replace(g, holders=own(g.holders), waiting=own(g.waiting)) for g in groups
+    ]
     return [group for group in groups if group.holders or group.waiting]

@@ -83,7 +83,9 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
             yield "machines", labels | {"state": state}, group.states.get(state, 0)
     versions = Counter[str]()
     for rank, (version, count) in enumerate(Counter(group.versions).most_common()):
-        versions[version if rank < _MAX_VERSIONS and model.is_version(version) else "other"] += count
+        versions[version if rank < _MAX_VERSIONS and model.is_version(version) else "other"] += (
+            count
+        )
     for version, count in versions.items():
         yield "machines_by_version", labels | {"version": version}, count
     if rollout := group.rollout:

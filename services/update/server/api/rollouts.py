@@ -170,7 +170,9 @@ async def _describe(access: Access, conn: AsyncConnection, rollout: model.Rollou
     return Rollout(**fields, progress=await rollouts.progress(conn, rollout, access.now))
 
 
-async def _steer(access: Access, rollout_id: int, step: _Step, verb: str, **details: Any) -> Rollout:
+async def _steer(
+    access: Access, rollout_id: int, step: _Step, verb: str, **details: Any
+) -> Rollout:
     async with access.db.write() as conn:
         rollout = await find(access, conn, rollout_id)
         access.caller.require(Role.OPERATOR, rollout.app_id, rollout.group_id)

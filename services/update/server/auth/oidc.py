@@ -22,7 +22,10 @@ from services.lib.errors import StrakeError
 from services.lib.tls import client_context
 from services.update.server.auth.roles import Grant
 
-_ALGORITHMS = (*(f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)), "EdDSA")
+_ALGORITHMS = (
+    *(f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)),
+    "EdDSA",
+)
 _CLOCK_SKEW_SECONDS = 60
 _TIMEOUT_SECONDS = 10
 _ENDPOINTS = ("authorization_endpoint", "token_endpoint", "jwks_uri")

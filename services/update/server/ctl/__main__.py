@@ -53,7 +53,9 @@ _ALL = (
     *admin.COMMANDS,
     Command("watch", "Run a program for each new version.", _watch, _WATCH_FLAGS, ("PROGRAM...",)),
     Command("database", "Check the server's database."),
-    Command("database init", "Check the database, which the server sets up itself.", _init_database),
+    Command(
+        "database init", "Check the database, which the server sets up itself.", _init_database
+    ),
     _unsupported(
         "database backup",
         "the database has its own tools",

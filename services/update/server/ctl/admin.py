@@ -7,7 +7,17 @@ from pathlib import Path
 
 from services.lib import textfile
 from services.lib.errors import StrakeError
-from services.update.server.ctl.call import EXPORT, SCOPE, Call, Columns, Record, span, table, text, when
+from services.update.server.ctl.call import (
+    EXPORT,
+    SCOPE,
+    Call,
+    Columns,
+    Record,
+    span,
+    table,
+    text,
+    when,
+)
 from services.update.server.ctl.client import path
 from services.update.server.ctl.flags import Command, Flag, UsageError, duration, integer, words
 
@@ -176,7 +186,9 @@ COMMANDS = (
         ("USER",),
     ),
     Command("admin-user list", "List the users that have a token.", _list_users),
-    Command("admin-user delete", "Revoke a user's tokens and sessions.", _delete_user, (), ("USER",)),
+    Command(
+        "admin-user delete", "Revoke a user's tokens and sessions.", _delete_user, (), ("USER",)
+    ),
     Command("token", "Manage API tokens and machine credentials."),
     Command(
         "token create",

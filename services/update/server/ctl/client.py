@@ -79,7 +79,9 @@ class Client:
         except ValueError:
             raise ApiError(f"{self.url} did not answer with JSON", "check --server") from None
 
-    def stream(self, method: str, route: str, body: object = None, **query: object) -> Iterator[bytes]:
+    def stream(
+        self, method: str, route: str, body: object = None, **query: object
+    ) -> Iterator[bytes]:
         """Send a request below /api/v1/, and yield the response in chunks."""
         expected, self._unchecked_user = self._unchecked_user, ""
         if expected and (owner := self.get("whoami")["user"]) != expected:

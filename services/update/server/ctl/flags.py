@@ -261,6 +261,8 @@ def _columns(rows: Iterable[tuple[str, str]]) -> str:
     table = list(rows)
     width = max((len(name) for name, _ in table), default=0) + 4
     return "\n".join(
-        textwrap.fill(text, 100, initial_indent=f"  {name}".ljust(width), subsequent_indent=" " * width)
+        textwrap.fill(
+            text, 100, initial_indent=f"  {name}".ljust(width), subsequent_indent=" " * width
+        )
         for name, text in table
     )

@@ -69,7 +69,9 @@ _POLICY = (
     Flag("hold-reboots", "Download now, and reboot only after --hold-reboots=false", boolean),
     Flag("oem-blacklist", "Comma-separated OEMs whose machines get no updates", words),
     Flag("silence-timeout", "Silence during an update that is a failure (default: 1h)", duration),
-    Flag("retry-after", "Wait after an error, or none for no retry (default: 1h)", or_none(duration)),
+    Flag(
+        "retry-after", "Wait after an error, or none for no retry (default: 1h)", or_none(duration)
+    ),
     Flag("interval", "Time between a machine's checks, or none", or_none(duration)),
 )
 _WINDOW = Flag(

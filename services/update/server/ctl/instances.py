@@ -192,7 +192,10 @@ COMMANDS = (
     Command("instance export", "Export machines as CSV or JSON.", _export, (*_FILTER, *EXPORT)),
     Command("instance list-updates", "List all machines.", _list_updates, (*SCOPE, *PERIOD)),
     Command(
-        "instance list-app-versions", "Count machines by version.", _list_versions, (*SCOPE, *PERIOD)
+        "instance list-app-versions",
+        "Count machines by version.",
+        _list_versions,
+        (*SCOPE, *PERIOD),
     ),
     Command("instance fake", "Simulate machines. This needs no token.", _fake, own_parser=True),
 )

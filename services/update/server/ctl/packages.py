@@ -128,7 +128,9 @@ def _create_bulk(call: Call) -> None:
 
     found = sorted(Path(call["dir"]).glob("*info.json"))
     if not found:
-        raise StrakeError(f"there is no *info.json in {call['dir']}", "run `package download` first")
+        raise StrakeError(
+            f"there is no *info.json in {call['dir']}", "run `package download` first"
+        )
     _each(call, ((file.name, partial(create, file)) for file in found))
     if call["base-url"]:
         note(f"serve the payloads in {call['dir']} at {call['base-url']}")

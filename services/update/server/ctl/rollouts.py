@@ -49,7 +49,9 @@ _FIELDS: Columns = {
     "Plan": lambda row: plans.describe(row["plan"]),
     "Reached": lambda row: f"{text(round(row['percent'], 3))}% of the group",
     "Updated": lambda row: "{done} of {total} machines".format(**row["progress"]),
-    "Updates": lambda row: "{granted} granted, {succeeded} succeeded, {failed} failed".format(**row),
+    "Updates": lambda row: "{granted} granted, {succeeded} succeeded, {failed} failed".format(
+        **row
+    ),
     "Time left": lambda row: (left := row["progress"]["seconds_left"]) and span(left) or "",
     "Created": lambda row: f"{when('created_at')(row)} by {row['created_by']}",
     "Approved by": "approved_by",
