@@ -51,6 +51,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("serve", "serve", "Serve a release repository over HTTP."),
                 ("export", "export", "Export releases to a registry, a USB stick or OSTree."),
                 ("verify", "verify", "Verify a release repository against a trusted root."),
+                ("log", "log", "Show the releases of each channel with their notes."),
                 ("diff", "diff", "Show the changes between two releases."),
                 ("reproduce", "reproduce", "Check that a target or a release is reproducible."),
             ),

@@ -1,4 +1,7 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py", "!conftest.py"])
+python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py", "!conftest.py"],
+    overrides={"slot_files.py": {"dependencies": ["os/packages:lock"]}},
+)
 
 python_test_utils(
     name="kit",

@@ -17,6 +17,7 @@ Packages:
 - `repository`: maintains the TUF repository (add, promote, roll out, withdraw, refresh).
 - `verify`: verifies a published repository with the TUF client, `services.lib.trust`.
 - `diff`: compares two releases.
+- `export`: copies releases to OCI registries, directories and OSTree repositories.
 - `reproduce`: rebuilds a release and checks that the result is bit-identical.
 - `site`: generates the download pages of a repository.
 - `serve`: serves a repository over HTTP for testing.
@@ -28,6 +29,7 @@ Modules:
 
 - `manifest`, `canonical`: the release manifest and its canonical JSON encoding.
 - `artifacts`: the list of artifacts in a release.
+- `channel_log`, `slot_files`: read the published releases of a channel, and the files in a slot.
 - `versions`, `notes`, `markdown`: version selection and release notes.
 - `git`, `worktree_check`: access to the source repository, and detection of uncommitted changes.
 - `settings`: rewrites hand-edited configuration files.

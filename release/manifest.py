@@ -52,11 +52,12 @@ _RESERVED_KEYS = frozenset({"format", "version", "artifacts"})
 
 
 class Kind(enum.StrEnum):
-    """The artifact kinds that updates rely on. Other kinds are allowed."""
+    """The artifact kinds that updates and the log rely on. Other kinds are allowed."""
 
     SLOT = "slot"
     UKI = "uki"
     SYSEXT = "sysext"
+    NOTES = "notes"
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -29,6 +29,7 @@ HOUR = datetime.timedelta(hours=1)
 DAY = datetime.timedelta(days=1)
 
 _KINDS = {"strake.root.erofs": "slot", "strake.efi": "uki", "strake.raw.zst": "disk"}
+_OPTIONAL_KINDS = {"files.json": "files", "notes.md": "notes"}
 
 
 def fail_on_prompt(what: str) -> str:
@@ -68,7 +69,8 @@ def make_release(
     folder.mkdir(parents=True)
     for name, data in content.items():
         (folder / name).write_bytes(data)
-    artifacts = [describe_file(folder / name, _KINDS.get(name, "disk")) for name in content]
+    kinds = _KINDS | _OPTIONAL_KINDS
+    artifacts = [describe_file(folder / name, kinds.get(name, "disk")) for name in content]
     manifest = Manifest(version, tuple(artifacts), {"commit": "0" * 40})
     (folder / MANIFEST).write_bytes(manifest.encode())
     signer = KeySigner(keys.signers("artifacts")[0])

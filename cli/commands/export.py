@@ -5,6 +5,7 @@ from __future__ import annotations
 import click
 
 from cli.commands.export_oci import oci
+from cli.commands.export_ostree import ostree
 from cli.groups import SubcommandGroup
 
 
@@ -14,3 +15,4 @@ def export() -> None:
 
 
 export.add_command(oci)
+export.add_command(ostree)

@@ -16,11 +16,10 @@ from pathlib import Path
 from release.artifacts import ArtifactSpec
 from release.canonical import Json
 from release.errors import ReleaseError
-from release.manifest import Artifact, Manifest, describe_file
+from release.manifest import Artifact, Kind, Manifest, describe_file
 from services.lib.trust.file_names import MANIFEST
 from services.lib.version import Version, VersionError, parse_version
 
-NOTES = "notes"
 _LOCK = ".lock"
 _HEADROOM = 64 << 20
 _CHUNK = 1 << 20
@@ -185,7 +184,7 @@ def finish(
     name, text = notes
     (stage.files / name).write_text(text, "utf-8")
     manifest = Manifest(
-        version, (*artifacts, describe_file(stage.files / name, NOTES)), dict(fields)
+        version, (*artifacts, describe_file(stage.files / name, Kind.NOTES)), dict(fields)
     )
     (stage.files / MANIFEST).write_bytes(manifest.encode())
     return manifest

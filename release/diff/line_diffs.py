@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import difflib
-import functools
 import hashlib
-import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from release.diff.load import ReleaseContents
 from release.diff.model import ReleaseDiff
-from tools.debian import lock, toolstree
-from tools.sandbox import Bind, Sandbox
-from tools.workspace import store_dir
 
 MAX_FILE_SIZE = 16 << 10
 """The size in bytes of the largest file that is compared line by line."""
@@ -23,44 +18,11 @@ MAX_FILES = 200
 MAX_LINES = 40
 """The maximum number of changed lines that are shown per file."""
 
-_LOCK = Path(__file__).resolve().parents[2] / "os/packages/packages.lock"
-_SET = "mkimage"
-_CAT = """
-number=0
-for path; do
-  dump.erofs --cat --path="/$path" /in/slot >"/out/$number" 2>/dev/null || rm -f "/out/$number"
-  number=$((number + 1))
-done
-"""
-
 SlotReader = Callable[[Path, Sequence[str]], Mapping[str, bytes]]
 """Reads files from a root slot and returns their content by path.
 
 A file that cannot be read is empty or missing in the result.
 """
-
-
-def read_slot(slot: Path, paths: Sequence[str]) -> dict[str, bytes]:
-    """Read files from a root slot with dump.erofs from the pinned image tools tree.
-
-    A file that cannot be read is empty or missing in the result.
-
-    Raises:
-        DebianError: the tools tree cannot be installed.
-        SandboxError: the sandbox cannot be started.
-    """
-    if not paths:
-        return {}
-    with tempfile.TemporaryDirectory() as scratch:
-        binds = Bind(slot, "/in/slot"), Bind(Path(scratch), "/out", writable=True)
-        Sandbox(_tools(), binds).run(["sh", "-c", _CAT, "cat", *paths])
-        made = ((path, Path(scratch, str(index))) for index, path in enumerate(paths))
-        return {path: file.read_bytes() for path, file in made if file.exists()}
-
-
-@functools.cache
-def _tools() -> Path:
-    return toolstree.materialise(lock.load(_LOCK).subset(_SET), store_dir())
 
 
 def with_line_diffs(

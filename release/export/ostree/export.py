@@ -1,0 +1,123 @@
+"""Bring an OSTree repository up to date with the channels of a release repository."""
+
+from __future__ import annotations
+
+import itertools
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from release import channel_log
+from release.export.ostree import objects, static_delta
+from release.export.ostree.objects import Commit, Directory, Kind
+from release.export.ostree.slot_tree import add_slot
+from release.export.ostree.store import OstreeError, Store
+from services.lib.trust import Session
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedRelease:
+    """A release's commit in a channel. `new` is false if an earlier export made it."""
+
+    version: str
+    commit: str
+    new: bool
+
+
+def export(
+    session: Session, channels: Sequence[str], directory: Path, report: Callable[[str], None]
+) -> dict[str, list[ExportedRelease]]:
+    """Export channels, and return the commits of each, newest first.
+
+    The refs and the summary change last, so readers never see a commit without its objects.
+
+    Raises:
+        OstreeError: the directory holds something else, or is damaged.
+        TrustError: a file of a release does not match the signed metadata.
+    """
+    wanted = {name: list(channel_log.entries(session, name))[::-1] for name in channels}
+    with Store.opened(directory) as store:
+        before = {ref: store.history(ref) for ref in store.refs()}
+        roots = {each.manifest: each.root for commits in before.values() for each in commits}
+        after = dict(before)
+        for channel, entries in wanted.items():
+            _check_same_releases(before.get(channel, []), entries, directory)
+            commits = kept_commits(before.get(channel, []), [str(each.version) for each in entries])
+            done = {commit.version for commit in commits}
+            for entry in (each for each in entries if str(each.version) not in done):
+                if entry.manifest.digest not in roots:
+                    report(f"writing the files of {entry.version}")
+                    roots[entry.manifest.digest] = _add_tree(store, session, entry)
+                commits.append(_commit(entry, commits, roots[entry.manifest.digest]))
+                store.add_metadata(Kind.COMMIT, commits[-1].encode())
+                store.publish_objects()
+            after[channel] = commits
+        _publish(store, after)
+    return {
+        name: [
+            ExportedRelease(each.version, each.checksum().hex(), each not in before.get(name, ()))
+            for each in reversed(after[name])
+        ]
+        for name in wanted
+    }
+
+
+def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Commit]:
+    """Return the commits of an earlier export that stay. Both arguments are oldest first.
+
+    A ref never points at a withdrawn release, but moves back. A withdrawn release in the middle
+    stays, because removing it would change the IDs of all later commits.
+    """
+    kept = offered = 0
+    for count, commit in enumerate(commits, 1):
+        if commit.version in versions:
+            if commit.version != versions[offered]:
+                break  # an older release has entered the channel, and must come first
+            kept, offered = count, offered + 1
+    return list(commits[:kept])
+
+
+def _check_same_releases(
+    commits: Sequence[Commit], entries: Sequence[channel_log.Entry], directory: Path
+) -> None:
+    digests = {str(entry.version): entry.manifest.digest for entry in entries}
+    for commit in commits:
+        if digests.get(commit.version, commit.manifest) != commit.manifest:
+            raise OstreeError(
+                f"{directory} holds a different release {commit.version}, from another repository",
+                "export to an empty directory",
+            )
+
+
+def _add_tree(store: Store, session: Session, entry: channel_log.Entry) -> Directory:
+    file_list = json.loads(session.read(channel_log.artifact(session, entry, "files")))
+    slot = store.scratch / "slot"
+    session.fetch(channel_log.artifact(session, entry, "slot"), slot)
+    return add_slot(store, slot, file_list)
+
+
+def _commit(entry: channel_log.Entry, earlier: Sequence[Commit], root: Directory) -> Commit:
+    return Commit(
+        ref=entry.channel,
+        parent=earlier[-1].checksum() if earlier else b"",
+        version=str(entry.version),
+        manifest=entry.manifest.digest,
+        subject=entry.title,
+        body=entry.notes,
+        timestamp=int(entry.since.timestamp()),
+        root=root,
+    )
+
+
+def _publish(store: Store, histories: Mapping[str, Sequence[Commit]]) -> None:
+    deltas = {
+        static_delta.name(commit): static_delta.ensure(store, parent, commit)
+        for commits in histories.values()
+        for parent, commit in itertools.pairwise(commits)
+    }
+    heads = {ref: commits[-1] for ref, commits in histories.items() if commits}
+    for ref in histories:
+        store.set_ref(ref, heads.get(ref))
+    if store.write("summary", objects.summary(heads, deltas)):
+        (store.directory / "summary.sig").unlink(missing_ok=True)  # it signed the old summary
