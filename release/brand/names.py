@@ -31,7 +31,6 @@ _FIXED = (
     "StrakeError",
     "STRAKE_COMPILED",
     "./strake ",
-    "`strake config ",
     "exec strake run ",
     "strake-cluster-",
     "|strake-.*",

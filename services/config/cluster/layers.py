@@ -78,7 +78,7 @@ def parse(data: bytes, context: Context, fetch: Fetch) -> Parsed:
 def _with_advice(finding: Finding) -> Finding:
     if "--files-dir" not in finding.text:
         return finding
-    advice = "run `strake config convert --files-dir`, and set the Ignition config"
+    advice = "run `./strake config convert --files-dir`, and set the Ignition config"
     return replace(finding, text=f"a machine cannot read local files: {advice}")
 
 

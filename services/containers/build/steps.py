@@ -135,8 +135,8 @@ class Steps:
 
 
 def _stop(process: subprocess.Popen[bytes], *, containers_first: bool) -> None:
-    patience = time.monotonic() + (_STOP_S if containers_first else 0)
-    while process.poll() is None and time.monotonic() < patience:
+    deadline = time.monotonic() + (_STOP_S if containers_first else 0)
+    while process.poll() is None and time.monotonic() < deadline:
         for pid in _descendants(process.pid):
             with suppress(OSError):
                 if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):

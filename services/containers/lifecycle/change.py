@@ -99,7 +99,7 @@ class Change:
             links.prepare()
         if old and replaces and self._keeps_sockets(old):
             self._hand_over(old, ports, diversion)
-            # Connections are waiting, or the stand-in has shown that this version keeps running.
+            # Connections are waiting, or the canary has shown that this version keeps running.
             settle = 0 if ports else settle
         else:
             self._write_units()
@@ -126,7 +126,7 @@ class Change:
         new, address = self.new, ""
         if network.process_of(old.name) and all(mount.read_only for mount in new.mounts):
             self.progress(f"Checking the new {new.name} beside the running one")
-            address = diversion.enter_context(handover.stand_in(new, self.variables, ports))
+            address = diversion.enter_context(handover.canary(new, self.variables, ports))
         self._write_units()
         diversion.enter_context(handover.diverted(old, new, address))
 

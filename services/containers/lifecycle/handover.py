@@ -3,7 +3,7 @@
 The sockets and their proxies keep running. A temporary nftables rule decides where the proxies'
 new connections go, while the container finishes its open ones and restarts:
 
-- to a stand-in, which is a second container of the new version that has passed the health check;
+- to a canary, which is a second container of the new version that has passed the health check;
 - or nowhere, if the container has a writable volume, which two containers must not share. The rule
   then drops the first packet of each connection, and TCP sends it again until the rule is gone.
 """
@@ -24,7 +24,7 @@ from services.containers.lifecycle import health
 from services.containers.lifecycle.transaction import Transaction, uninterrupted
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
-from services.containers.model.names import stand_in_name
+from services.containers.model.names import canary_name
 from services.containers.units import quadlet
 from services.lib import proc
 
@@ -43,7 +43,7 @@ def diverted(old: Container, new: Container, address: str) -> Iterator[None]:
     """Keep connections away from a container during the block, and keep its proxies running.
 
     Args:
-        address: the stand-in's. If it is empty, connections wait.
+        address: the canary's. If it is empty, connections wait.
     """
     with paths.real(paths.handover_lock(new.name)).open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -93,14 +93,14 @@ def _applied(commands: str) -> Iterator[None]:
 
 
 @contextmanager
-def stand_in(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
+def canary(new: Container, variables: Variables, ports: Collection[int]) -> Iterator[str]:
     """Run a healthy copy of a container without published ports, and yield its address.
 
     Raises Unhealthy if it does not listen on `ports` or fails its check.
     """
     copy = replace(
         new,
-        name=stand_in_name(new.name),
+        name=canary_name(new.name),
         ports=(),
         volumes=new.mounts,
         socket_activated=False,

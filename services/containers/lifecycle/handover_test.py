@@ -3,7 +3,7 @@
 import pytest
 
 WEB = "web -p 80:8080 --socket-activated --start"
-STAND_IN = ["start web--stand-in", "stop ctr-web--stand-in.service"]
+CANARY = ["start web--canary", "stop ctr-web--canary.service"]
 
 
 def serve(host, flags=""):
@@ -14,18 +14,18 @@ def serve(host, flags=""):
 
 
 @pytest.mark.parametrize("command", [f"install web:2 {WEB}", "restart web"])
-def test_a_stand_in_serves_during_the_restart(host, command):
+def test_a_canary_serves_during_the_restart(host, command):
     serve(host)
     host.gear(command)
-    assert host.events == [STAND_IN[0], "divert", "start web", "release", STAND_IN[1]]
-    assert not [path for path in host.snapshot()[0] if "stand-in" in path.name]
+    assert host.events == [CANARY[0], "divert", "start web", "release", CANARY[1]]
+    assert not [path for path in host.snapshot()[0] if "canary" in path.name]
 
 
-def test_a_failing_stand_in_leaves_the_container_alone(host):
+def test_a_failing_canary_leaves_the_container_alone(host):
     serve(host)
     before = host.snapshot()
     host.gear(f"install crash {WEB}", status=1)
-    assert (host.events, host.snapshot()) == (STAND_IN, before)
+    assert (host.events, host.snapshot()) == (CANARY, before)
 
 
 def test_with_a_writable_volume_connections_wait_until_a_version_works(host):

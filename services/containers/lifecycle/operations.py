@@ -24,7 +24,7 @@ from services.containers.links.link import Link
 from services.containers.model.container import Container, Port, checked_volumes
 from services.containers.model.documents import InstallRequest
 from services.containers.model.environment import Variables
-from services.containers.model.names import stand_in_name, volume_owner
+from services.containers.model.names import canary_name, volume_owner
 from services.containers.units import quadlet, sockets, syntax
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
@@ -142,7 +142,7 @@ def delete(name: str, progress: Progress, *, volumes: bool = False) -> bool:
         records = {record.container.name: record for record in store.records()}
         record = records.pop(name, None)
         files = inventory.files_by_owner().get(name, [])
-        inventory.remove_leftovers([stand_in_name(name)])
+        inventory.remove_leftovers([canary_name(name)])
         if existed := path.exists() or bool(files):
             inventory.remove(name, files)
             for module, function in DELETE_HOOKS:
@@ -171,7 +171,7 @@ def _install(
 ) -> Result:
     """Complete a definition and apply it. If `variables` is None, the stored ones stay."""
     old = before.container if before else None
-    inventory.remove_leftovers([stand_in_name(wanted.name), *([] if old else [wanted.name])])
+    inventory.remove_leftovers([canary_name(wanted.name), *([] if old else [wanted.name])])
     others = [record for record in store.records() if record.container.name != wanted.name]
     new = _completed(wanted, image, old, [record.container for record in others])
     for source in new.unmapped_sources:

@@ -1,4 +1,4 @@
-"""Run the hook with stand-ins for the programs that would touch the network or systemd."""
+"""Run the hook with fakes of the programs that would touch the network or systemd."""
 
 import json
 import os

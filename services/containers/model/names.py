@@ -9,7 +9,7 @@ from services.containers.api.errors import Invalid
 
 PREFIX = "ctr-"
 MAX_LENGTH = 63
-_STAND_IN = "--stand-in"
+_CANARY = "--canary"
 
 
 def check_name(text: str, what: str = "container name") -> str:
@@ -20,8 +20,8 @@ def check_name(text: str, what: str = "container name") -> str:
             f"use up to {MAX_LENGTH} letters, digits, '_', '.' and '-', and start with a letter "
             "or a digit",
         )
-    if text.endswith(_STAND_IN):
-        raise Invalid(f"{text!r} is not a valid {what}: the ending {_STAND_IN} is reserved")
+    if text.endswith(_CANARY):
+        raise Invalid(f"{text!r} is not a valid {what}: the ending {_CANARY} is reserved")
     return text
 
 
@@ -41,9 +41,9 @@ def service_name(name: str) -> str:
     return f"{PREFIX}{name}.service"
 
 
-def stand_in_name(name: str) -> str:
+def canary_name(name: str) -> str:
     """Return the name of the container that answers requests while `name` is replaced."""
-    return f"{name}{_STAND_IN}"
+    return f"{name}{_CANARY}"
 
 
 def volume_name(name: str, path: str) -> str:

@@ -4,7 +4,7 @@ All members must compute the same state, so these checks cannot run when the ent
 
 - A put in a transaction needs the same permission for its lease as any other put. Otherwise a user
   could attach a key to another user's lease, who could then neither use nor revoke it.
-- v2's metadata holds expiration times, so whoever changes it can delete any path or keep it alive.
+- v2's metadata holds expiration times, so changing it can delete any path or keep it alive.
   A permission such as "all keys from `m` on" covers it by accident.
 """
 

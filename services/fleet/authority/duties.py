@@ -19,7 +19,7 @@ from services.fleet.registry import Change, Guard
 
 log = logging.getLogger("strake.fleet.authority")
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 """A rotation goes on without the remaining workers if none has caught up for this long."""
 _BUSY_POLL_S, _SETTLE_S = 1.0, 0.2
 _FORGET_S = 90 * 86400
@@ -89,7 +89,7 @@ class Duties:
         if step != state.trust.issuer + current.ca or len(workers) < count:
             self._progress = state.trust.issuer + current.ca, len(workers)
             self._progress_time = time.monotonic()
-        if workers and time.monotonic() < self._progress_time + PATIENCE_S:
+        if workers and time.monotonic() < self._progress_time + TIMEOUT_S:
             return
         if await self._commit(rotation.next_step(state, current)):
             if workers:

@@ -24,7 +24,7 @@ from services.fleet.registry.gateway_client import GatewayClient
 from services.lib.errors import StrakeError
 
 _Step = Callable[..., Awaitable[Mapping[str, Any] | None]]
-_ETCD_PATIENCE_S = 30.0
+_ETCD_TIMEOUT_S = 30.0
 
 
 def _in_etcd(step: _Step) -> _Step:
@@ -33,7 +33,9 @@ def _in_etcd(step: _Step) -> _Step:
     async def run(**arguments: Any) -> Mapping[str, Any] | None:
         prefix = local.fleet_settings().etcd_key_prefix
         with closing(local.etcd()) as etcd:
-            return await local.patiently(lambda: step(etcd, prefix, **arguments), _ETCD_PATIENCE_S)
+            return await local.with_retries(
+                lambda: step(etcd, prefix, **arguments), _ETCD_TIMEOUT_S
+            )
 
     return run
 

@@ -19,7 +19,7 @@ from services.fleet.registry.gateway_client import EtcdConfig, GatewayClient
 from services.lib.errors import StrakeError
 
 ETCD, FLEET = "etcd.service", "fleet.service"
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 _RETRY_S, _REQUEST_TIMEOUT_S = 0.5, 15.0
 _T = TypeVar("_T")
 
@@ -74,7 +74,7 @@ async def restart(unit: str) -> None:
 
     before = state()
     change("restart", unit)
-    await patiently(is_back)
+    await with_retries(is_back)
 
 
 def etcd() -> GatewayClient:
@@ -94,7 +94,7 @@ def etcd() -> GatewayClient:
     return GatewayClient(EtcdConfig((first,), _REQUEST_TIMEOUT_S))
 
 
-async def patiently(attempt: Callable[[], Awaitable[_T]], seconds: float = PATIENCE_S) -> _T:
+async def with_retries(attempt: Callable[[], Awaitable[_T]], seconds: float = TIMEOUT_S) -> _T:
     """Repeat `attempt` until it raises no StrakeError. After `seconds`, raise the last one."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + seconds

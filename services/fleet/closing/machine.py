@@ -25,7 +25,7 @@ from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.gateway_client import GatewayClient
 from services.lib import files
 
-_SURVEY_PATIENCE_S = 15.0
+_SURVEY_TIMEOUT_S = 15.0
 _UNSUPPORTED = {
     "ETCD_CONFIG_FILE": "etcd reads a config file: move its settings to ETCD_* variables",
     "ETCD_ADDR": "etcd has the setting addr of etcd 0.4: use the current ones",
@@ -38,7 +38,7 @@ async def describe(member: bool) -> dict[str, Any]:
     running = local.process(ETCD) if member else None
     problem, etcd_id = obstacle(running) if member else "", ""
     if member and not problem:
-        await local.patiently(_check_etcd, _SURVEY_PATIENCE_S)
+        await local.with_retries(_check_etcd, _SURVEY_TIMEOUT_S)
         with closing(local.etcd()) as etcd:
             etcd_id = await etcd_members.own_id(etcd)
     facts = MachineFacts(
@@ -71,7 +71,7 @@ def obstacle(etcd: Process | None) -> str:
 
 
 async def await_etcd() -> None:
-    await local.patiently(_check_etcd)
+    await local.with_retries(_check_etcd)
 
 
 async def _check_etcd() -> None:
@@ -102,7 +102,7 @@ async def join(token: str) -> None:
     async def attempt() -> Identity:
         return identity.load() or worker.join(tokens.parse(token), system.machine_id())[0]
 
-    await _restart_fleet(await local.patiently(attempt))
+    await _restart_fleet(await local.with_retries(attempt))
 
 
 async def move_peer_url() -> None:
@@ -114,7 +114,7 @@ async def move_peer_url() -> None:
             request = {"ID": await etcd_members.own_id(etcd), "peerURLs": peer_urls}
             await etcd.call("cluster/member/update", request)
 
-    await local.patiently(attempt)
+    await local.with_retries(attempt)
 
 
 async def require_tls() -> None:
@@ -161,7 +161,7 @@ async def _await_registration(own: Identity) -> None:
             if len(await GatewayStore(etcd, config.etcd_key_prefix).get(keys)) < len(keys):
                 raise ClosingError(f"fleetd has not registered: see `journalctl -u {FLEET}`")
 
-    await local.patiently(attempt)
+    await local.with_retries(attempt)
 
 
 def _identity() -> Identity:

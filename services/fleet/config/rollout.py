@@ -36,7 +36,7 @@ FORGET_S = 7 * 86400.0
 """A machine's keys are deleted after it has been down for this long. It can write them again."""
 RETRY_S, MAX_RETRY_S = 5.0, 300.0
 """The delay before a machine that was passed over gets its target again. It doubles each time."""
-PATIENCE = 3
+MAX_RETRIES = 3
 """A rollout ends without a machine that has postponed its target this many more times."""
 _MAX_REASON = 500
 
@@ -129,7 +129,7 @@ class Rollout:
             return not self.timers.expired(DOWN_S, "down", node.id)
         if node.status.state is State.APPLYING:
             return not self._is_overdue(node)
-        return not (node.stuck or node.unresponsive or self._retried(node) >= PATIENCE)
+        return not (node.stuck or node.unresponsive or self._retried(node) >= MAX_RETRIES)
 
     def _is_overdue(self, node: Node) -> bool:
         return self.timers.expired(APPLY_S, "applying", node.id, node.status.serial)

@@ -123,10 +123,10 @@ class _Rollout:
             for machine in sorted(machines, key=lambda m: m["state"] in ("applying", "reverting")):
                 self._show(machine, outcome == "failed", bool(own.get("removal")))
             postponed = any(machine["state"] == "postponed" for machine in machines)
-            patient = (
+            may_recover = (
                 group["state"] == "waiting" and postponed and time.monotonic() < self._deadline
             )
-            if group["state"] in _ACTIVE or patient:
+            if group["state"] in _ACTIVE or may_recover:
                 return
         self.ended = True
         failed = [_label(machine) for machine in machines if machine["state"] == "failed"]

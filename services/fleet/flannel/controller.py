@@ -29,7 +29,7 @@ T = TypeVar("T")
 _PAUSE_S = 0.1
 """The pause after each pass, in which further changes accumulate."""
 _MIN_RETRY_S, _MAX_RETRY_S = 0.5, 5.0
-_UPLINK_PATIENCE_S = 10.0
+_UPLINK_TIMEOUT_S = 10.0
 _KEEP_PEERS_S = 60.0
 """After losing its lease, a machine gives the others this long to restore theirs too."""
 
@@ -105,7 +105,7 @@ class Controller:
 
     async def _reconcile(self, follower: asyncio.Task[None]) -> None:
         loop, delay = asyncio.get_running_loop(), _MIN_RETRY_S
-        patience = loop.time() + _UPLINK_PATIENCE_S
+        wait_until = loop.time() + _UPLINK_TIMEOUT_S
         while not follower.done():
             self._changed.clear()
             notes: list[str] = []
@@ -113,7 +113,7 @@ class Controller:
             try:
                 succeeded = await self._pass(notes)
             except (StrakeError, OSError) as error:
-                waiting = isinstance(error, UplinkError) and loop.time() < patience
+                waiting = isinstance(error, UplinkError) and loop.time() < wait_until
                 if not (self.ready.is_set() or waiting):
                     raise
                 notes.append(f"warning: {describe(error)}")

@@ -22,7 +22,7 @@ from typing import NoReturn
 FLEETD_SOCKET = Path("/run/fleet/flannel.sock")
 FLANNELD_SOCKET = Path("/run/flannel/flanneld.sock")
 RESUMED = "FLANNEL_RESUMED"
-"""The variable that tells flanneld that it was not started anew."""
+"""The variable that tells flanneld that it was not restarted."""
 
 _WAIT = """\
 printf flanneld >/proc/self/comm

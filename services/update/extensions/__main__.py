@@ -18,7 +18,7 @@ from services.update.extensions.host import RUN, ExtensionError, Host
 
 _PAUSES_S = (2, 3, 5, 10, 20, 20, 30, 30)
 """The pauses between the first attempts, for which Docker's units and the health check wait."""
-_PATIENCE_S = 180
+_TIMEOUT_S = 180
 
 
 def sync_with_retries(
@@ -31,7 +31,7 @@ def sync_with_retries(
     from services.lib.trust import TrustError
 
     is_first = report.last_error(host) is None
-    pauses, deadline = iter(_PAUSES_S if is_first else ()), time.monotonic() + _PATIENCE_S
+    pauses, deadline = iter(_PAUSES_S if is_first else ()), time.monotonic() + _TIMEOUT_S
     host.path(f"{RUN}/adopted").unlink(missing_ok=True)
     while True:
         try:

@@ -138,7 +138,7 @@ def command_problem(path: str, mode: int) -> str:
     if mode & 0o111 or _COMMAND_FILES.match(path):
         what = "an executable file" if mode & 0o111 else "a file that grants access or has commands"
         return (
-            f"{path} is {what}, so whoever writes its keys could run commands as root: "
+            f"{path} is {what}, so anyone who writes its keys could run commands as root: "
             "render a data file, and let a unit read it"
         )
     return ""

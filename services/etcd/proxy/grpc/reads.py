@@ -2,7 +2,7 @@
 
 A cached response is used only after the member has confirmed that the caller may read the range
 and that the revision is unchanged. That check reads no keys, and concurrent callers share it. So
-the cache is never stale, whoever writes and however permissions change.
+the cache is never stale, even if other clients write or permissions change.
 """
 
 from __future__ import annotations
