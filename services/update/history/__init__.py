@@ -1,0 +1,17 @@
+"""Earlier releases that stay on the machine. docs/history.md is the manual.
+
+Before an update overwrites the inactive slot, the release in it is stored on STATE as a *reverse
+delta* against the running release. That release is stored in the same way when its own slot is
+overwritten, so the deltas form a chain that ends in the active slot. A delta always refers to a
+release that ran later, so the oldest one can be deleted at any time.
+
+The published deltas of `services.update.delta` are smaller, but they lead forwards, and making one
+takes more time and memory than a machine has.
+
+    reverse_delta, similar, zstd   encode one file against another, and rebuild it
+    store                          the directory of kept releases, and which of them to delete
+    keep                           the agent's part before it changes the disk
+    rebuild, restore               verify a kept release, and install it without a repository
+    catalog, inventory             the channel as it was last seen, and the releases on the machine
+    contents, hidden               a release's packages and files, and those that the owner hides
+"""
