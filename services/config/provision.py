@@ -41,6 +41,7 @@ from services.config.predict import intent
 from services.config.read import is_first_boot_only, merge_states, read
 from services.config.redaction import redact
 from services.config.sources.metadata import Metadata
+from services.etcmerge import client as etc
 
 PLATFORM_HOSTNAME = "/var/lib/strake/config/hostname"
 """The last hostname from the platform.
@@ -133,6 +134,8 @@ class Provisioner:
         provided = [data for data in (metadata.vendor_data, metadata.user_data) if data]
         was_applied = self._machine.node(str(record.APPLIED)) is not None
         pending = [data for data in provided if not (was_applied and is_first_boot_only(data))]
+        if pending:
+            self._note(filter(None, [etc.snapshot("config", self._root)]))
         self._rescue_keys = lambda: self._install_keys(
             [read(data, context, _refuse_download) for data in pending], keys
         )

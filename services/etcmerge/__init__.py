@@ -9,6 +9,8 @@ step is idempotent and the base is replaced last, so the next boot completes an 
 
     __main__, ctl, update_ca_certificates   the merge at boot, `strakectl etc`, and the CA command
     command                                 what the two commands share
+    client                                  what updates and provisioning call
+    changes, history, revert, ctl_history   the local changes, their snapshots, and the way back
     merge                                   the steps of a merge, in order
     accounts, selection, lines, plan        the rules, as pure functions
     certificates, units                     the CA store, and units that must stay disabled

@@ -1,4 +1,4 @@
-"""`strakectl etc`: compare /etc with the release, and resolve what a merge could not."""
+"""`strakectl etc`: compare /etc with the release, resolve conflicts, and go back to snapshots."""
 
 from __future__ import annotations
 
@@ -8,17 +8,27 @@ import json
 import os
 import shlex
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 
-from services.etcmerge import accounts, certificates, merge, record
+from services.etcmerge import (
+    accounts,
+    certificates,
+    changes,
+    ctl_history,
+    history,
+    merge,
+    record,
+    revert,
+)
 from services.etcmerge.command import printable, run_as_root
+from services.etcmerge.history import Saved
 from services.etcmerge.machine import Machine
 from services.etcmerge.snapshot import Entry, Kind, Snapshot
 from services.lib import ca_store
 from services.lib.errors import StrakeError
 
 _NAME = "strakectl etc"
-_LETTERS = {"added": "A", "deleted": "D", "modified": "M", "conflict": "C"}
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -40,6 +50,22 @@ def _parser() -> argparse.ArgumentParser:
         command = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.")
         command.add_argument("paths", nargs="+", metavar="PATH", type=_etc_path)
         command.set_defaults(action=action)
+    commands.choices["restore"].add_argument(
+        "--from",
+        dest="source",
+        metavar="SNAPSHOT",
+        help=f"use an earlier version of yours: `previous`, {ctl_history.SELECTOR_HELP}",
+    )
+    log = commands.add_parser("log", help="list the snapshots, or those with versions of a file")
+    log.add_argument("path", nargs="?", metavar="PATH", type=_etc_path)
+    log.add_argument("--json", action="store_true", help="print the list as JSON")
+    log.set_defaults(action=ctl_history.log)
+    snapshot = commands.add_parser("snapshot", help="take a snapshot of your changes now")
+    snapshot.add_argument("--reason", default="manual", help="a note for `log`")
+    snapshot.set_defaults(action=ctl_history.snapshot)
+    back = commands.add_parser("revert", help="make all of /etc what it was in a snapshot")
+    back.add_argument("snapshot", metavar="SNAPSHOT", help=ctl_history.SELECTOR_HELP)
+    back.set_defaults(action=ctl_history.go_back)
     summary = "merge the release's changes now, as the boot after an update does"
     commands.add_parser("merge", help=summary, description=summary).set_defaults(action=_merge)
     return parser
@@ -52,47 +78,22 @@ def _etc_path(text: str) -> str:
     return path
 
 
-def _changes(machine: Machine, image: Snapshot) -> Iterator[tuple[str, str]]:
-    """Yield the path and state of every file that differs from the image's."""
-    conflicts = record.load(machine).conflicts
-    found = (
-        f"/{os.path.relpath(os.path.join(parent, name), machine.root)}"
-        for parent, directories, names in os.walk(machine.path("/etc"))
-        for name in (*directories, *names)
-    )
-    for path in sorted({*found, *image}):
-        file, shipped = machine.path(path), image.get(path)
-        if shipped is None and not file.is_symlink():
-            if not file.is_dir():
-                yield path, "added"
-            continue
-        local = machine.read(path)
-        directory, _, name = path.rpartition("/")
-        entry = local or shipped
-        if directory == ca_store.STORE and entry and certificates.is_generated(name, entry):
-            continue
-        if local is None or shipped is None:
-            yield path, "deleted" if local is None else "added"
-        elif local != shipped:
-            yield path, "conflict" if path in conflicts else "modified"
-
-
 def _diff(machine: Machine, options: argparse.Namespace) -> int:
     image = record.load_image(machine)
     tops = tuple(f"{path}/" for path in options.paths or ["/etc"])
     for path in options.paths:
         if path not in image and not os.path.lexists(machine.path(path)):
             raise StrakeError(f"{path} exists neither here nor in the release")
-    changes = [change for change in _changes(machine, image) if f"{change[0]}/".startswith(tops)]
+    found = [change for change in changes.find(machine, image) if f"{change[0]}/".startswith(tops)]
     if options.json:
-        rows = [{"path": path, "state": state} for path, state in changes]
+        rows = [{"path": path, "state": state} for path, state in found]
         print(json.dumps({"files": rows, "notes": list(record.load(machine).notes())}, indent=2))
         return 0
-    for path, state in changes:
+    for path, state in found:
         if path in options.paths:
             print(printable(_unified_diff(path, image.get(path), machine.read(path))), end="")
         else:
-            print(f"{_LETTERS[state]} {printable(path)}")
+            print(f"{changes.LETTERS[state]} {printable(path)}")
         if state == "conflict" and path in options.paths:
             print(
                 f"hint: edit the file, then run `sudo {_NAME} keep {path}`; to use the release's "
@@ -127,44 +128,87 @@ def _unified_diff(path: str, shipped: Entry | None, local: Entry | None) -> str:
 
 def _restore(machine: Machine, options: argparse.Namespace) -> int:
     image = record.load_image(machine)
-    for path in options.paths:
-        if path in accounts.FILES or path == "/etc/machine-id":
-            raise StrakeError(
-                f"{path} is not restored, because the machine's accounts or identity would be lost"
-            )
-        if path.startswith(f"{ca_store.STORE}/"):
-            raise StrakeError(
-                f"{ca_store.STORE} is generated from {ca_store.SELECTION} and your certificates",
-                "to rebuild it",
-                command="sudo update-ca-certificates",
-            )
-        if path not in image:
-            raise StrakeError(
-                f"the release has no file {path}",
-                "to list the files that you changed",
-                command=f"sudo {_NAME} diff",
-            )
+    sources = {path: _source(machine, path, options.source, image) for path in options.paths}
     with machine.locked():
         if machine.has_files_in_memory():
             merge.merge(machine)
-        for path in options.paths:
-            _restore_file(machine, path, image[path])
+        if any(machine.read(path) != entry for path, (entry, _) in sources.items()):
+            with suppress(OSError):  # the disk is full; the backup of each file is checked
+                history.take(machine, "restore")
+        for path, (entry, saved) in sources.items():
+            _restore_file(machine, path, entry, saved)
+            record.forget(machine, [path])
+            if saved is not None:
+                revert.rebase(machine, saved.changes, [path], image)
         if ca_store.SELECTION in options.paths:
             certificates.update(machine, image, image)
-        _forget(machine, options.paths)
+        if options.source:
+            for note in merge.merge(machine).notes:
+                print(printable(note))
     return 0
 
 
-def _restore_file(machine: Machine, path: str, shipped: Entry) -> None:
+def _source(
+    machine: Machine, path: str, selector: str | None, image: Snapshot
+) -> tuple[Entry, Saved | None]:
+    """Return what a path is restored to, and the snapshot that it is from. Raises StrakeError."""
+    if path in accounts.FILES or path == "/etc/machine-id":
+        raise StrakeError(
+            f"{path} is not restored, because the machine's accounts or identity would be lost"
+        )
+    if machine.path(path).is_dir() and not machine.path(path).is_symlink():
+        raise StrakeError(f"{path} is a directory", "name the files", command=f"sudo {_NAME} diff")
+    if selector is None:
+        return _shipped(path, image), None
+    is_previous = selector == "previous"
+    saved = (
+        ctl_history.previous(machine, path)
+        if is_previous
+        else ctl_history.select(machine, selector)
+    )
+    entry = revert.entry_in(saved.changes, path, image)
+    if entry is None or path in (*saved.changes.skipped, ca_store.BUNDLE):
+        raise StrakeError(
+            f"snapshot {saved.number} does not have {path}",
+            "to list those that do",
+            command=f"sudo {_NAME} log {path}",
+        )
+    return entry, saved
+
+
+def _shipped(path: str, image: Snapshot) -> Entry:
+    if path.startswith(f"{ca_store.STORE}/"):
+        raise StrakeError(
+            f"{ca_store.STORE} is generated from {ca_store.SELECTION} and your certificates",
+            "to rebuild it",
+            command="sudo update-ca-certificates",
+        )
+    if path not in image:
+        raise StrakeError(
+            f"the release has no file {path}",
+            "to list the files that you changed",
+            command=f"sudo {_NAME} diff",
+        )
+    return image[path]
+
+
+def _restore_file(machine: Machine, path: str, wanted: Entry, saved: Saved | None) -> None:
     local = machine.read(path)
-    if local == shipped:
-        print(f"{path} is the release's version already.")
+    if local == wanted:
+        version = f"as in snapshot {saved.number}" if saved else "the release's version"
+        print(f"{printable(path)} is {version} already.")
         return
     record.back_up(machine, path)
     machine.check_stored()
-    machine.put(path, shipped)
+    if saved is not None:
+        parents = (each for each in saved.changes.directories if path.startswith(f"{each}/"))
+        missing = [each for each in parents if not machine.path(each).exists()]
+        revert.make_directories(machine, saved.changes, missing)
+    machine.put(path, wanted)
     machine.check_stored()
-    print(f"Restored {path}." + (f" Yours is in {record.BACKUP}{path}." if local else ""))
+    source = f" from snapshot {saved.number}" if saved else ""
+    backup = f" Yours is in {record.BACKUP}{path}." if local else ""
+    print(printable(f"Restored {path}{source}.{backup}"))
 
 
 def _keep(machine: Machine, options: argparse.Namespace) -> int:
@@ -175,19 +219,8 @@ def _keep(machine: Machine, options: argparse.Namespace) -> int:
                 f"there is no note about {path}", "to list the notes", command="strakectl status"
             )
     with machine.locked():
-        _forget(machine, options.paths)
+        record.forget(machine, options.paths)
     return 0
-
-
-def _forget(machine: Machine, paths: Sequence[str]) -> None:
-    """Make the running release the base of `paths`."""
-    stored = record.load(machine)
-    stored.conflicts = [path for path in stored.conflicts if path not in paths]
-    for path in paths:
-        stored.bases.pop(path, None)
-        stored.account_notes.pop(path, None)
-    record.save(machine, stored)
-    machine.check_stored()
 
 
 def _merge(machine: Machine, _options: argparse.Namespace) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -59,7 +59,7 @@ def load(machine: Machine) -> Record:
     try:
         data = json.loads(machine.path(_RECORD).read_bytes())
         return Record(
-            {path: entry and _entry(entry) for path, entry in data["bases"].items()},
+            {path: entry and parse_entry(entry) for path, entry in data["bases"].items()},
             list(data["conflicts"]),
             set(data["departed"]),
             MergeHistory(set(data["offered"]), set(data["own"])),
@@ -72,7 +72,7 @@ def load(machine: Machine) -> Record:
 def save(machine: Machine, record: Record) -> None:
     """Store the record and its notes."""
     data = {
-        "bases": {path: entry and _as_json(entry) for path, entry in record.bases.items()},
+        "bases": {path: entry and entry_as_json(entry) for path, entry in record.bases.items()},
         "conflicts": record.conflicts,
         "departed": sorted(record.departed),
         "offered": sorted(record.history.offered),
@@ -84,6 +84,17 @@ def save(machine: Machine, record: Record) -> None:
     machine.put(NOTES, Entry(notes.encode(errors="replace")) if notes else None)
 
 
+def forget(machine: Machine, paths: Collection[str]) -> None:
+    """Make the running release the base of `paths`. Raises StorageError."""
+    stored = load(machine)
+    stored.conflicts = [path for path in stored.conflicts if path not in paths]
+    for path in paths:
+        stored.bases.pop(path, None)
+        stored.account_notes.pop(path, None)
+    save(machine, stored)
+    machine.check_stored()
+
+
 def back_up(machine: Machine, path: str) -> None:
     """Copy the local file or symlink at `path` to `BACKUP`, replacing an earlier copy."""
     entry = machine.read(path)
@@ -92,10 +103,10 @@ def back_up(machine: Machine, path: str) -> None:
         machine.put(BACKUP + path, entry)
 
 
-def _as_json(entry: Entry) -> dict[str, object]:
+def entry_as_json(entry: Entry) -> dict[str, object]:
     owner = {"mode": entry.mode, "uid": entry.uid, "gid": entry.gid}
     return {"kind": entry.kind.value, "text": entry.text, **owner}
 
 
-def _entry(data: dict[str, Any]) -> Entry:
+def parse_entry(data: dict[str, Any]) -> Entry:
     return Entry(encode(data["text"]), Kind(data["kind"]), data["mode"], data["uid"], data["gid"])

@@ -17,6 +17,12 @@ class NoSpaceError(UpdateError):
     """The release does not fit into the slot, the ESP or /var."""
 
 
+class FullError(NoSpaceError):
+    """/var has too little free space. It lacks `missing` bytes."""
+
+    missing = 0
+
+
 class IntegrityError(UpdateError):
     """Data that was downloaded, rebuilt or read back does not match the signed release."""
 

@@ -40,6 +40,7 @@ from services.config.errors import ConfigError
 from services.config.imported_keys import with_imported_keys
 from services.config.predict.unit_files import UnitFiles
 from services.config.redaction import redact
+from services.etcmerge import client as etc
 
 _MIN_RESERVE = 1 << 20
 _JOURNAL = "`journalctl -u strake-cluster-config`"
@@ -213,6 +214,7 @@ class _Trial:
         self._undo.firewall = kernel.firewall(self._system)
         self._store.save_undo(self._undo)
         self._store.reserve(_MIN_RESERVE)
+        self._new.notes += filter(None, [etc.snapshot("config", self._store.root)])
         return before
 
     def _watch(self, names: Iterable[str], before: health.Baseline) -> None:

@@ -6,25 +6,26 @@ import datetime
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
 from services.lib import trust
-from services.lib.errors import StrakeError
 from services.lib.trust.layout import Offer
 from services.lib.version import Version
 from services.update.agent import slots
 from services.update.agent.choice import ReleaseChoice, ReleaseCriteria, choose
 from services.update.agent.download import Downloader, clear
 from services.update.agent.machine import Machine
-from services.update.agent.preview import Preview, compare
+from services.update.agent.preview import Preview, describe
 from services.update.agent.request import UpdateRequest
 from services.update.agent.status import Operation
-from services.update.errors import NotOfferedError
+from services.update.errors import FullError, NotOfferedError
 from services.update.extensions import follow
 from services.update.extensions.host import Host
+from services.update.history.contents import Lists
+from services.update.history.keep import Keeper
 
 WORK = Path("/var/lib/strake/update")
 _MACHINE_ID = Path("/etc/machine-id")
@@ -38,11 +39,13 @@ class Outcome:
         staged: the release that boots next, or None if the running release stays.
         why: the reason for that result, for display.
         size: the number of bytes downloaded.
+        checked: whether the repository was read. A release on the machine needs none.
     """
 
     staged: Version | None
     why: str
     size: int = 0
+    checked: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +59,11 @@ class Repository:
 
 
 def attempt(
-    machine: Machine, request: UpdateRequest, repository: Repository, extensions: Host | None = None
+    machine: Machine,
+    request: UpdateRequest,
+    repository: Repository,
+    extensions: Host | None = None,
+    history: Keeper | None = None,
 ) -> Outcome:
     """Stage the release that this machine should run, so that it boots next.
 
@@ -65,11 +72,14 @@ def attempt(
 
     Args:
         extensions: the host whose system extensions follow the update, or None to ignore them.
+        history: saves /etc and the release that is overwritten, or None to save nothing.
 
     Raises:
         StrakeError: nothing was installed.
     """
     with _check_channel(machine, request, repository, extensions, adopt=True) as check:
+        if history is not None:
+            history.saw(check.offered)
         if check.cancel_staged:
             cancel_staged(machine)
         if check.held is not None:
@@ -78,15 +88,25 @@ def attempt(
         if offer is None:
             outcome = Outcome(check.next_boot_version, check.choice.why)
         else:
-            outcome = _Job(machine, check, request, offer, repository.work).install(check.choice)
+            job = _Job(machine, check, request, offer, repository.work)
+            outcome = job.install(check.choice, history)
         clear(repository.work)
         if check.extensions is not None:
             check.extensions.tidy(machine.previous)
-        return outcome
+        if history is None:
+            return outcome
+        if offer is not None:
+            history.remember(check.session, request.channel, offer.version)
+        history.tidy()
+        return replace(outcome, why="; ".join([outcome.why, *history.notes]))
 
 
 def preview(
-    machine: Machine, request: UpdateRequest, repository: Repository, extensions: Host | None = None
+    machine: Machine,
+    request: UpdateRequest,
+    repository: Repository,
+    extensions: Host | None = None,
+    history: Keeper | None = None,
 ) -> Preview:
     """Describe what `attempt` would do, without changing the machine.
 
@@ -103,11 +123,8 @@ def preview(
         size, exact = 0, True
         if offer is not None:
             size, exact = _Job(machine, check, request, offer, repository.work).size()
-        try:
-            packages = compare(session, request.channel, machine.version, version)
-        except StrakeError as error:
-            return Preview(version, why, size, exact, unknown=error.message)
-        return Preview(version, why, size, exact, packages)
+        lists = Lists(history.store if history else None, session, request.channel)
+        return describe(Preview(version, why, size, exact), lists, machine.version, extensions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +139,7 @@ class _CheckResult:
     """
 
     session: trust.Session
+    offered: trust.Channel
     choice: ReleaseChoice
     next_boot_version: Version | None
     cancel_staged: bool
@@ -178,7 +196,7 @@ def _check_channel(
         )
         choice = choose(offered, criteria)
         held = obstacle(choice.offer.version) if choice.offer else None
-        yield _CheckResult(session, choice, next_boot_version, cancel, extensions, held)
+        yield _CheckResult(session, offered, choice, next_boot_version, cancel, extensions, held)
 
 
 def roll_back(machine: Machine, extensions: Host | None = None) -> Outcome:
@@ -190,22 +208,27 @@ def roll_back(machine: Machine, extensions: Host | None = None) -> Outcome:
             the machine rolls back automatically.
         UpdateHeldBackError: that release's build of an enabled extension is not on this machine.
     """
+    previous = previous_release(machine)
+    warnings = follow.prepare_rollback(extensions, previous.version) if extensions else []
+    while (step := slots.next_step(machine.read_disk_state(), previous)) is not None:
+        machine.apply(step, Path(os.devnull), no_write)
+    why = "; ".join([f"{previous.version} is in the inactive slot", *warnings])
+    return Outcome(previous.version, why)
+
+
+def previous_release(machine: Machine) -> slots.Release:
+    """Return the release that a rollback selects. Raises NotOfferedError or NotMarkedGoodError."""
     disk = machine.read_disk_state()
     entry = disk.entry(disk.inactive.partition)
     if entry is None:
         raise NotOfferedError(
             "the inactive slot has no release to roll back to",
-            "install a version from the channel",
+            "install a version from `strakectl log`",
             command="strakectl update --to VERSION",
         )
     previous = slots.Release(entry.version, entry.partition, entry.stem)
     slots.next_step(disk, previous)  # raises if the running release is not marked good
-    warnings = follow.prepare_rollback(extensions, entry.version) if extensions else []
-    while (step := slots.next_step(machine.read_disk_state(), previous)) is not None:
-        machine.apply(step, Path(os.devnull), _no_write)
-    return Outcome(
-        entry.version, "; ".join([f"{entry.version} is in the inactive slot", *warnings])
-    )
+    return previous
 
 
 class _Job:
@@ -232,8 +255,17 @@ class _Job:
         size, exact = self._downloader.size()
         return size + (self._extensions.size(self._offer.version) if self._extensions else 0), exact
 
-    def install(self, choice: ReleaseChoice) -> Outcome:
-        """Install the release. An interrupted attempt is resumed from the state of the disk."""
+    def install(self, choice: ReleaseChoice, history: Keeper | None) -> Outcome:
+        """Install the release. If /var is full, kept releases give way to it."""
+        while True:
+            try:
+                return self._install(choice, history)
+            except FullError as error:
+                if history is None or not history.give_way(error.missing):
+                    raise
+
+    def _install(self, choice: ReleaseChoice, history: Keeper | None) -> Outcome:
+        """Apply the steps. An interrupted attempt is resumed from the state of the disk."""
         version, downloader = self._offer.version, self._downloader
         self._report_progress(Operation.UPDATE_AVAILABLE)
         verity = downloader.fetch_uki()
@@ -252,6 +284,8 @@ class _Job:
                 downloader.fetch_slot(verity)
             elif extensions:
                 extensions.hand_over(version)
+            if history is not None:
+                history.prepare(step)
             if isinstance(step, slots.InstallUki):
                 self._report_progress(Operation.FINALIZING)
             self._machine.apply(
@@ -271,7 +305,7 @@ def cancel_staged(machine: Machine) -> None:
     """Cancel a staged update or rollback, so that the running release boots next."""
     running = slots.Release(machine.version, machine.running.partition, "")
     while (step := slots.next_step(machine.read_disk_state(), running)) is not None:
-        machine.apply(step, Path(os.devnull), _no_write)
+        machine.apply(step, Path(os.devnull), no_write)
 
 
 def _machine_id() -> str:
@@ -281,5 +315,6 @@ def _machine_id() -> str:
         return ""
 
 
-def _no_write(_: BinaryIO) -> None:
+def no_write(_: BinaryIO) -> None:
+    """The `Write` callback for steps that select a release which is in a slot already."""
     raise AssertionError("these steps must not write a slot")

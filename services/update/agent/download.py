@@ -8,7 +8,6 @@ that the machine does not already have.
 from __future__ import annotations
 
 import hashlib
-import os
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -99,10 +98,7 @@ class Downloader:
     def _check(self, verity: VerityParams, device: BinaryIO) -> None:
         """Verify the slot by reading it back, bypassing the page cache. Raises IntegrityError."""
         self._report(Operation.VERIFYING, 0.0)
-        device.flush()
-        os.fsync(device.fileno())
-        os.posix_fadvise(device.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        hashtree.check(device, verity, self._target(self._offer.slot).sha256)
+        hashtree.read_back(device, verity, self._target(self._offer.slot).sha256)
 
     def _installed_uki(self) -> Path | None:
         """Return the path of the release's UKI if the release is already in the inactive slot."""

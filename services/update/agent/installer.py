@@ -4,25 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from services.lib import trust
+from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import attempt, machine, slots, sources
 from services.update.agent.attempt import Repository
-from services.update.agent.engine import Outcome
+from services.update.agent.engine import Outcome, effective_channel, utc_now
 from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
-from services.update.agent.status import Result
+from services.update.agent.status import Operation, Result
 from services.update.extensions.host import Host
+from services.update.history import catalog, restore
+from services.update.history.keep import Keeper
+from services.update.history.store import Store
+
+_LOOK_S = 10.0
+"""How long the return to a local release waits for the repository."""
 
 
 @dataclass(frozen=True, slots=True)
 class ThisMachine:
-    """An `Installer` for a machine with A/B slots. The `extensions` of a host follow updates."""
+    """An `Installer` for a machine with A/B slots.
+
+    The `extensions` of a host follow updates, and earlier releases are kept in `history`.
+    """
 
     machine: machine.Machine
     repository: Callable[[trust.Source], Repository] = Repository
     extensions: Host | None = None
+    history: Store | None = None
 
     @property
     def running(self) -> Version:
@@ -44,12 +56,47 @@ class ThisMachine:
         return slots.boot_result(self.machine.read_disk_state().entries, version)
 
     def attempt(self, request: UpdateRequest) -> Outcome:
-        """Check for an update and stage it."""
-        return attempt.attempt(self.machine, request, self._repository(request), self.extensions)
+        """Check for an update and stage it, or return to a release that is on the machine."""
+        keeper = self._keeper(request)
+        if keeper and (local := restore.plan(keeper, request, partial(self._look, request))):
+            return local.install()
+        repository = self._repository(request)
+        return attempt.attempt(self.machine, request, repository, self.extensions, keeper)
 
     def preview(self, request: UpdateRequest) -> Preview:
         """Describe what `attempt` would do."""
-        return attempt.preview(self.machine, request, self._repository(request), self.extensions)
+        keeper = self._keeper(request)
+        if keeper and (local := restore.plan(keeper, request, partial(self._look, request))):
+            return local.preview()
+        repository = self._repository(request)
+        return attempt.preview(self.machine, request, repository, self.extensions, keeper)
+
+    def _keeper(self, request: UpdateRequest) -> Keeper | None:
+        if self.history is None:
+            return None
+        limit = request.settings.keep_releases
+        return Keeper(self.history, self.machine, limit, request.state, self.extensions)
+
+    def _look(self, request: UpdateRequest, version: Version) -> trust.Channel | StrakeError:
+        """Read the channel briefly. An error is raised only for what the command itself names."""
+
+        def look() -> trust.Channel:
+            repository = self._repository(request)
+            root, now = repository.root.read_bytes(), repository.now or utc_now()
+            with (
+                catalog.private_cache(repository.work / "trust") as cache,
+                trust.session(cache, root, repository.source, now) as session,
+            ):
+                return session.channel(request.channel, self.running, version)
+
+        request.report(Operation.CHECKING_FOR_UPDATE)
+        followed = effective_channel(request.settings, request.state)
+        if request.origin.location or request.channel != followed:
+            return look()
+        try:
+            return catalog.within(_LOOK_S, look)
+        except StrakeError as error:
+            return error
 
     def _repository(self, request: UpdateRequest) -> Repository:
         return self.repository(sources.source(request.settings, request.channel, request.origin))
@@ -65,4 +112,4 @@ class ThisMachine:
 
 def this_machine() -> ThisMachine:
     """Return the installer for the local machine. Raises UnsupportedError."""
-    return ThisMachine(machine.this_machine(), extensions=Host())
+    return ThisMachine(machine.this_machine(), extensions=Host(), history=Store())

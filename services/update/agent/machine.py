@@ -114,7 +114,7 @@ class Machine:
             case slots.InvalidateSlot(slot):
                 self._set_uuid(slot, slots.UNFINISHED)
             case slots.WriteSlot(slot):
-                with open_slot(self._partition(slot.label)) as device:
+                with open_slot(self.device(slot.label)) as device:
                     write(device)
                 with kernel.open("rb") as image:
                     verity = VerityParams.from_command_line(uki.command_line(image))
@@ -123,7 +123,7 @@ class Machine:
 
     def slot(self, label: str) -> BinaryIO:
         """Open a slot's partition for reading."""
-        return self._partition(label).open("rb", buffering=_CHUNK)
+        return self.device(label).open("rb", buffering=_CHUNK)
 
     @property
     def running_slot(self) -> str:
@@ -140,14 +140,15 @@ class Machine:
         image = self.image(self.running.partition)
         if image is None or not (self._paths.root / "usr").is_dir():
             return None
-        return ReleaseFiles(self._partition(self.running_slot), self._paths.root, image)
+        return ReleaseFiles(self.device(self.running_slot), self._paths.root, image)
 
     def image(self, partition: UUID) -> Path | None:
         """Return the path of the UKI that boots a partition, if there is one."""
         entry = self.read_disk_state().entry(partition)
         return self._uki_dir / entry.file if entry else None
 
-    def _partition(self, label: str) -> Path:
+    def device(self, label: str) -> Path:
+        """Return the block device of a partition."""
         return self._paths.partition(self._number(label))
 
     def _number(self, label: str) -> int:

@@ -1,41 +1,15 @@
-"""The result of a dry run: download size, package changes and security fixes.
-
-Each release publishes its package list as a compressed packages.json. The list of the running
-release is downloaded too, because the image does not contain it.
-"""
+"""The result of a dry run: download size, package changes, security fixes and hidden files."""
 
 from __future__ import annotations
 
-import json
-import lzma
-from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass
-from typing import Any
+from dataclasses import asdict, dataclass, replace
 
-from services.lib import trust
-from services.lib.debian_changelog import fixed_cves
+from services.lib.errors import StrakeError
 from services.lib.version import Version
-from services.update.errors import IntegrityError
-
-PACKAGES = "-packages.json.xz"
-"""File name suffix of the compressed package list. The prefix is the brand and the version."""
-KERNEL = "linux"
-_MAX_LIST_SIZE = 16 << 20
-
-
-@dataclass(frozen=True, slots=True)
-class PackageChange:
-    """A package that changes version, is added (`before` is empty) or removed (`after` is empty).
-
-    `fixes` lists the vulnerabilities that the changelog names between the two versions. `loses`
-    lists the vulnerabilities that a downgrade reintroduces.
-    """
-
-    name: str
-    before: str
-    after: str
-    fixes: tuple[str, ...] = ()
-    loses: tuple[str, ...] = ()
+from services.update.extensions.host import Host
+from services.update.history import hidden
+from services.update.history.contents import Lists, PackageChange, package_changes
+from services.update.history.hidden import Hidden
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +22,8 @@ class Preview:
         packages: the package changes, or None if a package list is unavailable.
         unknown: the reason why `packages` is None.
         held: if an extension holds a release back, what to do about it. `why` names it.
+        hidden: the release's files that the owner's files hide, or None if that is not known.
+        hidden_unknown: the reason why `hidden` is None.
     """
 
     version: Version | None
@@ -57,6 +33,8 @@ class Preview:
     packages: tuple[PackageChange, ...] | None = None
     unknown: str = ""
     held: str = ""
+    hidden: tuple[Hidden, ...] | None = None
+    hidden_unknown: str = ""
 
     def as_json(self) -> dict[str, object]:
         """Return the output of `--dry-run --json`. Every update requires a reboot."""
@@ -70,40 +48,22 @@ class Preview:
             "packages": listed,
             "unknown": self.unknown or None,
             "held": self.held or None,
+            "hidden": None if self.hidden is None else [asdict(file) for file in self.hidden],
+            "hidden_unknown": self.hidden_unknown or None,
         }
 
 
-def compare(
-    session: trust.Session, channel: str, old: Version, new: Version
-) -> tuple[PackageChange, ...]:
-    """Return the packages that differ between two releases, sorted by name.
-
-    Raises:
-        TrustError: a release is not in the channel, or its package list cannot be downloaded.
-        IntegrityError: a release has no valid package list.
-    """
-    return tuple(_changes(_packages(session, channel, old), _packages(session, channel, new)))
-
-
-def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[PackageChange]:
-    for name in sorted(before.keys() | after.keys()):
-        old, new = before.get(name), after.get(name)
-        if old is None or new is None:
-            yield PackageChange(name, old["version"] if old else "", new["version"] if new else "")
-        elif old["version"] != new["version"]:
-            yield PackageChange(
-                name, old["version"], new["version"], fixed_cves(old, new), fixed_cves(new, old)
-            )
-
-
-def _packages(session: trust.Session, channel: str, version: Version) -> Mapping[str, Any]:
-    files = session.files(channel, version)
-    listed = next((file for file in files if file.path.endswith(PACKAGES)), None)
-    if listed is None:
-        raise IntegrityError(f"{version} has no package list")
+def describe(preview: Preview, lists: Lists, running: Version, host: Host | None) -> Preview:
+    """Add the changed packages, and the files that `host` hides, to the preview of a release."""
+    version = preview.version or running
     try:
-        text = lzma.LZMADecompressor().decompress(session.read(listed), _MAX_LIST_SIZE)
-        found: Mapping[str, Any] = json.loads(text)["packages"]
-    except (lzma.LZMAError, ValueError, KeyError, TypeError) as error:
-        raise IntegrityError(f"{listed.path} is not a valid package list: {error}") from error
-    return found
+        preview = replace(preview, packages=package_changes(lists, running, version))
+    except StrakeError as error:
+        preview = replace(preview, unknown=error.message)
+    if host is None:
+        return preview
+    try:
+        found = hidden.find(lists.files(running), lists.files(version), host.root)
+        return replace(preview, hidden=tuple(found))
+    except StrakeError as error:
+        return replace(preview, hidden_unknown=error.message)

@@ -15,8 +15,9 @@ from release.repository import add
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import trust
 from services.lib.version import parse_version as v
-from services.update.agent.preview import PACKAGES, PackageChange, Preview, compare
+from services.update.agent.preview import Preview
 from services.update.errors import IntegrityError
+from services.update.history.contents import FILES, PACKAGES, Lists, PackageChange, package_changes
 
 ONE, TWO, THREE = map(v, ("324.0.0", "325.0.0", "326.0.0"))
 
@@ -55,22 +56,24 @@ def repository(tmp_path: Path) -> Path:
 def test_round_trip_in_both_directions(repository: Path, tmp_path: Path) -> None:
     root, source = (tmp_path / "root.json").read_bytes(), trust.Source.at(str(repository))
     with trust.session(tmp_path / "cache", root, source, NOW) as session:
-        assert compare(session, "alpha", ONE, TWO) == (
+        lists = Lists(None, session, "alpha")
+        assert package_changes(lists, ONE, TWO) == (
             PackageChange("curl", "8.14-1", "8.14-3", fixes=("CVE-2026-2", "CVE-2026-3")),
             PackageChange("gone", "1", ""),
             PackageChange("new", "", "2"),
         )
-        assert compare(session, "alpha", TWO, ONE)[0] == PackageChange(
+        assert package_changes(lists, TWO, ONE)[0] == PackageChange(
             "curl", "8.14-3", "8.14-1", loses=("CVE-2026-2", "CVE-2026-3")
         )
-        with pytest.raises(IntegrityError, match="is not a valid package list"):
-            compare(session, "alpha", ONE, THREE)
+        with pytest.raises(IntegrityError, match="package list of 326.0.0 is not valid"):
+            package_changes(lists, ONE, THREE)
         with pytest.raises(trust.NotFoundError, match="has no version"):
-            compare(session, "alpha", v("1.0.0"), TWO)
+            package_changes(lists, v("1.0.0"), TWO)
 
 
 def test_releases_publish_the_package_list() -> None:
     assert PACKAGES in ARTIFACTS_FILE.read_text()
+    assert FILES in ARTIFACTS_FILE.read_text()
 
 
 def test_json_output() -> None:
@@ -83,6 +86,8 @@ def test_json_output() -> None:
         "packages": None,
         "unknown": None,
         "held": None,
+        "hidden": None,
+        "hidden_unknown": None,
     }
     found = Preview(TWO, "newest", 5, packages=(PackageChange("new", "", "2"),)).as_json()
     assert json.loads(json.dumps(found))["packages"] == [

@@ -75,6 +75,9 @@ _INTROSPECTION_XML = """\
    <arg name="version" type="s" direction="in"/>
    <arg name="result" type="s" direction="out"/>
   </method>
+  <method name="GetReleases">
+   <arg name="json" type="s" direction="out"/>
+  </method>
   <method name="GetLastError">
    <arg name="time" type="x" direction="out"/>
    <arg name="message" type="s" direction="out"/>
@@ -168,6 +171,7 @@ def on_bus(engine: Engine) -> Object:
         (CONTROL, "GetBootResult"): Method(
             "s", "s", lambda text: (str(boot_result(parse_version(text))),)
         ),
+        (CONTROL, "GetReleases"): Method("", "s", _releases),
         (CONTROL, "GetLastError"): Method("", "xss", engine.last_error),
         (CONTROL, "Preview"): Method("ss", "s", preview, long_running=True),
         (CONTROL, "Update"): Method("ss", "sst", update, long_running=True),
@@ -194,6 +198,13 @@ def boot_result(version: Version) -> Result:
         return slots.boot_result(machine.read_entries(machine.ESP), version)
     except OSError as error:
         raise UpdateError(f"{machine.ESP} cannot be read: {error.strerror}") from error
+
+
+def _releases() -> Values:
+    """List the releases in the slots and on STATE, for callers that cannot read the disk."""
+    from services.update.history import inventory
+
+    return (inventory.to_json(inventory.of_this_machine()),)
 
 
 def _discard_result(handler: Callable[[], object]) -> Callable[[], None]:

@@ -1,6 +1,8 @@
 """Command-line clients of the update agent.
 
-`__main__` implements the update commands of `strakectl`, and `client` is `update_engine_client`.
-`show` formats the status and history from the agent's files, without starting the agent. All other
-commands call the agent over D-Bus (`call`). `preview` formats the result of a dry run.
+`__main__` implements the update commands of `strakectl`, `client` is `update_engine_client`, and
+`rpm_ostree` with `deployments` is `rpm-ostree`. `show` formats the status and history from the
+agent's files, without starting the agent. `log` and `diff` read the repository and the machine's
+releases (`local`). Commands that change the machine call the agent over D-Bus (`call`, `progress`).
+`preview` formats the result of a dry run.
 """

@@ -1,4 +1,4 @@
-"""Commands of `strakectl`: update, rollback, pin, unpin, history, status and extension."""
+"""The commands of `strakectl` for updates, the history of releases, and extensions."""
 
 from __future__ import annotations
 
@@ -8,16 +8,13 @@ import sys
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import astuple
-from typing import Any
 
-from services.lib.errors import StrakeError
 from services.update.agent import status
 from services.update.agent.engine import utc_now
 from services.update.agent.origin import Origin
-from services.update.agent.service import CONTROL
-from services.update.agent.status import Operation
 from services.update.ctl import extension, preview, show, update_from
-from services.update.ctl.call import LegacyStatus, call, connect
+from services.update.ctl.command import exit_status
+from services.update.ctl.progress import ProgressLine, call_agent
 
 
 def parser() -> argparse.ArgumentParser:
@@ -36,11 +33,20 @@ def parser() -> argparse.ArgumentParser:
     update.add_argument(
         "--dry-run",
         action="store_true",
-        help="show the download size and package changes without installing",
+        help="show the download size, package changes and hidden files without installing",
     )
     update_from.add_arguments(update)
     update.add_argument("--json", action="store_true", help="print the result as JSON")
-    command("rollback", "roll back to the release in the inactive slot at the next reboot")
+    back = command("rollback", "roll back to the release in the inactive slot at the next reboot")
+    back.add_argument(
+        "--etc", action="store_true", help="take /etc back to when that release was left, at once"
+    )
+    log = command("log", "list the channel's releases, which ran here, and which are kept")
+    diff = command("diff", "compare two releases, or list your changes to /etc")
+    diff.add_argument("old", nargs="?", metavar="V1", help="compared with the running release")
+    diff.add_argument("new", nargs="?", metavar="V2", help="compared with V1")
+    for each in (back, log, diff):
+        each.add_argument("--json", action="store_true", help="print the result as JSON")
     pin = command("pin", "pin the machine to a version, so that no other is installed")
     pin.add_argument("version", help="the version to stay on or update to")
     command("unpin", "remove the pin and follow the channel again")
@@ -66,16 +72,15 @@ def run(args: argparse.Namespace) -> None:
         case "update":
             with update_from.origin(args) as origin:
                 _update(args, origin)
-        case "rollback":
-            staged, why = _call_agent("Rollback")
-            print(f"{why}; reboot to roll back to {staged}: sudo systemctl reboot")
+        case "rollback" | "log" | "diff":
+            _history_command(args)
         case "pin":
-            _call_agent("Pin", "s", args.version)
+            call_agent("Pin", "s", args.version)
             print(f"pinned; install it now with: sudo strakectl update --to {args.version}")
         case "unpin":
-            _call_agent("Unpin")
+            call_agent("Unpin")
         case "extension":
-            with closing(_ProgressLine()) as line:
+            with closing(ProgressLine()) as line:
                 text = extension.run(args, line.show)
             print(text)
 
@@ -83,10 +88,10 @@ def run(args: argparse.Namespace) -> None:
 def _update(args: argparse.Namespace, origin: Origin) -> None:
     body = args.to, args.channel.lower(), astuple(origin)
     if args.dry_run:
-        (text,) = _call_agent("PreviewFrom", "ss(ssb)", *body)
+        (text,) = call_agent("PreviewFrom", "ss(ssb)", *body)
         print(text if args.json else preview.as_text(json.loads(text)))
         return
-    staged, why, size = _call_agent("UpdateFrom", "ss(ssb)", *body)
+    staged, why, size = call_agent("UpdateFrom", "ss(ssb)", *body)
     if args.json:
         print(json.dumps({"staged": staged or None, "why": why, "fetched": size}, indent=1))
         return
@@ -97,46 +102,29 @@ def _update(args: argparse.Namespace, origin: Origin) -> None:
         )
 
 
-def _call_agent(method: str, signature: str = "", *body: object) -> tuple[Any, ...]:
-    """Call a method of the agent, and show its progress on the terminal."""
-    with connect() as connection, closing(_ProgressLine()) as line:
-        return call(connection, CONTROL, method, signature, body, line)
+def _history_command(args: argparse.Namespace) -> None:
+    # These modules load TUF or the merge of /etc, which the other commands do not need.
+    if args.command == "log":
+        from services.update.ctl import log
 
+        log.run(as_json=args.json)
+    elif args.command == "diff":
+        from services.update.ctl import diff
 
-class _ProgressLine:
-    """A single-line download progress indicator on the terminal."""
+        diff.run([text for text in (args.old, args.new) if text is not None], as_json=args.json)
+    else:
+        from services.update.ctl import rollback
 
-    def __init__(self) -> None:
-        self._shown = False
-
-    def __call__(self, status: LegacyStatus) -> None:
-        _, progress, operation, version, _ = status
-        if operation == Operation.DOWNLOADING:
-            self.show(version, progress)
-
-    def show(self, what: str, progress: float) -> None:
-        """Show the progress of a download, from 0 to 1."""
-        if sys.stderr.isatty():
-            self._shown = True
-            print(f"\r{what}: {progress:4.0%}", end="", file=sys.stderr, flush=True)
-
-    def close(self) -> None:
-        """Erase the progress line."""
-        if self._shown:
-            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
+        staged, why, lines = rollback.roll_back(with_etc=args.etc)
+        lines.append(f"{why}; reboot to roll back to {staged}: sudo systemctl reboot")
+        document = json.dumps({"staged": staged, "why": why}, indent=1)
+        print(document if args.json else "\n".join(lines))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run `strakectl` and return the exit status."""
     args = parser().parse_args(argv)
-    try:
-        run(args)
-    except StrakeError as error:
-        print(error.render(), file=sys.stderr)
-        return 1
-    except KeyboardInterrupt:
-        return 130
-    return 0
+    return exit_status(lambda: run(args))
 
 
 if __name__ == "__main__":

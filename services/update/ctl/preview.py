@@ -8,6 +8,11 @@ from typing import Any
 KERNEL = "linux"
 _MAX_LISTED = 4
 """Maximum number of vulnerabilities listed per package. `--json` lists all of them."""
+_HOW = {
+    "modified": "you changed it; the first boot merges both changes, or else keeps your file",
+    "deleted": "you deleted it, and it stays deleted",
+    "overridden": "{by} overrides it",
+}
 
 
 def as_text(preview: Mapping[str, Any]) -> str:
@@ -26,8 +31,24 @@ def _lines(preview: Mapping[str, Any]) -> Iterator[str]:
     yield f"reboot:     {'required' if preview['restart'] else 'not required'}"
     if preview["packages"] is None:
         yield f"changes:    unknown: {preview['unknown']}"
-        return
-    packages = {package["name"]: package for package in preview["packages"]}
+    else:
+        yield from package_lines(preview["packages"])
+    if preview.get("hidden_unknown"):
+        yield f"hidden:     unknown: {preview['hidden_unknown']}"
+    yield from hidden_warning(preview["version"], preview.get("hidden") or ())
+
+
+def hidden_warning(version: object, hidden: Sequence[Mapping[str, str]]) -> Iterator[str]:
+    """Yield the lines that name the files of a release which the owner's files hide."""
+    if hidden:
+        yield f"warning: your changes in /etc hide these files, which change in {version}:"
+    for file in hidden:
+        yield f"  {file['path']}: {_HOW[file['how']].format(by=file['by'])}"
+
+
+def package_lines(changes: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the lines that describe the changes of the kernel and the packages."""
+    packages = {package["name"]: package for package in changes}
     kernel = packages.pop(KERNEL, None)
     yield f"kernel:     {_change(kernel) if kernel else 'unchanged'}"
     fixed = sum(bool(package["fixes"]) for package in packages.values())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -96,18 +97,37 @@ def check(slot: BinaryIO, verity: VerityParams, sha256: str) -> None:
     Raises:
         IntegrityError: either check fails.
     """
+    file_hash = hashlib.sha256()
+    for data in verified(slot, verity):
+        file_hash.update(data)
+    if file_hash.hexdigest() != sha256:
+        raise IntegrityError("the root slot does not match the signed SHA-256 digest")
+
+
+def read_back(slot: BinaryIO, verity: VerityParams, sha256: str) -> None:
+    """Sync a slot that was just written, and `check` it, bypassing the page cache."""
+    slot.flush()
+    os.fsync(slot.fileno())
+    os.posix_fadvise(slot.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    check(slot, verity, sha256)
+
+
+def verified(slot: BinaryIO, verity: VerityParams) -> Iterator[bytes]:
+    """Yield a slot with its hash tree, in chunks of whole blocks that match the root hash.
+
+    Raises:
+        IntegrityError: the tree or a block does not match.
+    """
     slot.seek(verity.start * BLOCK)
     leaves = verity.leaves(slot.read(sum(verity.level_sizes) * BLOCK))
     slot.seek(0)
-    file_hash, at, end = hashlib.sha256(), 0, verity.end // BLOCK
+    at, end = 0, verity.end // BLOCK
     while at < end:
         data = slot.read(min(_BATCH_BLOCKS, end - at) * BLOCK)
         count = len(data) // BLOCK
-        file_hash.update(data)
         below = max(0, min(count, verity.blocks - at))
         found = b"".join(verity.digests(memoryview(data)[: below * BLOCK]))
         if not count or found != leaves[at * DIGEST : (at + below) * DIGEST]:
             raise IntegrityError(f"the root slot failed verification at or after block {at}")
+        yield data
         at += count
-    if file_hash.hexdigest() != sha256:
-        raise IntegrityError("the root slot does not match the signed SHA-256 digest")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from services.lib import trust
@@ -52,26 +52,10 @@ class ExtensionUpdate:
         """Return the error that holds a release back, or None if it would load every extension."""
         dropped = [
             name
-            for name in _in_use(self._survey)
+            for name in in_use(self._survey)
             if not self._store.has(version, name) and name not in self._fetcher.published(version)
         ]
-        losses = _losses(self._survey, version)
-        reasons = [f"it does not publish the extension {name}" for name in dropped]
-        reasons += [_describe(loss) for loss in losses]
-        advice = [
-            f"give up {name} with `sudo strakectl extension disable {name}`" for name in dropped
-        ]
-        advice += [
-            f"add a build of {loss.image.name} with {loss.needs} beside it, or remove it"
-            for loss in losses
-        ]
-        if not reasons:
-            return None
-        return UpdateHeldBackError(
-            f"{version} is held back: {'; '.join(reasons)}",
-            f"{'; '.join(advice)}; then update again",
-            command="sudo strakectl update",
-        )
+        return held_back(self._survey, version, dropped, "it does not publish the extension")
 
     def size(self, version: Version) -> int:
         """Return the number of bytes that `download` would download."""
@@ -86,10 +70,8 @@ class ExtensionUpdate:
                 self._store.note(version, name, "absent")
 
     def hand_over(self, version: Version) -> None:
-        """Let the release in the other slot find its extensions, before it is made bootable."""
-        if self._survey.managed:
-            self._store.note_selects(self._survey.running)
-        self._store.link_fallbacks(self._survey.managed, self._survey.running, version)
+        """See the function `hand_over`."""
+        hand_over(self._survey, version)
 
     def tidy(self, other: Version | None) -> None:
         """Keep only the builds for the two slots, and try to download those that are missing.
@@ -120,6 +102,39 @@ class ExtensionUpdate:
         ]
 
 
+def held_back(
+    survey: ExtensionInventory, version: Version, lacking: Sequence[str], why: str
+) -> UpdateHeldBackError | None:
+    """Return the error that holds a release back, or None if it would load every extension.
+
+    Args:
+        lacking: the published extensions that it would lack. Each name follows the words `why`.
+    """
+    losses = _losses(survey, version)
+    reasons = [f"{why} {name}" for name in lacking]
+    reasons += [_describe(loss) for loss in losses]
+    advice = [f"give up {name} with `sudo strakectl extension disable {name}`" for name in lacking]
+    advice += [
+        f"add a build of {loss.image.name} with {loss.needs} beside it, or remove it"
+        for loss in losses
+    ]
+    if not reasons:
+        return None
+    return UpdateHeldBackError(
+        f"{version} is held back: {'; '.join(reasons)}",
+        f"{'; '.join(advice)}; then update again",
+        command="sudo strakectl update",
+    )
+
+
+def hand_over(survey: ExtensionInventory, version: Version) -> None:
+    """Let the release in the other slot find its extensions, before it is made bootable."""
+    store = Store(survey.host)
+    if survey.managed:
+        store.note_selects(survey.running)
+    store.link_fallbacks(survey.managed, survey.running, version)
+
+
 def prepare_rollback(host: Host, version: Version) -> list[str]:
     """Let the release in the other slot find its extensions, without the network.
 
@@ -132,7 +147,7 @@ def prepare_rollback(host: Host, version: Version) -> list[str]:
     try:
         with surveyed(host, adopt=True) as survey:
             store = Store(host)
-            for name in _in_use(survey):
+            for name in in_use(survey):
                 if not store.has(version, name):
                     raise UpdateHeldBackError(
                         f"{version} would lack the extension {name}: its build is not downloaded",
@@ -156,7 +171,7 @@ def _logged(what: str) -> Iterator[None]:
         print(f"{what}: {error}", flush=True)
 
 
-def _in_use(survey: ExtensionInventory) -> list[str]:
+def in_use(survey: ExtensionInventory) -> list[str]:
     """Return the enabled extensions that the running release has, and could therefore lose."""
     host = survey.host
     copied = {copied_extension(host, image) for image in survey.copies}

@@ -13,5 +13,5 @@ takes more time and memory than a machine has.
     keep                           the agent's part before it changes the disk
     rebuild, restore               verify a kept release, and install it without a repository
     catalog, inventory             the channel as it was last seen, and the releases on the machine
-    contents, hidden               a release's packages and files, and those that the owner hides
+    contents, scan, hidden         a release's packages and files, and those that the owner hides
 """

@@ -1,0 +1,40 @@
+"""Find the administrator's changes to /etc, by comparing it with the image."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+from services.etcmerge import certificates, record
+from services.etcmerge.machine import Machine
+from services.etcmerge.snapshot import Snapshot
+from services.lib import ca_store
+
+LETTERS = {"added": "A", "deleted": "D", "modified": "M", "conflict": "C"}
+
+
+def paths(machine: Machine) -> Iterator[str]:
+    """Yield the path of everything in /etc. Symlinks are not followed."""
+    for parent, directories, names in os.walk(machine.path("/etc")):
+        for name in (*directories, *names):
+            yield f"/{os.path.relpath(os.path.join(parent, name), machine.root)}"
+
+
+def find(machine: Machine, image: Snapshot) -> Iterator[tuple[str, str]]:
+    """Yield the path and state of every file that differs from the image's, sorted by path."""
+    conflicts = record.load(machine).conflicts
+    for path in sorted({*paths(machine), *image}):
+        file, shipped = machine.path(path), image.get(path)
+        if shipped is None and not file.is_symlink():
+            if not file.is_dir():
+                yield path, "added"
+            continue
+        local = machine.read(path)
+        directory, _, name = path.rpartition("/")
+        entry = local or shipped
+        if directory == ca_store.STORE and entry and certificates.is_generated(name, entry):
+            continue
+        if local is None or shipped is None:
+            yield path, "deleted" if local is None else "added"
+        elif local != shipped:
+            yield path, "conflict" if path in conflicts else "modified"

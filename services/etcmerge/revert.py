@@ -1,0 +1,109 @@
+"""Make /etc, or some of its files, what they were in a snapshot. Callers hold `machine.locked()`.
+
+A file that was unchanged then becomes the running release's. Each file is replaced atomically, so
+after a power cut the same command completes the work.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass
+
+from services.etcmerge import history, merge, plan, record
+from services.etcmerge.command import printable
+from services.etcmerge.history import Changes
+from services.etcmerge.machine import Machine
+from services.etcmerge.snapshot import Entry, Snapshot
+
+_HOST_KEYS = "/etc/ssh/ssh_host_"
+"""These are never removed. They are generated after the snapshot of the first boot."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reverted:
+    """The paths that were changed, and those that were left alone as they are not in snapshots."""
+
+    changed: list[str]
+    skipped: list[str]
+
+    def lines(self, before: int) -> list[str]:
+        """Return the report for the user. `before` is the snapshot that undoes the revert."""
+        undo = f"To undo the changes to /etc: sudo strakectl etc revert {before}"
+        return [
+            *(f"Reverted {printable(path)}." for path in self.changed),
+            *(f"Left {printable(path)} alone: snapshots leave it out." for path in self.skipped),
+            undo if self.changed else "/etc is as in the snapshot already.",
+        ]
+
+
+def entry_in(saved: Changes, path: str, image: Snapshot) -> Entry | None:
+    """Return what a path is after going back to a snapshot."""
+    return saved.files.get(path, image.get(path))
+
+
+def revert(machine: Machine, saved: Changes) -> Reverted:
+    """Restore all of /etc. The running release keeps its system accounts and its CAs.
+
+    The other files stay exactly as in the snapshot until the next merge.
+
+    Raises:
+        StrakeError, OSError: a file cannot be written.
+    """
+    if machine.has_files_in_memory():
+        merge.merge(machine)
+    image, now = record.load_image(machine), history.capture(machine)
+    skipped = {*saved.skipped, *now.skipped} - saved.files.keys()
+    wanted = {
+        path: entry
+        for path in sorted({*saved.files, *now.files} - skipped)
+        if (entry := entry_in(saved, path, image)) or not path.startswith(_HOST_KEYS)
+        if path in now.skipped or entry != entry_in(now, path, image)
+    }
+    for path in (path for path, entry in wanted.items() if entry is None):
+        if machine.path(path).is_symlink() or not machine.path(path).is_dir():
+            machine.put(path, None)
+    _restore_directories(machine, saved, now, image)
+    for path, entry in wanted.items():
+        if entry is not None:
+            machine.put(path, entry)
+    machine.check_stored()
+    record.forget(machine, [*wanted, *saved.files])
+    merge.merge(machine)
+    rebase(machine, saved, saved.files, image)
+    os.sync()
+    return Reverted(list(wanted), sorted(skipped))
+
+
+def rebase(machine: Machine, saved: Changes, paths: Collection[str], image: Snapshot) -> None:
+    """Record which release's version the restored files were derived from, for the next merge."""
+    stored = record.load(machine)
+    for path in paths:
+        base = saved.bases.get(path, image.get(path))
+        if base != image.get(path) and not plan.is_generated(path):
+            stored.bases[path] = base
+    record.save(machine, stored)
+    machine.check_stored()
+
+
+def make_directories(machine: Machine, saved: Changes, paths: Collection[str]) -> None:
+    """Create directories of a snapshot with their mode and owner, before files go into them."""
+    for path in sorted(paths):
+        mode, uid, gid = saved.directories[path]
+        directory = machine.path(path)
+        directory.mkdir(0o700, exist_ok=True)
+        if os.geteuid() == 0:
+            os.chown(directory, uid, gid)
+        directory.chmod(mode)
+
+
+def _restore_directories(machine: Machine, saved: Changes, now: Changes, image: Snapshot) -> None:
+    for path in sorted(now.directories.keys() - saved.directories.keys(), reverse=True):
+        if not any(shipped.startswith(f"{path}/") for shipped in image):
+            with suppress(OSError):  # it holds something that snapshots leave out
+                machine.path(path).rmdir()
+    differing = [
+        path for path, was in saved.directories.items() if now.directories.get(path) != was
+    ]
+    make_directories(machine, saved, differing)

@@ -1,0 +1,158 @@
+"""The output formats of `rpm-ostree status` and `rpm-ostree db diff`."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import platform
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from services.lib import debian_version
+from services.lib.errors import StrakeError
+from services.lib.version import Version
+from services.update.agent import settings, status
+from services.update.agent.engine import effective_channel
+from services.update.agent.status import Operation
+from services.update.ctl.local import Releases
+from services.update.extensions.host import Host
+from services.update.history import catalog
+from services.update.history.catalog import Catalog
+from services.update.history.contents import PackageChange
+from services.update.history.inventory import LocalRelease, Place
+from services.update.history.store import Store
+
+_ORDER = (Place.STAGED, Place.RUNNING, Place.SLOT)
+"""The first deployment is the one that boots next."""
+_KINDS = ("Added", "Removed", "Upgraded", "Downgraded")
+"""The kinds of package changes. JSON has their index."""
+_LABEL_WIDTH = 26
+
+
+def read(releases: Releases) -> dict[str, Any]:
+    """Return the JSON document of `status` for this machine. Raises StrakeError."""
+    state, known = status.load(), catalog.load(Store())
+    with suppress(StrakeError):
+        known = Catalog(effective_channel(settings.load(), state), known.published)
+    name = Host().os_release().get("ID", "")
+    return document(releases, name, known, state.pin, status.load_status().operation)
+
+
+def document(
+    releases: Releases, name: str, known: Catalog, pin: Version | None, operation: Operation
+) -> dict[str, Any]:
+    """Return the JSON document of `status`. `name` is the ID in os-release."""
+
+    def deployment(release: LocalRelease) -> dict[str, object]:
+        published = known.published.get(release.version)
+        time = datetime.datetime.fromisoformat(published).timestamp() if published else 0
+        return {
+            "id": f"{name}-{_checksum(releases, release.version)}.0",
+            "osname": name,
+            "serial": 0,
+            "origin": f"{name}:{name}/{platform.machine()}/{known.channel}",
+            "checksum": _checksum(releases, release.version),
+            "version": str(release.version),
+            "timestamp": int(time),
+            "booted": release.place is Place.RUNNING,
+            "staged": release.place is Place.STAGED,
+            "pinned": release.version == pin,
+            "unlocked": "none",
+            "packages": [],
+            "requested-packages": [],
+        }
+
+    is_idle = operation in (Operation.IDLE, Operation.UPDATED_NEED_REBOOT)
+    kept = [each for each in releases.all if each.place is Place.KEPT and not each.problem]
+    return {
+        "deployments": [deployment(each) for each in map(releases.at, _ORDER) if each],
+        "transaction": None if is_idle else ["Upgrade", str(operation), "/"],
+        "cached-update": None,
+        "update-driver": None,
+        "kept": [str(each.version) for each in kept],
+    }
+
+
+def as_text(found: Mapping[str, Any], *, booted: bool, verbose: bool) -> str:
+    """Format the document of `status`."""
+    blocks = ["\n".join(_deployment_lines(each)) for each in found["deployments"]]
+    if verbose and found["kept"]:
+        blocks.append(f"Kept: {' '.join(found['kept'])}")
+    state = f"State: {'busy' if found['transaction'] else 'idle'}"
+    return "\n".join(
+        [state, "BootedDeployment:" if booted else "Deployments:", "\n\n".join(blocks)]
+    )
+
+
+def package_diff(
+    releases: Releases,
+    sides: Sequence[tuple[str, Version]],
+    changes: Sequence[PackageChange],
+    style: str,
+) -> str:
+    """Format the output of `db diff`. `sides` has a description and the version of both ends."""
+    (old_name, old), (new_name, new) = sides
+    if style == "json":
+        found = {
+            "ostree-commit-from": _checksum(releases, old),
+            "ostree-commit-to": _checksum(releases, new),
+            "pkgdiff": [_change_as_json(change) for change in changes],
+            "advisories": [],
+        }
+        return json.dumps(found, indent=2)
+    lines = [
+        f"ostree diff commit from: {old_name} ({_checksum(releases, old)})",
+        f"ostree diff commit to:   {new_name} ({_checksum(releases, new)})",
+    ]
+    return "\n".join([*lines, *(_diff_lines if style == "diff" else _block_lines)(changes)])
+
+
+def _deployment_lines(deployment: Mapping[str, Any]) -> Iterator[str]:
+    yield f"{'●' if deployment['booted'] else ' '} {deployment['origin']}"
+    time = datetime.datetime.fromtimestamp(deployment["timestamp"], datetime.UTC)
+    published = f" ({time:%Y-%m-%dT%H:%M:%SZ})" if deployment["timestamp"] else ""
+    fields = {"Version": deployment["version"] + published, "Commit": deployment["checksum"]}
+    fields |= {key.capitalize(): "yes" for key in ("staged", "pinned") if deployment[key]}
+    yield from (f"{label:>{_LABEL_WIDTH}}: {value}" for label, value in fields.items())
+
+
+def _checksum(releases: Releases, version: Version) -> str:
+    """Return a release's root hash, or its version if it is not on this machine."""
+    release = releases.of(version)
+    return (release.root_hash if release else "") or str(version)
+
+
+def _kind(change: PackageChange) -> str:
+    if not (change.before and change.after):
+        return "Added" if change.after else "Removed"
+    return "Downgraded" if debian_version.compare(change.before, change.after) > 0 else "Upgraded"
+
+
+def _change_as_json(change: PackageChange) -> list[object]:
+    versions = {"PreviousPackage": change.before, "NewPackage": change.after}
+    details = {
+        key: [change.name, version, platform.machine()]
+        for key, version in versions.items()
+        if version
+    }
+    return [change.name, _KINDS.index(_kind(change)), details]
+
+
+def _block_lines(changes: Sequence[PackageChange]) -> Iterator[str]:
+    for kind in ("Upgraded", "Downgraded", "Removed", "Added"):
+        if group := [change for change in changes if _kind(change) == kind]:
+            yield f"{kind}:"
+        for change in group:
+            if change.before and change.after:
+                yield f"  {change.name} {change.before} -> {change.after}"
+            else:
+                yield f"  {change.name}-{change.before or change.after}"
+
+
+def _diff_lines(changes: Sequence[PackageChange]) -> Iterator[str]:
+    for change in changes:
+        signs = "!=" if change.before and change.after else "-+"
+        for sign, version in zip(signs, (change.before, change.after), strict=True):
+            if version:
+                yield f"{sign}{change.name}-{version}"

@@ -1,0 +1,89 @@
+"""What `log`, `diff` and `rpm-ostree` know about this machine's releases and its repository."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+
+from services.lib import trust
+from services.lib.errors import StrakeError
+from services.lib.version import Version, parse_version
+from services.update.agent import published
+from services.update.agent.attempt import WORK
+from services.update.agent.service import CONTROL
+from services.update.ctl.call import call, connect
+from services.update.history import catalog, inventory
+from services.update.history.contents import Lists
+from services.update.history.inventory import LocalRelease, Place
+from services.update.history.store import Store
+
+_LOOK_S = 20.0
+"""How long a command waits for the repository before it uses what the machine has."""
+
+
+@dataclass(frozen=True, slots=True)
+class Releases:
+    """The releases on this machine, the running one first."""
+
+    all: list[LocalRelease]
+
+    @classmethod
+    def read(cls) -> Releases:
+        """Read them. Other users than root cannot see the disk, and ask the agent."""
+        if os.geteuid() == 0:
+            return cls(inventory.of_this_machine())
+        with connect() as connection:
+            (text,) = call(connection, CONTROL, "GetReleases")
+        return cls(inventory.from_json(str(text)))
+
+    @property
+    def running(self) -> Version:
+        """The running version."""
+        return self.all[0].version
+
+    def at(self, place: Place) -> LocalRelease | None:
+        """Return the first release in a place."""
+        return next((each for each in self.all if each.place is place), None)
+
+    def of(self, version: Version) -> LocalRelease | None:
+        """Return the release with a version."""
+        return next((each for each in self.all if each.version == version), None)
+
+    def resolve(self, text: str) -> Version:
+        """Parse a version, or look up a root hash by its first 7 digits or more."""
+        found = [each for each in self.all if len(text) >= 7 and each.root_hash.startswith(text)]
+        return found[0].version if len(found) == 1 else parse_version(text)
+
+
+def read_channel() -> trust.Channel:
+    """Return the machine's channel with its archive, if the repository answers in time.
+
+    Raises:
+        StrakeError: it does not, or its metadata cannot be verified.
+    """
+
+    def look() -> trust.Channel:
+        with _session() as (session, channel):
+            return session.channel(channel)
+
+    return catalog.within(_LOOK_S, look)
+
+
+@contextmanager
+def lists() -> Iterator[tuple[Lists, str]]:
+    """Yield the source of package and file lists, and why it has no repository, or ""."""
+    with ExitStack() as stack:
+        try:
+            read_channel()
+            found, problem = Lists(Store(), *stack.enter_context(_session())), ""
+        except StrakeError as error:
+            found, problem = Lists(Store()), error.message
+        yield found, problem
+
+
+@contextmanager
+def _session() -> Iterator[tuple[trust.Session, str]]:
+    with catalog.private_cache(WORK / "trust") as cache, published.connect(cache=cache) as opened:
+        yield opened

@@ -1,0 +1,43 @@
+"""`strakectl rollback`, with or without /etc."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from services.etcmerge import client as etc
+from services.update.ctl.progress import call_agent
+from services.update.errors import UpdateError
+
+
+def roll_back(*, with_etc: bool) -> tuple[str, str, list[str]]:
+    """Stage a rollback. Return the version, the reason, and the lines that report on /etc.
+
+    Raises:
+        StrakeError, OSError: nothing is staged, and /etc is as it was.
+    """
+    if os.geteuid() != 0:
+        raise UpdateError("this command requires root", "run it with sudo")
+    # The agent may reboot as soon as it has staged the release, so /etc comes first.
+    with _reverted() if with_etc else _snapshotted() as lines:
+        staged, why = call_agent("Rollback")
+    return staged, why, lines
+
+
+@contextmanager
+def _snapshotted() -> Iterator[list[str]]:
+    if warning := etc.snapshot("rollback"):
+        print(f"warning: {warning}", file=sys.stderr)
+    yield []
+
+
+@contextmanager
+def _reverted() -> Iterator[list[str]]:
+    # These modules load TUF and cryptography, which the other commands do not need.
+    from services.update.agent import attempt, machine
+
+    release = attempt.previous_release(machine.this_machine())
+    with etc.rolled_back(str(release.version)) as lines:
+        yield lines

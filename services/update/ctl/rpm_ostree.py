@@ -1,0 +1,218 @@
+"""`rpm-ostree` and `atomic host`: their commands, mapped to the update agent.
+
+A *deployment* is the release in a slot, its *checksum* is the slot's dm-verity root hash, and its
+*origin* is the channel.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from services.lib import proc
+from services.lib.errors import StrakeError
+from services.update.agent import status
+from services.update.ctl import deployments, local, preview, rollback
+from services.update.ctl.command import exit_status
+from services.update.ctl.diff import Comparison
+from services.update.ctl.local import Releases
+from services.update.ctl.progress import call_agent
+from services.update.errors import NotOfferedError, UnsupportedError
+from services.update.history import contents
+from services.update.history.inventory import Place
+
+UNCHANGED = 77
+"""rpm-ostree's exit status for "nothing to do", and for a pending deployment."""
+
+_LAYERING = (
+    "there is no package layering",
+    "use a container or a system extension; see `strakectl extension list`",
+)
+_UNSUPPORTED = {
+    **dict.fromkeys(("install", "uninstall", "remove", "override", "apply-live"), _LAYERING),
+    **dict.fromkeys(("usroverlay", "unlock"), ("/usr is read-only", _LAYERING[1])),
+    **dict.fromkeys(
+        ("kargs", "initramfs", "initramfs-etc"),
+        ("the kernel and its arguments are signed as one file", "change them in your own build"),
+    ),
+    "cleanup": (
+        "old releases are deleted automatically",
+        "to cancel a staged update, run `update_engine_client -reset_status`",
+    ),
+}
+
+
+def parser() -> argparse.ArgumentParser:
+    """Build the argument parser."""
+    result = argparse.ArgumentParser("rpm-ostree", allow_abbrev=False)
+    commands = result.add_subparsers(metavar="COMMAND", required=True)
+
+    def command(
+        name: str, summary: str, action: Callable[[argparse.Namespace], int], *aliases: str
+    ) -> argparse.ArgumentParser:
+        added = commands.add_parser(name, aliases=aliases, help=summary, allow_abbrev=False)
+        added.set_defaults(action=action, revision="", refspec="", preview=False, check=False)
+        _flag(added, "print the result as JSON", "-j", "--json")
+        return added
+
+    state = command("status", "list the deployments", _status)
+    _flag(state, "list only the booted deployment", "-b", "--booted")
+    _flag(state, "list the kept releases too", "-v", "--verbose")
+    _flag(state, "exit with 77 if a deployment is pending", "--pending-exit-77")
+    upgrade = command("upgrade", "install the channel's newest release", _change, "update")
+    _flag(upgrade, "only say whether there is an update; exit with 77 if not", "--check")
+    deploy = command("deploy", "install a version", _change)
+    deploy.add_argument("revision", metavar="VERSION|CHECKSUM")
+    rebase = command("rebase", "follow another channel", _change)
+    rebase.add_argument("refspec", nargs="?", default="", metavar="CHANNEL")
+    rebase.add_argument("revision", nargs="?", default="", metavar="VERSION")
+    rebase.add_argument("-b", "--branch", help="the channel")
+    back = command("rollback", "boot the other deployment next", _rollback)
+    _flag(back, "take /etc back too", "--etc")
+    for each in (upgrade, deploy, rebase):
+        _flag(each, "only show the package changes; exit with 77 if there are none", "--preview")
+        _flag(each, "exit with 77 if nothing changes", "--unchanged-exit-77")
+        _flag(each, "has no effect: there is no driver such as Zincati", "--bypass-driver")
+    upgrade.add_argument(
+        "--upgrade-unchanged-exit-77",
+        dest="unchanged_exit_77",
+        action="store_true",
+        help=argparse.SUPPRESS,
+    )
+    for each in (upgrade, deploy, rebase, back):
+        _flag(each, "reboot afterwards", "-r", "--reboot")
+    database = commands.add_parser("db", help="compare the packages of two releases: db diff")
+    diff = database.add_subparsers(metavar="diff", required=True).add_parser("diff")
+    diff.set_defaults(action=_db_diff)
+    diff.add_argument("old", nargs="?", metavar="FROM")
+    diff.add_argument("new", nargs="?", metavar="TO")
+    diff.add_argument("-F", "--format", choices=("block", "diff", "json"), default="block")
+    diff.add_argument("--json", dest="format", action="store_const", const="json")
+    return result
+
+
+def channel_of(refspec: str) -> str:
+    """Return the channel in a refspec such as `stable` or `os:os/x86_64/stable`.
+
+    Raises:
+        UnsupportedError: the refspec names a container image.
+    """
+    if re.match(r"ostree-|(docker|oci|registry)[:-]", refspec):
+        raise UnsupportedError(
+            f"{refspec} is a container image, and a machine cannot switch to one",
+            "to get releases from a registry, set SERVER=oci://… in /etc/coreos/update.conf",
+        )
+    return re.split("[:/]", refspec)[-1].lower()
+
+
+def _flag(command: argparse.ArgumentParser, summary: str, *names: str) -> None:
+    command.add_argument(*names, action="store_true", help=summary)
+
+
+def _status(args: argparse.Namespace) -> int:
+    releases = Releases.read()
+    document = deployments.read(releases)
+    if args.booted:
+        document["deployments"] = [each for each in document["deployments"] if each["booted"]]
+    text = deployments.as_text(document, booted=args.booted, verbose=args.verbose)
+    print(json.dumps(document, indent=2) if args.json else text)
+    return UNCHANGED if args.pending_exit_77 and releases.at(Place.STAGED) else 0
+
+
+def _change(args: argparse.Namespace) -> int:
+    """Run `upgrade`, `deploy` or `rebase`."""
+    before = Releases.read()
+    revision, channel = args.revision, ""
+    if "branch" in args:
+        if args.branch:  # the only positional argument is then the version
+            revision = args.refspec
+        if not (channel := channel_of(args.branch or args.refspec)):
+            raise NotOfferedError("no channel is given", "name one, such as stable")
+    revision = re.sub("^(version|revision)=", "", revision)
+    version = str(before.resolve(revision)) if revision else ""
+    if args.check or args.preview:
+        return _preview(args, version, channel)
+    staged, why, size = call_agent("Update", "ss", version, channel)
+    pending = before.at(Place.STAGED)
+    changed = staged != (str(pending.version) if pending else "")
+    document = {"staged": staged or None, "why": why, "fetched": size, "changed": changed}
+    lines = [why] if staged else [why, "No upgrade available."]
+    if pin := status.load().pin:
+        lines.append(f"The machine is pinned to {pin}. To follow the channel: sudo strakectl unpin")
+    _finish(args, document, lines)
+    return UNCHANGED if args.unchanged_exit_77 and not changed else 0
+
+
+def _preview(args: argparse.Namespace, version: str, channel: str) -> int:
+    if args.reboot:
+        raise UnsupportedError("--reboot cannot be combined with --check or --preview")
+    (text,) = call_agent("Preview", "ss", version, channel)
+    found = json.loads(text)
+    if args.json:
+        print(text)
+    elif found["version"] is None:
+        print(f"{preview.as_text(found)}\nNo updates available.")
+    elif args.preview:
+        print(preview.as_text(found))
+    else:
+        print(f"AvailableUpdate:\n        Version: {found['version']}")
+    return 0 if found["version"] else UNCHANGED
+
+
+def _rollback(args: argparse.Namespace) -> int:
+    staged, why, lines = rollback.roll_back(with_etc=args.etc)
+    _finish(args, {"staged": staged, "why": why}, [*lines, why])
+    return 0
+
+
+def _finish(args: argparse.Namespace, document: dict[str, Any], lines: Sequence[str]) -> None:
+    print(json.dumps(document, indent=2) if args.json else "\n".join(lines), flush=True)
+    if document["staged"] and args.reboot:
+        proc.run(["systemctl", "reboot"])
+    elif document["staged"] and not args.json:
+        print('Run "systemctl reboot" to start a reboot')
+
+
+def _db_diff(args: argparse.Namespace) -> int:
+    releases = Releases.read()
+    sides = [(text, releases.resolve(text)) for text in (args.old, args.new) if text]
+    booted = ("booted deployment", releases.running)
+    if sides:
+        sides = [booted, *sides][-2:]
+    elif pending := releases.at(Place.STAGED):
+        sides = [booted, ("pending deployment", pending.version)]
+    elif other := releases.at(Place.SLOT):
+        sides = [("rollback deployment", other.version), booted]
+    else:
+        raise NotOfferedError(
+            "there is no pending or rollback deployment to compare with",
+            "name a version from `strakectl log`",
+        )
+    with local.lists() as (lists, problem):
+        try:
+            changes = contents.package_changes(lists, sides[0][1], sides[1][1])
+        except StrakeError as error:
+            raise Comparison(lists, releases, problem).explained(error) from error
+    print(deployments.package_diff(releases, sides, changes, args.format))
+    return 0
+
+
+def _run(argv: Sequence[str]) -> int:
+    if argv and argv[0] in _UNSUPPORTED:
+        cause, hint = _UNSUPPORTED[argv[0]]
+        raise UnsupportedError(f"`{argv[0]}` is not supported: {cause}", hint)
+    args = parser().parse_args(argv)
+    return int(args.action(args))
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run `rpm-ostree` and return the exit status."""
+    return exit_status(lambda: _run(argv))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
