@@ -83,6 +83,8 @@ class World:
         calls: the programs that were run.
     """
 
+    KERNEL = "strake.efi"
+
     def __init__(self, directory: Path, published: Mapping[Version, tuple[str, ...]]) -> None:
         self.directory = directory
         self.repository = make_repository(directory)
@@ -106,7 +108,8 @@ class World:
 
     def _publish(self, version: Version, names: tuple[str, ...]) -> SmallRelease:
         release, folder = small_release(self.directory, str(version)), self.directory / str(version)
-        files = {"a.root": (Kind.SLOT, release.slot), "strake.efi": (Kind.UKI, release.kernel)}
+        kernel = self.KERNEL.format(version=version)
+        files = {"a.root": (Kind.SLOT, release.slot), kernel: (Kind.UKI, release.kernel)}
         for name in names:
             files[f"acme_{version}-{name}.raw"] = Kind.SYSEXT, build(self.directory, name, version)
         folder.mkdir()

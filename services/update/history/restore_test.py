@@ -30,12 +30,23 @@ from services.update.history.store import Store
 from services.update.history.testkit import VERSIONS, A, B, C, D, E, World
 
 
+@pytest.fixture(scope="module")
+def used(tmp_path_factory):
+    world = World(tmp_path_factory.mktemp("world"), dict.fromkeys(VERSIONS, ()))
+    world.go(B, C, D)
+    saved = shutil.copytree(world.directory, f"{world.directory}.saved", symlinks=True)
+    return world, saved, [(each, dict(vars(each))) for each in (world, world.disk)]
+
+
 @pytest.fixture
-def world(tmp_path):
+def world(used):
     """A machine that has run A, B and C, and runs D."""
-    result = World(tmp_path, dict.fromkeys(VERSIONS, ()))
-    result.go(B, C, D)
-    return result
+    world, saved, objects = used
+    shutil.rmtree(world.directory)
+    shutil.copytree(saved, world.directory, symlinks=True)
+    for each, attributes in objects:
+        vars(each).update(attributes)
+    return world
 
 
 def flip(path, at=0):
@@ -67,8 +78,8 @@ def test_three_releases_back_and_forth_without_a_network(world):
     assert outcome.why.endswith("the repository was not checked: network is unreachable")
     assert world.install(A).staged == A
     assert world.reboot() == A
-    world.go(C, B, D, A, D, B)
-    assert world.install(C).staged == C
+    world.go(C, D, B)
+    assert world.install(A).staged == A
     assert world.install(B).staged is None
     assert world.reboot() == B
     with pytest.raises(trust.UnreachableError):

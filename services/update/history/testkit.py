@@ -30,6 +30,8 @@ class World(testkit.World):
         now: the machine's clock.
     """
 
+    KERNEL = "acme_{version}.efi"
+
     def __init__(self, directory: Path, published: Mapping[Version, tuple[str, ...]]) -> None:
         super().__init__(directory, published)
         self.history = Store(directory / "history")
