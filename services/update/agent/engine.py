@@ -207,7 +207,8 @@ class Engine:
                 status.save(replace(self._state, pin=pin), self._env.state_path)
             request = self._request(settings, self._state, requested, channel, origin)
             outcome = self._attempt(installer, request, periodic=periodic)
-            self._state = self._state.after_check(self._env.now())
+            if outcome.checked:
+                self._state = self._state.after_check(self._env.now())
             configured = effective_channel(settings, replace(self._state, channel=""))
             self._update_state(followed=self._state.followed or configured)
             if channel:

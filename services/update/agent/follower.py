@@ -35,6 +35,7 @@ class Result:
     staged: Version | None
     why: str
     size: int = 0
+    checked: bool = True
 
 
 def grant(answer: UpdateCheck, running: Version, spent_order: str) -> Grant:

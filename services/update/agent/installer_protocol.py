@@ -18,6 +18,9 @@ class Outcome(Protocol):
     def why(self) -> str: ...
     @property
     def size(self) -> int: ...
+    @property
+    def checked(self) -> bool:
+        """Whether the repository was read. The return to a local release needs none."""
 
 
 class Preview(Protocol):

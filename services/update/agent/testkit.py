@@ -22,6 +22,7 @@ class FakeOutcome:
     staged: Version | None
     why: str
     size: int = 0
+    checked: bool = True
 
 
 @dataclass(slots=True)
