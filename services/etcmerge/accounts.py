@@ -202,7 +202,9 @@ class _Merger:
         table = self.local[path]
         for name, start, count in self.image[path]:
             offered = f"{path}:{name}" in self.history.offered
-            if offered or table.get(name) or self.local[PASSWD].get(name) is None:
+            # A range need not belong to an account: podman's --userns=auto reads `containers`.
+            removed = self.image[PASSWD].get(name) and not self.local[PASSWD].get(name)
+            if offered or table.get(name) or removed:
                 continue
             used = [
                 range(int(first), int(first) + int(size))

@@ -122,6 +122,13 @@ def test_subordinate_ids_do_not_overlap():
     assert files[SUBUID].endswith("admin:231072:65536\n") and "admin:x:1002:1002" in files[PASSWD]
 
 
+def test_a_range_without_an_account_is_added():
+    line = "containers:2147483648:1073741824\n"
+    local = OLD | {SUBUID: OLD[SUBUID] + "anna:165536:65536\n"}
+    files, _ = merged(OLD, OLD | {SUBUID: OLD[SUBUID] + line}, local)
+    assert files[SUBUID] == local[SUBUID] + line
+
+
 def test_other_lines_are_kept():
     local = OLD | {PASSWD: f"# mine\n\n{OLD[PASSWD]}broken"}
     assert merged(OLD, NEW, local)[0][PASSWD].startswith(f"{local[PASSWD]}\netcd:")
