@@ -20,6 +20,7 @@ PACKAGES = (
     "services/etcmerge",
     "services/fleet",
     "services/lib",
+    "services/selinux",
     "services/update",
 )
 WITHOUT_TESTS = {"services/containers", "services/fleet", "services/update"}

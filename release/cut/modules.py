@@ -23,6 +23,7 @@ ENTRY_POINT_DIRS = (
     "usr/bin/",
     "usr/lib/strake/",
     "usr/lib/systemd/",
+    "usr/lib/tmpfiles.d/",
     "usr/lib/udev/",
     "usr/libexec/",
     "usr/sbin/",

@@ -33,6 +33,9 @@ _DEFAULT_ADVICE = (
     "the root file system is verified and read-only; use a directory below /var, /opt or /srv"
 )
 
+SELINUX = "/etc/selinux"
+"""A read-only mount. Entries below it get a warning and are not written."""
+
 _NETWORKD = "systemd-networkd manages the network: use /etc/systemd/network/NAME.network"
 _NO_PACKAGES = "there is no package manager"
 _IGNORED_PATHS = {
@@ -52,7 +55,7 @@ _IGNORED_PATHS = {
     "/etc/nmstate": _NETWORKD,
     "/etc/resolvconf": "systemd-resolved resolves names: use /etc/systemd/resolved.conf",
     "/etc/rpm-ostreed.conf": _NO_PACKAGES,
-    "/etc/selinux": "there is no SELinux",
+    SELINUX: "SELinux is always enforcing, and its policy is part of the image",
     "/etc/sysconfig/network": _NETWORKD,
     "/etc/sysconfig/network-scripts": _NETWORKD,
     "/etc/wicked": _NETWORKD,

@@ -25,6 +25,7 @@ STATE = "/var/lib/strake/etc"
 RUNTIME = "/run/strake/etc"
 _UPPER = "/state/etc/upper"
 _IN_MEMORY = f"{RUNTIME}/files"
+_LABEL = "security.selinux"
 _SPACE_NEEDED = 4 << 20
 _CANNOT_STORE = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)
 
@@ -154,4 +155,7 @@ def _put(file: Path, entry: Entry | None) -> None:
     with files.atomic_writer(file, mode=entry.mode, temporary=temporary) as stream:
         if os.geteuid() == 0:
             os.fchown(stream.fileno(), entry.uid, entry.gid)
+        # /etc/shadow must keep its SELinux label. There is none without SELinux, or on a new file.
+        with suppress(OSError):
+            os.setxattr(stream.fileno(), _LABEL, os.getxattr(file, _LABEL, follow_symlinks=False))
         stream.write(entry.content)

@@ -68,6 +68,7 @@ python_tests(
         "os/image:data",
         "os/packages:lock",
         "os/rootfs:data",
+        "os/selinux:policy",
         "release:version",
     ],
     extra_env_vars=[

@@ -100,6 +100,7 @@ def built(brand: Brand, tmp_path_factory: pytest.TempPathFactory) -> Path:
     esp = {name: IMAGE / name for name in ("loader.conf", "startup.nsh")}
     kernel = shared("kernel")
     data = {name: ROOTFS / name for name in ("overlay", "tree.toml", "setuid.toml")}
+    data["policy"] = ROOTFS.parent / "selinux/policy"
     tree = steps.run("tree", "tools.image.tree_step", {"base": shared("base"), **common, **data})
     slot = steps.run("slot", "tools.image.slot_step", {"tree": tree, **layout})
     uki = steps.run(

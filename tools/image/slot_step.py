@@ -8,6 +8,9 @@ agent need.
 The compression level is based on measurements. lz4hc level 6 takes half the time of level 9, and
 its output is 0.5 % larger. Level 12 takes three times as long as level 9 and saves 0.4 %.
 
+Every file gets its SELinux label here. root.tar has none, because it also runs on hosts with
+another policy or without one.
+
 Files are stored in path order, so that similar releases have similar images.
 """
 
@@ -22,6 +25,7 @@ from services.lib.proc import run
 from tools.image import derive, layout
 from tools.image.errors import ImageError
 from tools.sandbox import guest
+from tools.selinux import archive
 
 COMPRESSION = "lz4hc,6"
 CLUSTER_SIZE = 16384
@@ -37,7 +41,9 @@ def build(step: guest.Step) -> None:
     disk_layout = layout.load(step.inputs["layout.toml"])
     slot = step.out / "root.slot"
     guest.progress("compress the root file system")
-    make_erofs(step.inputs["tree"] / "root.tar", slot, disk_layout.seed, step.epoch, step.jobs)
+    labelled = step.build / "root.tar"
+    archive.label(step.inputs["tree"] / "root.tar", labelled)
+    make_erofs(labelled, slot, disk_layout.seed, step.epoch, step.jobs)
     erofs_bytes = slot.stat().st_size
     salt = derive.digest(disk_layout.seed, "verity salt")
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))

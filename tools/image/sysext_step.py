@@ -34,6 +34,7 @@ from tools.image.errors import ImageError, TreeError
 from tools.image.nodes import Kind, Node, directory, file, from_directory
 from tools.image.slot_step import make_erofs
 from tools.sandbox import guest
+from tools.selinux import archive
 
 # Partition types from UAPI.2 for /usr on x86-64 and for its dm-verity hash tree.
 _USR = UUID("8484680c-9521-48c6-9c11-b0720656f69e")
@@ -48,7 +49,7 @@ def build(step: guest.Step) -> None:
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
     tree = compose(step, name, step.build / "debs")
     tar = step.build / "usr.tar"
-    tarball.write(subtree(tree, "usr"), tar, step.epoch)
+    tarball.write(labelled(subtree(tree, "usr")), tar, step.epoch)
     data = step.build / "usr.erofs"
     guest.progress(f"compress {len(tree)} paths of {name}")
     make_erofs(tar, data, seed, step.epoch, step.jobs)
@@ -158,6 +159,15 @@ def subtree(tree: Mapping[str, Node], top: str) -> dict[str, Node]:
                 target = target.removeprefix(f"{top}/")
             found[inner] = replace(node, path=inner, target=target, uid=0, gid=0)
     return found
+
+
+def labelled(tree: Mapping[str, Node]) -> dict[str, Node]:
+    """Give all nodes the SELinux label of the image's /usr."""
+    label = archive.xattr("usr_t")
+    return {
+        path: replace(node, xattrs=tuple(sorted((*node.xattrs, label))))
+        for path, node in tree.items()
+    }
 
 
 def write_image(

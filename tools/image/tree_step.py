@@ -3,7 +3,8 @@
 Inputs: `base` (the outputs of base_step), `overlay` (files that override those from packages),
 `tree.toml`, `setuid.toml`, `brand` (a brand's directory) and `version` (version.toml). The optional
 input `python` holds the sources of the services, which are installed in /usr/lib/strake/python. The
-optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step).
+optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
+optional input `policy` holds the sources of the SELinux policy.
 
 Outputs: root.tar, tree.json (the origin, owner, mode and hash of every path) and elf.json.
 """
@@ -32,6 +33,8 @@ from tools.image import (
 )
 from tools.image.nodes import Blob, Kind, Node, content, directory, file, from_directory
 from tools.sandbox import guest
+from tools.selinux import labels
+from tools.selinux import policy as selinux
 
 PAYLOAD = "usr/lib/strake/python"
 COMPILED = f"{PAYLOAD}/services/etcd/native"
@@ -56,6 +59,7 @@ def build(step: guest.Step) -> None:
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)
+    _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     _add_accounts(tree, rules, step.epoch)
@@ -110,6 +114,14 @@ def _add_compiled(tree: dict[str, Node], step: guest.Step) -> None:
         for path in sorted(source.iterdir())
     ]
     apply.overlay(tree, [directory(COMPILED, "services"), *parts])
+
+
+def _add_policy(tree: dict[str, Node], step: guest.Step) -> None:
+    sources = step.inputs.get("policy")
+    if sources is None:
+        return
+    files = selinux.image_files(sources, content(tree, labels.TABLE).decode(), step.build)
+    apply.overlay(tree, [file(path, data, "os/selinux") for path, data in files.items()])
 
 
 def _add_accounts(tree: dict[str, Node], rules: config.TreeConfig, epoch: int) -> None:

@@ -19,7 +19,7 @@ from services.config.apply.steps import (
 )
 from services.config.desired import DesiredState, Directory, EnvFile, File, Instance, Link, Remote
 from services.config.hostnames import HOSTNAME
-from services.config.writable_paths import LINKS, resolve, within
+from services.config.writable_paths import LINKS, SELINUX, resolve, within
 
 DEFAULTS = (
     HOSTNAME,
@@ -46,6 +46,7 @@ They can be replaced without `overwrite`.
 
 def steps(desired: DesiredState, machine: Machine, refusals: list[str]) -> Iterator[Step]:
     """Yield the steps for directories, then files, then links."""
+    desired = _without_selinux_files(desired)
     for directory in desired.directories:
         yield from _directory(directory, machine, refusals)
     files = {file.path: file for file in pending_files(desired, machine)}
@@ -64,6 +65,15 @@ def steps(desired: DesiredState, machine: Machine, refusals: list[str]) -> Itera
             )
     for link in desired.links:
         yield from _link(link, machine, refusals)
+
+
+def _without_selinux_files(desired: DesiredState) -> DesiredState:
+    return replace(
+        desired,
+        directories=tuple(one for one in desired.directories if not within(one.path, SELINUX)),
+        files=tuple(one for one in desired.files if not within(one.path, SELINUX)),
+        links=tuple(one for one in desired.links if not within(one.path, SELINUX)),
+    )
 
 
 def is_on_new_mount(path: str, desired: DesiredState) -> bool:

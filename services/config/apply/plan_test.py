@@ -432,3 +432,12 @@ def test_appending_to_a_link_loses_nothing(target: str, content: bytes | None) -
 def test_partitions_do_not_replace_a_filesystem_on_the_whole_disk() -> None:
     found = plan(DesiredState(disks=(DATA,)), FakeMachine({}, {DISK: Volume("ext4")}))
     assert not found.steps and "set `wipe_table`" in found.refusals[0]
+
+
+def test_nothing_is_written_to_the_read_only_selinux_directory() -> None:
+    desired = DesiredState(
+        files=(File("/etc/selinux/config", b"SELINUX=permissive\n"),),
+        directories=(Directory("/etc/selinux/mcs"),),
+        links=(Link("/etc/selinux/policy", "/usr/lib/policy"),),
+    )
+    assert plan(desired, FakeMachine({})) == plan(DesiredState(), FakeMachine({}))

@@ -32,7 +32,7 @@ _DEFAULT_SUDO = ("ALL=(ALL:ALL) NOPASSWD: ALL",)
 _MAX_UID = (1 << 32) - 2
 _WITHOUT_EFFECT = {
     "doas": "doas is not installed: use sudo",
-    "selinux_user": "there is no SELinux",
+    "selinux_user": "the SELinux policy does not confine logins",
 }
 
 

@@ -59,7 +59,8 @@ def receive(request: Request) -> Response:
     ]
     _replaceable(name, replace)
     with _staging_directory() as staging:
-        incoming = staging / "data"
+        # SELinux gives a directory of this name the label of a volume.
+        incoming = staging / "_data"
         incoming.mkdir()
         _unpack(request.upload, incoming)
         _sync_file_system(incoming)

@@ -1,4 +1,4 @@
-"""Tests of the script that gives flannel's subnet to Docker Engine."""
+"""Tests of the script that turns on SELinux in Docker Engine, and gives it flannel's subnet."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ import pytest
 
 from services.lib.proc import run
 
-SCRIPT = Path("os/rootfs/overlay/usr/lib/strake/flannel-dockerd")
+SCRIPT = Path("os/rootfs/overlay/usr/lib/strake/dockerd-defaults")
 BIP, RANGE, MTU = "--bip=10.1.5.1/24", "--fixed-cidr=10.1.5.0/25", "--mtu=1450"
 
 
@@ -14,7 +14,7 @@ def added(directory: Path, flags: str, config: str, *, leased: bool = True) -> l
     daemon, text = directory / "dockerd", SCRIPT.read_text()
     daemon.write_text("#!/bin/sh\nprintf '%s\\n' \"$@\"\n")
     daemon.chmod(0o755)
-    for folder in ("/usr/libexec/docker", "/var/lib/flannel", "/etc/docker"):
+    for folder in ("/usr/libexec/docker", "/var/lib/flannel", "/etc/docker", "/sys/fs/selinux"):
         text = text.replace(folder, str(directory))
     (directory / "script").write_text(text)
     if leased:
@@ -48,3 +48,19 @@ def test_the_owners_settings_win(
 
 def test_without_flannel_nothing_is_added(tmp_path: Path) -> None:
     assert added(tmp_path, "", "", leased=False) == []
+
+
+@pytest.mark.parametrize(
+    ("flags", "config", "expected"),
+    [
+        ("", "", ["--selinux-enabled"]),
+        ("--selinux-enabled", "", []),
+        ("--selinux-enabled=false", "", []),
+        ("", '{"selinux-enabled" : false}', []),
+    ],
+)
+def test_selinux_is_on_unless_the_owner_decides(
+    tmp_path: Path, flags: str, config: str, expected: list[str]
+) -> None:
+    (tmp_path / "enforce").write_text("1")
+    assert added(tmp_path, flags, config, leased=False) == expected

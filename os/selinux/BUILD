@@ -1,0 +1,1 @@
+files(name="policy", sources=["policy/*.cil"])

@@ -1,0 +1,8 @@
+"""Builds the SELinux policy in os/selinux, and labels file system images.
+
+    labels    the table of paths and types, and what is derived from it
+    policy    compilation of the policy with secilc, and the files that go into the image
+    archive   labelling of a tar archive, from which mkfs.erofs takes the labels
+
+None of this needs root, or SELinux on the build host.
+"""
