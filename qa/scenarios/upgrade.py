@@ -1,7 +1,8 @@
 """Take a well-used machine through an update, a reboot, a rollback and the update again.
 
 The machine has the default reboot strategy, so it reboots by itself, under the lock in its own etcd
-member. After each step, all features in `used_machine` are checked.
+member. After each step, all features in `used_machine` are checked, and SELinux must have denied
+nothing.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from qa.scenarios import update
+from qa.scenarios.isolation import denials, require_no_denials
 from qa.scenarios.update import Log, UpdateSetup
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, ScenarioError
 from qa.scenarios.used_machine import DATA_DISK_SERIAL, FEATURES, Feature, Generation
@@ -134,6 +136,8 @@ def _check(machine: Machine, features: Sequence[Feature], log: Log) -> None:
             log(f"FAILED with status {result.returncode}: {feature.name}\n{result.text}")
             broken.append(feature.name)
     if broken:
+        log("\n".join(denials(machine)))
         log(machine.ssh("strakectl status", check=False).text)
         raise ScenarioError(f"no longer working: {', '.join(broken)}")
+    require_no_denials(machine)
     log(f"all {len(features)} features work")
