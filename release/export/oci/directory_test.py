@@ -1,0 +1,194 @@
+"""What an export holds, and how it treats a directory."""
+
+import errno
+import json
+import shutil
+
+import pytest
+
+from release.export.oci import DirectoryDestination, ExportError, Selection
+from release.export.oci.testkit import export
+from release.manifest import Policy
+from release.repository import Repository, add, refresh, withdraw
+from release.testkit import (
+    HOUR,
+    NOW,
+    ONE,
+    THREE,
+    TWO,
+    make_release,
+    make_repository,
+    pinned_root,
+    publish,
+    rotate_online_key,
+)
+from release.verify import Selection as Verified
+from release.verify import verify
+from services.lib import trust
+from services.lib.oci import artifact
+
+
+@pytest.fixture
+def stick(tmp_path):
+    return tmp_path / "stick"
+
+
+@pytest.fixture
+def read(repository, stick, tmp_path):
+    root = pinned_root(repository.keys)
+    return lambda: trust.session(tmp_path / "cache", root, trust.Source.at(str(stick)), NOW + HOUR)
+
+
+def snapshot(directory):
+    return {str(p.relative_to(directory)): p.read_bytes() for p in directory.rglob("*") if p.is_file()}
+
+
+def test_an_export_verifies_and_is_reproducible(repository, stick, read, tmp_path):
+    summary = export(repository, stick)
+    assert summary.releases == {"alpha": (TWO, ONE), "stable": (ONE,)}
+    with read() as session:
+        report = verify(session, str(stick), Verified(), tmp_path)
+    assert report.good and len(report.releases) == 3
+    export(repository, tmp_path / "again")
+    assert snapshot(stick) == snapshot(tmp_path / "again")
+
+
+def test_only_the_chosen_channel_is_there(repository, stick, read, tmp_path):
+    export(repository, stick, Selection(("stable",)))
+    assert not any(b"strake.efi 325" in data for data in snapshot(stick).values())
+    with read() as session:
+        assert verify(session, str(stick), Verified(), tmp_path).good
+        with pytest.raises(trust.NotFoundError, match="no channel alpha") as caught:
+            session.channel("alpha")
+    assert caught.value.hint == "available channels: stable"
+
+
+def test_a_channel_stays_until_the_export_is_replaced(repository, stick):
+    export(repository, stick, Selection(("stable",)))
+    assert list(export(repository, stick, Selection(("alpha",))).releases) == ["alpha", "stable"]
+    replaced = export(repository, stick, Selection(("alpha",)), overwrite=True)
+    assert list(replaced.releases) == ["alpha"]
+
+
+def test_later_exports_copy_what_is_new_or_damaged_and_delete_what_is_gone(
+    repository, stick, tmp_path
+):
+    first = export(repository, stick)
+    assert export(repository, stick).copied == ()
+    (stick / "blobs/sha256" / first.blobs[0].sha256).write_bytes(b"rot")
+    assert export(repository, stick).copied == first.blobs[:1]
+    publish(repository, tmp_path, THREE)
+    withdraw(repository, TWO, "bad", NOW)
+    later = export(repository, stick)
+    assert all(str(THREE) in f.path for f in later.copied if f.path.startswith("targets/"))
+    assert not any(b"strake.efi 325" in data for data in snapshot(stick).values())
+    assert len(list((stick / "blobs/sha256").iterdir())) == len(later.blobs) + 2
+
+
+def test_filters_keep_barriers_and_are_named_when_a_file_is_missed(
+    repository, stick, read, tmp_path
+):
+    add(repository, make_release(tmp_path, THREE, repository.keys), "alpha", Policy(floor=ONE), NOW)
+    summary = export(repository, stick, Selection(("alpha",), THREE, frozenset({"disk"})))
+    assert summary.releases == {"alpha": (THREE, ONE)}
+    assert not any("raw.zst" in file.path for file in summary.blobs)
+    with read() as session, pytest.raises(trust.UnreachableError, match="missing the blob") as caught:
+        session.read(session.find(f"alpha/{TWO}/strake.efi"))
+    assert "--since 326.0.0 --updates-only" in caught.value.hint
+
+
+def test_a_full_stick_keeps_its_earlier_export(repository, stick, read, tmp_path, monkeypatch):
+    export(repository, stick)
+    publish(repository, tmp_path, THREE)
+    put, count = DirectoryDestination.put, iter(range(3))
+
+    def until_full(self, file, chunks):
+        if next(count, None) is None:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        put(self, file, chunks)
+
+    with monkeypatch.context() as patch, pytest.raises(ExportError, match="No space left"):
+        patch.setattr(DirectoryDestination, "put", until_full)
+        export(repository, stick)
+    with read() as session:
+        assert session.channel("alpha").current.version == TWO
+    assert export(repository, stick).releases["alpha"][0] == THREE
+
+
+def test_a_damaged_source_is_not_exported(repository, stick):
+    (path,) = repository.store.targets.glob(f"alpha/{TWO}/*.strake.efi")
+    path.chmod(0o644)
+    path.write_bytes(path.read_bytes().upper())
+    with pytest.raises(trust.MismatchError, match="strake.efi"):
+        export(repository, stick)
+    assert not (stick / "index.json").exists()
+
+
+def test_an_older_or_foreign_source_does_not_replace_an_export(repository, stick, tmp_path):
+    older = Repository(shutil.copytree(repository.store.directory, tmp_path / "old"), repository.keys)
+    refresh(repository, NOW + HOUR)
+    export(repository, stick, now=NOW + HOUR)
+    with pytest.raises(ExportError, match="has newer metadata"):
+        export(older, stick)
+    foreign = make_repository(tmp_path / "foreign")
+    publish(foreign, tmp_path / "foreign", ONE)
+    with pytest.raises(ExportError, match="other keys"):
+        export(foreign, stick)
+
+
+def test_a_new_root_arrives_and_its_loss_is_not_taken_for_its_absence(repository, stick, read):
+    export(repository, stick)
+    rotated = Repository(repository.store.directory, rotate_online_key(repository.keys, NOW))
+    refresh(rotated, NOW + HOUR)
+    (root,) = (f for f in export(rotated, stick, now=NOW + HOUR).copied if "2.root" in f.path)
+    (stick / "blobs/sha256" / root.sha256).unlink()
+    with pytest.raises(trust.UnreachableError, match="missing the blob.*2.root.json"), read():
+        pass
+    export(rotated, stick, now=NOW + HOUR)
+    with read() as session:
+        assert session.root.version == 2
+
+
+def test_other_files_and_images_in_the_directory_stay(repository, stick, read):
+    export(repository, stick)
+    layer = artifact.File.of("", b"layer")
+    image = artifact.encode({"config": layer.descriptor("x"), "layers": []})
+    for data in (b"layer", image):
+        (stick / "blobs/sha256" / artifact.File.of("", data).sha256).write_bytes(data)
+    index = json.loads((stick / "index.json").read_text())
+    entry = artifact.File.of("", image).descriptor(artifact.MANIFEST)
+    index["manifests"].append({**entry, "annotations": {artifact.REF_NAME: "app"}})
+    (stick / "index.json").write_text(json.dumps(index))
+    (stick / "notes.txt").write_text("mine")
+    export(repository, stick, Selection(("stable",)), overwrite=True)
+    assert {b"layer", image, b"mine"} <= set(snapshot(stick).values())
+    with read() as session:
+        assert session.channel_names() == ("stable",)
+
+
+def test_a_repository_or_a_busy_directory_is_no_destination(repository, stick):
+    with pytest.raises(ExportError, match="is a release repository"):
+        export(repository, repository.store.directory)
+    with DirectoryDestination.opened(stick), pytest.raises(ExportError, match="another export"):
+        export(repository, stick)
+
+
+@pytest.mark.parametrize(
+    ("index", "cause"),
+    [
+        (None, "is incomplete"),
+        (b'{"manifests": [', "index.json is damaged"),
+        (b'{"manifests": [{"digest": "sha256:../../x"}]}', "index.json is damaged"),
+        (b'{"manifests": []}', "holds 0 images"),
+    ],
+)
+def test_a_damaged_index_is_named_and_repaired(repository, stick, read, index, cause):
+    export(repository, stick)
+    (stick / "index.json").unlink()
+    if index:
+        (stick / "index.json").write_bytes(index)
+    with pytest.raises(trust.UnreachableError, match=cause), read():
+        pass
+    assert export(repository, stick).copied == ()
+    with read() as session:
+        assert session.channel("alpha").current.version == TWO
