@@ -19,16 +19,17 @@ from services.lib.trust.file_names import MANIFEST
 CHANNEL = "alpha"
 
 
-def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path) -> Repository:
+def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path, now: datetime.datetime | None = None) -> Repository:
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
-    A later call with the same directory adds releases to that repository.
+    A later call with the same directory adds releases to that repository. `now` is the time of
+    signing.
 
     Raises:
         ReleaseError: the keys cannot sign for the channel.
     """
     repository = Repository(directory / "repository", keys)
-    now = datetime.datetime.now(datetime.UTC)
+    now = now or datetime.datetime.now(datetime.UTC)
     for release in releases:
         folder = directory / str(release.version)
         folder.mkdir()

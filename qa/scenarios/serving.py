@@ -7,16 +7,35 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from release.serve import PageSettings, Server
 from release.serve.watch import BackgroundVerifier
 from release.site.theme import Theme
+from tools.testing.registry import splice
 
 
 class RepositoryServer(Server):
     """A repository server that simulates a network outage while `unplugged` is set."""
 
     unplugged = False
+    _relay_port: int | None = None
+
+    @contextmanager
+    def relaying(self, port: int) -> Iterator[None]:
+        """Let another server on loopback answer in the block. A guest can reach only one port."""
+        self._relay_port = port
+        try:
+            yield
+        finally:
+            self._relay_port = None
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        """Answer a connection, or relay it."""
+        if self._relay_port is None:
+            super().finish_request(request, client_address)
+        else:
+            splice(request, self._relay_port)
 
     def verify_request(self, request: object, client_address: object) -> bool:
         """Drop every connection while the server is unplugged."""

@@ -45,7 +45,7 @@ def snapshot(directory):
 
 def test_an_export_verifies_and_is_reproducible(repository, stick, read, tmp_path):
     summary = export(repository, stick)
-    assert summary.releases == {"alpha": (TWO, ONE), "stable": (ONE,)}
+    assert summary.releases == {"alpha": (TWO, ONE), "beta": (), "stable": (ONE,)}
     with read() as session:
         report = verify(session, str(stick), Verified(), tmp_path)
     assert report.good and len(report.releases) == 3
