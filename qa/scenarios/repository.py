@@ -19,7 +19,12 @@ from services.lib.trust.file_names import MANIFEST
 CHANNEL = "alpha"
 
 
-def publish(releases: Iterable[Release], keys: KeyDirectory, directory: Path, now: datetime.datetime | None = None) -> Repository:
+def publish(
+    releases: Iterable[Release],
+    keys: KeyDirectory,
+    directory: Path,
+    now: datetime.datetime | None = None,
+) -> Repository:
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
     A later call with the same directory adds releases to that repository. `now` is the time of

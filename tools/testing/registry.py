@@ -38,7 +38,7 @@ def docker_registry(directory: Path, **settings: dict[str, object]) -> Iterator[
     directory.mkdir(parents=True, exist_ok=True)
     file, log = directory / f"{port}.yml", directory / f"{port}.log"
     file.write_text(json.dumps(config))
-    argv = [programs("registries") / "docker-registry", "serve", file]
+    argv = [str(programs("registries") / "docker-registry"), "serve", str(file)]
     with log.open("wb") as out, subprocess.Popen(argv, stdout=out, stderr=out, env={}) as process:
         try:
             deadline = time.monotonic() + _START_TIMEOUT_S

@@ -1,25 +1,16 @@
+import tempfile
+from pathlib import Path
+
 import pytest
 
-from release.manifest import Policy
-from release.repository import add
-from release.testkit import NOW, ONE, TWO, make_release, make_repository, publish
 from tools.testing.registry import docker_registry
 
 
-@pytest.fixture
-def repository(tmp_path):
-    """A repository with two releases in alpha, the first of which is also in stable."""
-    made = make_repository(tmp_path)
-    first = make_release(tmp_path, ONE, made.keys)
-    for channel in ("alpha", "stable"):
-        add(made, first, channel, Policy(), NOW)
-    publish(made, tmp_path, TWO)
-    return made
-
-
 @pytest.fixture(scope="session")
-def storage(tmp_path_factory):
-    return tmp_path_factory.mktemp("registry")
+def storage():
+    """A directory in memory, because the registry syncs every file."""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        yield Path(directory)
 
 
 @pytest.fixture(scope="session")

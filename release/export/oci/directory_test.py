@@ -29,6 +29,17 @@ from services.lib.oci import artifact
 
 
 @pytest.fixture
+def repository(tmp_path):
+    """A repository with two releases in alpha, the first of which is also in stable."""
+    made = make_repository(tmp_path)
+    first = make_release(tmp_path, ONE, made.keys)
+    for channel in ("alpha", "stable"):
+        add(made, first, channel, Policy(), NOW)
+    publish(made, tmp_path, TWO)
+    return made
+
+
+@pytest.fixture
 def stick(tmp_path):
     return tmp_path / "stick"
 
@@ -40,7 +51,9 @@ def read(repository, stick, tmp_path):
 
 
 def snapshot(directory):
-    return {str(p.relative_to(directory)): p.read_bytes() for p in directory.rglob("*") if p.is_file()}
+    return {
+        str(p.relative_to(directory)): p.read_bytes() for p in directory.rglob("*") if p.is_file()
+    }
 
 
 def test_an_export_verifies_and_is_reproducible(repository, stick, read, tmp_path):
@@ -88,11 +101,14 @@ def test_later_exports_copy_what_is_new_or_damaged_and_delete_what_is_gone(
 def test_filters_keep_barriers_and_are_named_when_a_file_is_missed(
     repository, stick, read, tmp_path
 ):
-    add(repository, make_release(tmp_path, THREE, repository.keys), "alpha", Policy(floor=ONE), NOW)
+    add(repository, make_release(tmp_path, THREE, repository.keys), "alpha", Policy(ONE), NOW)
     summary = export(repository, stick, Selection(("alpha",), THREE, frozenset({"disk"})))
     assert summary.releases == {"alpha": (THREE, ONE)}
     assert not any("raw.zst" in file.path for file in summary.blobs)
-    with read() as session, pytest.raises(trust.UnreachableError, match="missing the blob") as caught:
+    with (
+        read() as session,
+        pytest.raises(trust.UnreachableError, match="missing the blob") as caught,
+    ):
         session.read(session.find(f"alpha/{TWO}/strake.efi"))
     assert "--since 326.0.0 --updates-only" in caught.value.hint
 
@@ -107,9 +123,10 @@ def test_a_full_stick_keeps_its_earlier_export(repository, stick, read, tmp_path
             raise OSError(errno.ENOSPC, "No space left on device")
         put(self, file, chunks)
 
-    with monkeypatch.context() as patch, pytest.raises(ExportError, match="No space left"):
+    with monkeypatch.context() as patch:
         patch.setattr(DirectoryDestination, "put", until_full)
-        export(repository, stick)
+        with pytest.raises(ExportError, match="No space left"):
+            export(repository, stick)
     with read() as session:
         assert session.channel("alpha").current.version == TWO
     assert export(repository, stick).releases["alpha"][0] == THREE
@@ -125,7 +142,9 @@ def test_a_damaged_source_is_not_exported(repository, stick):
 
 
 def test_an_older_or_foreign_source_does_not_replace_an_export(repository, stick, tmp_path):
-    older = Repository(shutil.copytree(repository.store.directory, tmp_path / "old"), repository.keys)
+    older = Repository(
+        shutil.copytree(repository.store.directory, tmp_path / "old"), repository.keys
+    )
     refresh(repository, NOW + HOUR)
     export(repository, stick, now=NOW + HOUR)
     with pytest.raises(ExportError, match="has newer metadata"):

@@ -2,6 +2,8 @@
 
 import datetime
 import shutil
+from collections.abc import Mapping
+from types import MappingProxyType
 
 import pytest
 
@@ -21,12 +23,14 @@ from tools.testing.registry import blob_file
 
 
 class World(testkit.World):
-    values: dict[str, str] = {}
+    values: Mapping[str, str] = MappingProxyType({})
     origin = Origin()
     now: datetime.datetime = NOW
 
     def _repository(self):
-        settings = from_values({"SERVER": f"file://{self.repository.store.directory}"} | self.values)
+        settings = from_values(
+            {"SERVER": f"file://{self.repository.store.directory}", **self.values}
+        )
         source = sources.source(settings, "alpha", self.origin)
         return attempt.Repository(
             source, self.directory / "root.json", self.directory / "work", self.now
@@ -85,7 +89,6 @@ def test_a_registry_costs_at_most_a_tenth_more_than_http(make_world, port, name)
         over_http = traffic(plain, server.server_port, "http://{}")
     export(other.repository, f"oci://127.0.0.1:{port}/{name}")
     from_registry = traffic(other, port, "oci://{}/" + name)
-    print(over_http, from_registry)
     assert from_registry <= 1.1 * over_http < 500_000
 
 
@@ -102,8 +105,10 @@ def test_a_registry_that_lost_a_blob_leaves_the_machine_untouched(world, port, n
 
 
 def test_a_stick_pulled_out_at_any_moment_leaves_the_machine_untouched(world, stick, monkeypatch):
-    before, open_through, refusals = world.disk_contents(), media.open_through, 0
-    pristine = shutil.copytree(world.directory / "work", world.directory / "pristine", symlinks=True)
+    before, open_through, refusals = world.disk_contents(), media.open_through, []
+    pristine = shutil.copytree(
+        world.directory / "work", world.directory / "pristine", symlinks=True
+    )
     for opened in range(1, 60):
         left = iter(range(opened))
 
@@ -119,10 +124,10 @@ def test_a_stick_pulled_out_at_any_moment_leaves_the_machine_untouched(world, st
             world.from_stick(stick)
             break
         except StrakeError as error:
-            assert "Input/output error" in error.message or "cannot be read" in error.message
-            assert world.disk_contents() == before
-            refusals += 1
-    assert refusals > 8
+            refusals.append(error.message)
+        assert world.disk_contents() == before
+    assert len(refusals) > 8
+    assert all("Input/output error" in each or "cannot be read" in each for each in refusals)
     assert world.reboot() == world.build_of("docker") == TWO
 
 
@@ -142,7 +147,9 @@ def test_an_old_stick_needs_consent_each_time_and_status_says_so(world, stick):
         world.from_stick(stick)
     assert "--accept-expired" in caught.value.hint and not world.notes()
     assert world.from_stick(stick, accept_expired=True).staged == TWO
-    assert f"expired metadata from {stick} was accepted because of --accept-expired" in world.notes()
+    assert (
+        f"expired metadata from {stick} was accepted because of --accept-expired" in world.notes()
+    )
     with pytest.raises(trust.ExpiredError):
         world.from_stick(stick)
     refresh(world.repository, world.now)
@@ -162,7 +169,9 @@ def test_a_maximum_age_is_a_limit(world, stick):
     assert "MAX_METADATA_AGE=61d" in world.notes() and "was accepted" in world.notes()
 
 
-def test_an_older_mirror_and_a_forged_one_are_refused_whatever_the_options(world, stick, make_world):
+def test_an_older_mirror_and_a_forged_one_are_refused_whatever_the_options(
+    world, stick, make_world
+):
     refresh(world.repository, NOW + HOUR)
     world.now, world.values = NOW + HOUR, {"MAX_METADATA_AGE": "500w"}
     world.preview()

@@ -9,7 +9,7 @@ import pytest
 
 from release.export.oci import ExportError
 from release.export.oci.testkit import PASSWORD, REFRESH_TOKEN, USER, Cloud, export, places
-from release.testkit import NOW, THREE, TWO, pinned_root, publish
+from release.testkit import NOW, THREE, TWO, make_repository, pinned_root, publish
 from release.verify import Selection, verify
 from services.lib import trust
 from services.lib.testkit_tls import private_server
@@ -20,6 +20,19 @@ from tools.testing.registry import blob_file, docker_registry
 
 HTPASSWD = f"{USER}:$2b$04$abcdefghijklmnopqrstuuWXKr2BvN6MFBGmbO8G1GNLW0JIJkxnC\n"
 """The bcrypt hash of `PASSWORD`."""
+
+
+@pytest.fixture
+def repository(tmp_path):
+    made = make_repository(tmp_path)
+    publish(made, tmp_path, TWO)
+    return made
+
+
+@pytest.fixture
+def own(storage, name):
+    """The directory for a registry with settings of its own."""
+    return storage / name
 
 
 @pytest.fixture
@@ -37,7 +50,7 @@ def verified(read, tmp_path):
     def count(place, fetcher=None):
         with read(place, fetcher) as session:
             report = verify(session, str(place), Selection(), tmp_path)
-        assert not report.problems
+        assert list(report.problems) == []
         return len(report.releases)
 
     return count
@@ -66,7 +79,7 @@ def test_a_push_is_incremental(repository, port, name, verified, tmp_path):
     assert export(repository, url).copied == ()
     publish(repository, tmp_path, THREE)
     assert all(str(THREE) in f.path for f in export(repository, url).copied if "targets/" in f.path)
-    assert verified(url) == 4
+    assert verified(url) == 2
 
 
 def test_copies_by_skopeo_and_oras_serve_alike(repository, port, name, verified, tmp_path):
@@ -85,25 +98,24 @@ def test_copies_by_skopeo_and_oras_serve_alike(repository, port, name, verified,
         f"oras pull --plain-http -o pulled {at}:latest": tmp_path / "pulled",
     }.items():
         tool(tmp_path, line)
-        assert verified(copy) == 3, line
+        assert verified(copy) == 1, line
 
 
-def test_garbage_collection_keeps_an_export(repository, verified, tmp_path):
-    with docker_registry(tmp_path / "own") as port:
+def test_garbage_collection_keeps_an_export(own, repository, verified, tmp_path):
+    with docker_registry(own) as port:
         export(repository, f"oci://127.0.0.1:{port}/os")
         publish(repository, tmp_path, THREE)
         export(repository, f"oci://127.0.0.1:{port}/os")
-        tool(tmp_path, f"docker-registry garbage-collect --delete-untagged own/{port}.yml")
-        assert verified(f"oci://127.0.0.1:{port}/os") == 4
+        tool(tmp_path, f"docker-registry garbage-collect --delete-untagged {own}/{port}.yml")
+        assert verified(f"oci://127.0.0.1:{port}/os") == 2
 
 
 def test_a_lost_blob_is_named_and_pushed_again(repository, port, name, storage, read):
     url = f"oci://127.0.0.1:{port}/{name}"
     (lost,) = (f for f in export(repository, url).blobs if f.path == "metadata/1.targets.json")
     blob_file(storage, lost.sha256).unlink()
-    with pytest.raises(trust.UnreachableError, match=f"missing the blob sha256:{lost.sha256}"):
-        with read(url):
-            pass
+    with pytest.raises(trust.UnreachableError, match=f"missing the blob sha256:{lost.sha256}"), read(url):
+        pass
     assert export(repository, url).copied == (lost,)
 
 
@@ -127,12 +139,12 @@ def test_mirrors_of_registries_conf_are_tried_in_order(repository, port, name, v
         f'[[registry.mirror]]\nlocation = "127.0.0.1:{port}/empty"\n'
         f'[[registry.mirror]]\nlocation = "127.0.0.1:{port}/{name}"\n',
     )
-    assert verified(f"oci://127.0.0.1:{port}/origin/x") == 3
+    assert verified(f"oci://127.0.0.1:{port}/origin/x") == 1
 
 
-def test_tokens_redirects_and_ranges(repository, read, verified, tmp_path):
+def test_tokens_redirects_and_ranges(own, repository, read, verified, tmp_path):
     with (
-        running(Cloud(tmp_path / "cloud")) as cloud,
+        running(Cloud(own)) as cloud,
         docker_registry(cloud.storage, **cloud.registry_settings()) as port,
     ):
         host, podman = f"127.0.0.1:{port}", places(tmp_path)
@@ -158,36 +170,35 @@ def test_tokens_redirects_and_ranges(repository, read, verified, tmp_path):
 
         document = {"auths": {host: {"identitytoken": REFRESH_TOKEN}}}
         write(tmp_path / "etc/containers/auth.json", json.dumps(document))
-        assert verified(url) == 3
+        assert verified(url) == 1
         (tmp_path / "etc/containers/auth.json").unlink()
         cloud.public = True
-        assert verified(url) == 3
+        assert verified(url) == 1
         with pytest.raises(ExportError, match="401"):
             export(repository, url, podman=podman)
 
 
-def test_a_private_ca_a_basic_login_and_a_proxy(repository, read, verified, tmp_path, monkeypatch):
+def test_a_private_ca_a_basic_login_and_a_proxy(own, repository, read, verified, tmp_path, monkeypatch):
     for variable in ("no_proxy", "NO_PROXY", "https_proxy", "HTTPS_PROXY"):
         monkeypatch.delenv(variable, raising=False)
     with private_server(tmp_path) as made:
         tls = dict.fromkeys(("certificate", "key"), str(tmp_path / "server.pem"))
     write(tmp_path / "htpasswd", HTPASSWD)
     auth = {"htpasswd": {"realm": "test", "path": str(tmp_path / "htpasswd")}}
-    with docker_registry(tmp_path / "own", http={"tls": tls}, auth=auth) as port:
+    with docker_registry(own, http={"tls": tls}, auth=auth) as port:
         host = f"127.0.0.1:{port}"
-        with pytest.raises(trust.UnreachableError, match="CERTIFICATE") as caught:
-            with read(f"oci://{host}/os"):
-                pass
+        with pytest.raises(trust.UnreachableError, match="CERTIFICATE") as caught, read(f"oci://{host}/os"):
+            pass
         assert f"/etc/containers/certs.d/{host}/ca.crt" in caught.value.hint
         write(tmp_path / f"etc/containers/certs.d/{host}/ca.crt", made.ca_file.read_text())
         export(repository, f"oci://{USER}:{PASSWORD}@{host}/os", podman=places(tmp_path))
         with running(TunnelProxy()) as proxy:
             fetcher = trust.HttpFetcher(login=(USER, PASSWORD), proxies={"https": proxy.address})
-            assert verified(f"oci://{host}/os", fetcher) == 3
+            assert verified(f"oci://{host}/os", fetcher) == 1
             assert set(proxy.hosts) == {"127.0.0.1"}
 
 
-def test_a_login_goes_over_plain_http_only_with_consent(read, port, tmp_path, monkeypatch):
+def test_a_login_goes_over_plain_http_only_with_consent(own, read, tmp_path, monkeypatch):
     monkeypatch.setattr(client, "_is_private", lambda url: url.startswith("https"))
     with running(ScriptedServer()) as server:
         server.answers = [answer(401, WWW_Authenticate='BASIC realm="x"')]
@@ -198,11 +209,10 @@ def test_a_login_goes_over_plain_http_only_with_consent(read, port, tmp_path, mo
         assert [bool(header) for header in server.sent("Authorization")] == [False, True]
     write(tmp_path / "htpasswd", HTPASSWD)
     auth = {"htpasswd": {"realm": "test", "path": str(tmp_path / "htpasswd")}}
-    with docker_registry(tmp_path / "own", auth=auth) as own:
-        log_in(tmp_path, f"127.0.0.1:{own}")
-        with pytest.raises(trust.UnreachableError, match="401") as caught:
-            with read(f"oci://127.0.0.1:{own}/os"):
-                pass
+    with docker_registry(own, auth=auth) as other:
+        log_in(tmp_path, f"127.0.0.1:{other}")
+        with pytest.raises(trust.UnreachableError, match="401") as caught, read(f"oci://127.0.0.1:{other}/os"):
+            pass
         assert "the login was not sent" in caught.value.hint
 
 

@@ -48,11 +48,11 @@ def export(
         cache = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         root = pinned_root(repository.keys)
         session = stack.enter_context(trust.session(cache, root, source, now))
-        destination: oci.Destination = (
-            stack.enter_context(oci.DirectoryDestination.opened(place))
-            if isinstance(place, Path)
-            else oci.RegistryDestination(place, podman or places(cache), lambda _: None)
-        )
+        destination: oci.Destination
+        if isinstance(place, Path):
+            destination = stack.enter_context(oci.DirectoryDestination.opened(place))
+        else:
+            destination = oci.RegistryDestination(place, podman or places(cache), lambda _: None)
         return oci.export(session, destination, selection or oci.Selection(), **options)
 
 
@@ -90,12 +90,14 @@ class Cloud(ThreadingHTTPServer):
         self._key = ec.generate_private_key(ec.SECP256R1())
         name, now = x509.Name.from_rfc4514_string("CN=tokens"), datetime.datetime.now(datetime.UTC)
         day = datetime.timedelta(days=1)
-        builder = x509.CertificateBuilder(name, name, self._key.public_key(), 1, now - day, now + day)
+        builder = x509.CertificateBuilder(
+            name, name, self._key.public_key(), 1, now - day, now + day
+        )
         self._certificate = builder.sign(self._key, hashes.SHA256())
 
     def registry_settings(self) -> dict[str, dict[str, object]]:
         """Return the settings with which docker-registry uses both services."""
-        self.storage.mkdir(exist_ok=True)
+        self.storage.mkdir(parents=True)
         bundle = self.storage / "tokens.pem"
         bundle.write_bytes(self._certificate.public_bytes(serialization.Encoding.PEM))
         token = {"realm": f"{self.url}/token", "service": "test", "issuer": "tokens"}
