@@ -24,7 +24,9 @@ def work(tmp_path):
     work.mkdir()
     for path in repository.store.targets.glob("alpha/*/*"):
         shutil.copyfile(path, work / path.name.partition(".")[2].replace("strake.efi", "FILE"))
-    (work / "KEY.pem").write_text(repository.keys.signers("artifacts")[0].public_key.keyval["public"])
+    (work / "KEY.pem").write_text(
+        repository.keys.signers("artifacts")[0].public_key.keyval["public"]
+    )
     proc.run(["sh", "-c", WRITE_ROOT], cwd=work)
     bundle = json.loads((work / "provenance.sigstore.json").read_text())
     del bundle["dsseEnvelope"]["signatures"][0]["keyid"]

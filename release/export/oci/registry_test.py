@@ -114,7 +114,10 @@ def test_a_lost_blob_is_named_and_pushed_again(repository, port, name, storage, 
     url = f"oci://127.0.0.1:{port}/{name}"
     (lost,) = (f for f in export(repository, url).blobs if f.path == "metadata/1.targets.json")
     blob_file(storage, lost.sha256).unlink()
-    with pytest.raises(trust.UnreachableError, match=f"missing the blob sha256:{lost.sha256}"), read(url):
+    with (
+        pytest.raises(trust.UnreachableError, match=f"missing the blob sha256:{lost.sha256}"),
+        read(url),
+    ):
         pass
     assert export(repository, url).copied == (lost,)
 
@@ -178,7 +181,9 @@ def test_tokens_redirects_and_ranges(own, repository, read, verified, tmp_path):
             export(repository, url, podman=podman)
 
 
-def test_a_private_ca_a_basic_login_and_a_proxy(own, repository, read, verified, tmp_path, monkeypatch):
+def test_a_private_ca_a_basic_login_and_a_proxy(
+    own, repository, read, verified, tmp_path, monkeypatch
+):
     for variable in ("no_proxy", "NO_PROXY", "https_proxy", "HTTPS_PROXY"):
         monkeypatch.delenv(variable, raising=False)
     with private_server(tmp_path) as made:
@@ -187,7 +192,10 @@ def test_a_private_ca_a_basic_login_and_a_proxy(own, repository, read, verified,
     auth = {"htpasswd": {"realm": "test", "path": str(tmp_path / "htpasswd")}}
     with docker_registry(own, http={"tls": tls}, auth=auth) as port:
         host = f"127.0.0.1:{port}"
-        with pytest.raises(trust.UnreachableError, match="CERTIFICATE") as caught, read(f"oci://{host}/os"):
+        with (
+            pytest.raises(trust.UnreachableError, match="CERTIFICATE") as caught,
+            read(f"oci://{host}/os"),
+        ):
             pass
         assert f"/etc/containers/certs.d/{host}/ca.crt" in caught.value.hint
         write(tmp_path / f"etc/containers/certs.d/{host}/ca.crt", made.ca_file.read_text())
@@ -211,7 +219,10 @@ def test_a_login_goes_over_plain_http_only_with_consent(own, read, tmp_path, mon
     auth = {"htpasswd": {"realm": "test", "path": str(tmp_path / "htpasswd")}}
     with docker_registry(own, auth=auth) as other:
         log_in(tmp_path, f"127.0.0.1:{other}")
-        with pytest.raises(trust.UnreachableError, match="401") as caught, read(f"oci://127.0.0.1:{other}/os"):
+        with (
+            pytest.raises(trust.UnreachableError, match="401") as caught,
+            read(f"oci://127.0.0.1:{other}/os"),
+        ):
             pass
         assert "the login was not sent" in caught.value.hint
 

@@ -32,7 +32,9 @@ def write(tmp_path):
 
 
 def auths(*keys):
-    return {"auths": {key: {"auth": base64.b64encode(f"me:{key}".encode()).decode()} for key in keys}}
+    return {
+        "auths": {key: {"auth": base64.b64encode(f"me:{key}".encode()).decode()} for key in keys}
+    }
 
 
 def test_the_longest_prefix_selects_mirrors_and_location(places, write):

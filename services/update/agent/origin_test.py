@@ -57,7 +57,10 @@ def test_only_regular_files_inside_the_directory_are_opened(tmp_path):
     (tmp_path / "private").write_text("")
     (stick / "link").symlink_to(tmp_path / "private")
     os.mkfifo(stick / "fifo")
-    with tempfile.TemporaryDirectory(dir="/tmp") as short, media.served(stick, Path(short)) as opener:
+    with (
+        tempfile.TemporaryDirectory(dir="/tmp") as short,
+        media.served(stick, Path(short)) as opener,
+    ):
         with open(media.open_through(opener, "file")) as file:
             assert file.read() == "contents"
         for name, code in {"no": errno.ENOENT, "link": errno.EXDEV, "fifo": errno.EINVAL}.items():

@@ -20,7 +20,7 @@ from services.update.errors import UpdateError
 
 _EXPIRED_HINT = (
     "check the clock first; if it is right, the server, mirror or medium is out of date. To use it"
-    " anyway, pass --accept-expired to strakectl update, or set MAX_METADATA_AGE in update.conf"
+    " anyway, pass --accept-expired, or set MAX_METADATA_AGE in update.conf"
 )
 
 

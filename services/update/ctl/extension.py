@@ -8,7 +8,9 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import asdict
+from functools import partial
 
+from services.update.ctl import update_from
 from services.update.errors import UnsupportedError
 from services.update.extensions import report
 from services.update.extensions.host import ExtensionError, Host
@@ -27,6 +29,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action = actions.add_parser(name, help=summary, description=summary, allow_abbrev=False)
         if name != "list":
             action.add_argument("name", metavar="NAME", help="the extension, such as docker")
+        if name == "enable":
+            update_from.add_arguments(action)
         action.add_argument("--json", action="store_true", help="print the result as JSON")
 
 
@@ -78,7 +82,9 @@ def _change(host: Host, args: argparse.Namespace, progress: Callable[[float], No
     os.umask(0o022)
     enabling = args.action == "enable"
     if enabling:
-        change = manage.enable(host, args.name, published.connect, other_slot, progress)
+        with update_from.origin(args) as origin:
+            connect = partial(published.connect, origin)
+            change = manage.enable(host, args.name, connect, other_slot, progress)
     else:
         change = manage.disable(host, args.name)
     if args.json:

@@ -1,4 +1,4 @@
-"""The options `--from` and `--accept-expired` of `strakectl update`."""
+"""The options `--from` and `--accept-expired` of `strakectl update` and `extension enable`."""
 
 from __future__ import annotations
 
