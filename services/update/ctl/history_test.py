@@ -50,6 +50,8 @@ def calls(tmp_path, monkeypatch):
     monkeypatch.setattr(local, "lists", lambda: nullcontext((lists, "no route")))
     monkeypatch.setattr(status, "load", State)
     monkeypatch.setattr(rpm_ostree, "call_agent", call_agent)
+    monkeypatch.setattr(rpm_ostree, "connect", nullcontext)
+    monkeypatch.setattr(rpm_ostree, "call", lambda _bus, _interface, name: made.append((name,)))
     return made
 
 
@@ -103,6 +105,8 @@ def test_status_lists_the_next_boot_first():
         ("deploy revision=bbbbbbbb --json", 0, ("Update", "325.0.0", "")),
         ("rebase acme:acme/x86_64/Beta", 0, ("Update", "", "beta")),
         ("rebase -b beta 325.0.0", 0, ("Update", "325.0.0", "beta")),
+        ("rollback", 0, ("ResetStatus",)),
+        ("cleanup -p", 0, ("ResetStatus",)),
         ("rebase", 1, None),
         ("rebase ostree-unverified-registry:example.org/os:stable", 1, None),
         ("upgrade --check -r", 1, None),

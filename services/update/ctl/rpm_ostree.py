@@ -16,7 +16,9 @@ from typing import Any
 from services.lib import proc
 from services.lib.errors import StrakeError
 from services.update.agent import status
+from services.update.agent.service import MANAGER
 from services.update.ctl import deployments, local, preview, rollback
+from services.update.ctl.call import call, connect
 from services.update.ctl.command import exit_status
 from services.update.ctl.diff import Comparison
 from services.update.ctl.local import Releases
@@ -38,10 +40,6 @@ _UNSUPPORTED = {
     **dict.fromkeys(
         ("kargs", "initramfs", "initramfs-etc"),
         ("the kernel and its arguments are signed as one file", "change them in your own build"),
-    ),
-    "cleanup": (
-        "old releases are deleted automatically",
-        "to cancel a staged update, run `update_engine_client -reset_status`",
     ),
 }
 
@@ -85,6 +83,9 @@ def parser() -> argparse.ArgumentParser:
     )
     for each in (upgrade, deploy, rebase, back):
         _flag(each, "reboot afterwards", "-r", "--reboot")
+    cleanup = command("cleanup", "cancel the pending deployment", _cancel)
+    cleanup.add_argument("-p", "--pending", action="store_true", required=True)
+    cleanup.set_defaults(reboot=False)
     database = commands.add_parser("db", help="compare the packages of two releases: db diff")
     diff = database.add_subparsers(metavar="diff", required=True).add_parser("diff")
     diff.set_defaults(action=_db_diff)
@@ -163,7 +164,23 @@ def _preview(args: argparse.Namespace, version: str, channel: str) -> int:
     return 0 if found["version"] else UNCHANGED
 
 
+def _cancel(args: argparse.Namespace) -> int:
+    pending = Releases.read().at(Place.STAGED)
+    why = "Deployments unchanged."
+    if pending is not None:
+        with connect() as connection:
+            call(connection, MANAGER, "ResetStatus")
+        if status.load().pin == pending.version:  # the next check would install it again
+            call_agent("Unpin")
+        why = f"{pending.version} is no longer pending"
+    _finish(args, {"staged": None, "why": why}, [why])
+    return 0
+
+
 def _rollback(args: argparse.Namespace) -> int:
+    """Roll back. If a deployment is pending, the way back leads to the booted one."""
+    if not args.etc and Releases.read().at(Place.STAGED):
+        return _cancel(args)
     staged, why, lines = rollback.roll_back(with_etc=args.etc)
     _finish(args, {"staged": staged, "why": why}, [*lines, why])
     return 0
