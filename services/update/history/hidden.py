@@ -80,7 +80,7 @@ def _local(root: Path, path: str, running: Tree) -> File | None:
     """Describe a file in /etc. One that cannot be read counts as changed if the overlay has it."""
     try:
         return read(root / path[1:])
-    except PermissionError:
+    except OSError:
         is_own = os.path.lexists(root / _UPPER / path.removeprefix("/etc/"))
         return File("file") if is_own else running.get(path)
 
