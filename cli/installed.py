@@ -87,7 +87,7 @@ def strake() -> None:
 
 @strake.group(cls=ProgramGroup, start=_start)
 def run() -> None:
-    """Run etcd, its tools, fleetctl, gear, rkt or locksmithctl.
+    """Run etcd, the update server, their tools, fleetctl, gear, rkt or locksmithctl.
 
     \b
     strake run etcd --data-dir /tmp/one

@@ -23,6 +23,8 @@ python_tests(
                 "services/etcd/utl",
                 "services/fleet/ctl",
                 "services/update/locksmith/ctl",
+                "services/update/server",
+                "services/update/server/ctl",
             ],
         },
     },

@@ -27,9 +27,13 @@ PACKAGES = (
     "services.etcd.server",
     "services.etcd.utl",
     "services.fleet.ctl",
+    "services.update.server.store.migrations",
     *(program.module for program in PROGRAMS.values()),
 )
 """These packages are included in full, because they import submodules by computed names."""
+
+DATA = ("services/update/server/web/static",)
+"""The directories with data files that the programs read from their packages."""
 
 _GLIBC = 17
 PLATFORM = f"manylinux_2_{_GLIBC}_x86_64"
@@ -98,7 +102,7 @@ def strake(root: Path, generated: Path, archive: bytes) -> Package:
     tree = Tree(root, generated)
     found = closure(tree, PACKAGES)
     requires = metadata.requirements(root, found.third_party)
-    summary = "etcd, a client for it, fleetctl, gear, rkt and locksmithctl"
+    summary = "etcd, a client for it, the update server, fleetctl, gear, rkt and locksmithctl"
     version = str(load_version(root / VERSION))
     dist_info = metadata.files(root, "strake", version, summary, requires, {"strake": COMMAND})
     files = {**_installed(tree, found), f"strake/{FILE}": archive}
@@ -127,4 +131,8 @@ def _installed(tree: Tree, found: Closure) -> dict[str, bytes]:
         path_in_wheel += "/__init__.py" if path.name == "__init__.py" else ".py"
         text = renamed(path.read_text("utf-8"), lambda name: bool(tree.file(name)), str(path))
         files[path_in_wheel] = text.encode()
+    for directory in DATA:
+        target = installed_name(directory.replace("/", ".")).replace(".", "/")
+        for path in sorted((tree.root / directory).glob("[!.]*")):
+            files[f"{target}/{path.name}"] = path.read_bytes()
     return files

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import tomllib
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -41,6 +42,21 @@ theirs.message_type.add(name="KeyValue")
 Default().Add(theirs)
 from strake._services.etcd.api.kv_pb2 import KeyValue
 print(KeyValue(key=b"a"))
+"""
+_UPDATE_SERVER = """
+import asyncio, httpx, pathlib
+from strake._services.update.server import app, context, options, store
+
+async def main():
+    db = await store.database.Database.open(pathlib.Path("server.db"))
+    server = app.App(context.Server(db), options.parse(["--data-dir=."]), pathlib.Path())
+    transport = httpx.ASGITransport(server)
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
+        for path in ("/", "/ui/app.js", "/api/v1/apps"):
+            print((await client.get(path, auth=("", "unknown"))).status_code)
+    await db.close()
+
+asyncio.run(main())
 """
 _MAIN = """
 from strake._cli.installed import main
@@ -110,6 +126,18 @@ def test_wheel_contains_no_tests(wheel_path: Path) -> None:
         wheel_path, "import zipfile; print(*zipfile.ZipFile(sys.argv[1]).namelist())", wheel_path
     )
     assert not [name for name in done.stdout.split() if "_test.py" in name or "testkit" in name]
+
+
+def test_the_update_server_has_its_migrations_pages_and_drivers(
+    wheel_path: Path, tmp_path: Path
+) -> None:
+    with zipfile.ZipFile(wheel_path) as archive:
+        archive.extractall(tmp_path / "site")
+    done = python(tmp_path / "site", _UPDATE_SERVER)
+    assert done.stdout.split() == ["200", "200", "401"], done.stderr
+    (metadata,) = tmp_path.glob("site/*.dist-info/METADATA")
+    for name in ("aiosqlite", "asyncpg", "greenlet", "httptools", "pyjwt"):
+        assert f"Requires-Dist: {name}>=" in metadata.read_text()
 
 
 def test_entry_points_have_upstream_names() -> None:

@@ -22,6 +22,13 @@ _DISTRIBUTIONS = {
 }
 """The distribution names of packages whose import name is different."""
 
+_LOADED_BY = {
+    "jwt": ("cryptography",),
+    "sqlalchemy": ("aiosqlite", "asyncpg", "greenlet"),
+    "uvicorn": ("httptools",),
+}
+"""Optional dependencies of packages, which the programs need although they do not import them."""
+
 _PIN = re.compile(r"^([\w.-]+)==(\S+)", re.MULTILINE)
 
 
@@ -33,7 +40,7 @@ def requirements(root: Path, imported: Iterable[str]) -> tuple[str, ...]:
     """
     pins = dict(_PIN.findall((root / LOCK).read_text()))
     found = []
-    for package in imported:
+    for package in {name for each in imported for name in (each, *_LOADED_BY.get(each, ()))}:
         name = _DISTRIBUTIONS.get(package, package)
         if name not in pins:
             raise WheelError(

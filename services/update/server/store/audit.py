@@ -21,7 +21,8 @@ ACTIONS = tuple(
         "package": "added withdrawn deleted",
         "channel": "created updated deleted",
         "group": "created updated paused unpaused deleted",
-        "rollout": "created approved paused resumed advanced reset cancelled stage stopped finished",
+        "rollout": "created approved paused resumed advanced reset cancelled"
+        " stage stopped finished",
         "machine": "updated ordered order-cancelled deleted failed rolled-back silent",
         "lock": "updated released deleted",
         "token": "created revoked",
