@@ -153,7 +153,9 @@ def _count(text: str) -> int:
 def _duration(text: str) -> float:
     try:
         days = text.endswith("d")
-        seconds = parse_non_negative_duration(f"{text[:-1]}h" if days else text) * (24 if days else 1)
+        seconds = parse_non_negative_duration(f"{text[:-1]}h" if days else text) * (
+            24 if days else 1
+        )
     except GoError:
         seconds = 0
     if seconds < 1:

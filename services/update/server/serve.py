@@ -163,7 +163,7 @@ def _check_certificate(options: Options) -> None:
 
 def _url(listener: socket.socket, options: Options) -> str:
     host, port = options.listen[0], listener.getsockname()[1]
-    if host in ("", "::", "0.0.0.0"):  # noqa: S104 - it is only compared
+    if host in ("", "::", "0.0.0.0"):  # - it is only compared
         host = "localhost"
     scheme = "https" if options.tls_cert else "http"
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"

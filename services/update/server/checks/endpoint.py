@@ -89,7 +89,7 @@ class OmahaEndpoint:
             raise _HttpError(
                 HTTPStatus.SERVICE_UNAVAILABLE,
                 "the update server cannot store the request now",
-                retry_after=str(random.randint(5, 30)),  # noqa: S311 - it spreads the retries
+                retry_after=str(random.randint(5, 30)),  # - it spreads the retries
             ) from error
         if result is Refusal.NO_CREDENTIAL:
             raise _HttpError(

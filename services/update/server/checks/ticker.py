@@ -145,4 +145,8 @@ def _moves(rollout: Rollout, group: Group, census: rules.Census, now: float) -> 
     first = rollout.ticked_at <= rollout.stage_started_at
     # The time of a group's pause must not be counted when the pause ends.
     paused = group.paused_at is not None and rollout.state is RolloutState.RUNNING
-    return first or paused or rules.tick(rollout, group, census, now) != replace(rollout, ticked_at=now)
+    return (
+        first
+        or paused
+        or rules.tick(rollout, group, census, now) != replace(rollout, ticked_at=now)
+    )

@@ -15,7 +15,6 @@ from services.update.server.errors import InvalidError
 from services.update.server.model import OS_APP_ID, Offer, Package
 
 
-
 @dataclass(frozen=True, slots=True)
 class Contents:
     """What a repository offers.
