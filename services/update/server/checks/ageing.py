@@ -12,6 +12,7 @@ from services.update.server.store import machines, samples
 from services.update.server.store.database import Database
 from services.update.server.store.schema import events, grants, groups, tallies
 
+_PRESENT = [state for state in State if state is not State.GONE]
 _CHUNK = 500
 _EVENT_CHUNK = 5000
 _GRACE = 3600
@@ -65,7 +66,7 @@ async def sweep(db: Database, retention: Retention, now: float, listening_since:
 
 async def _mark_gone(db: Database, group: tuple[str, str], now: float, since: float) -> bool:
     async with db.write() as conn:
-        found = await machines.lock_unseen(conn, group, set(State) - {State.GONE}, since, _CHUNK)
+        found = await machines.lock_unseen(conn, group, _PRESENT, since, _CHUNK)
         gone = (
             replace(each, state=State.GONE, changed_at=now, reason="", reason_text="")
             for each in found

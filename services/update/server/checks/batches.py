@@ -60,7 +60,7 @@ class Batches:
             results = await self._commit([submission for submission, _ in batch])
         except UnavailableError as error:
             _fail(batch, error.message)
-        except Exception:
+        except Exception:  # noqa: BLE001 - the queue must outlive any one request
             if len(batch) == 1:
                 _log.exception("cannot handle a request of %r", batch[0][0].report.machine_id)
                 _fail(batch, "the request could not be stored")

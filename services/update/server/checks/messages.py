@@ -29,7 +29,7 @@ def to_report(app: omaha.AppRequest, address: str) -> Report:
     """Return what a request says about one application."""
     return Report(
         normal_app_id(app.app_id),
-        app.track or DEFAULT_GROUP,
+        omaha.normalize_id(app.track) or DEFAULT_GROUP,
         omaha.normalize_id(app.machine_id),
         app.version,
         check=app.update_check,

@@ -138,7 +138,7 @@ class Batch:
         return results
 
     async def _lock_groups(self, reports: Iterable[Report]) -> None:
-        applications = None
+        applications: set[str] | None = None
         # Every replica locks in the same order, so they cannot deadlock.
         for key in sorted({(report.app_id, report.group_id) for report in reports}):
             locked = await lock_group(self._conn, self._catalogs, key, self._clock)

@@ -151,7 +151,9 @@ def _apply_event(state: GroupState, change: Change, event: Event) -> None:
         _fail(state, change, event, State.FAILED)
     elif kind is EventKind.DECLINED:
         change.enter(State.WAITING)
-        if not machine.reason:
+        # With a reason, the machine only follows the server's refusal.
+        if machine.reason in ("", Reason.MACHINE):
+            machine.ordered_version = machine.ordered_at = None
             change.explain(Wait(Reason.MACHINE, event.detail or "the machine declined the update"))
     elif kind in _STEPS and machine.state is not State.HELD:
         installed = kind in (EventKind.INSTALLED, EventKind.DEFERRED)
@@ -211,7 +213,9 @@ def _apply_decision(state: GroupState, change: Change, decision: Decision, repor
 def _grant(state: GroupState, change: Change, decision: Decision, version: str) -> None:
     machine = change.machine
     goes_on = machine.target == version and (machine.state in BUSY or decision.staged)
-    if not goes_on:
+    if goes_on:
+        _end_silence(state, machine, version)
+    else:
         machine.target, machine.cleared = version, False
         state.usage.downloads += not decision.staged
         _count(state, version, EventKind.GRANTED, change.now)

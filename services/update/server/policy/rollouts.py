@@ -137,9 +137,11 @@ def reset(rollout: Rollout, now: float, *, retry: bool) -> Rollout:
     )
 
 
-def advance(rollout: Rollout, now: float) -> Rollout:
+def advance(rollout: Rollout, now: float, expected: int | None = None) -> Rollout:
     """Go to the next stage, whether or not the current one has succeeded."""
     _require(rollout, "advanced", [RolloutState.RUNNING, RolloutState.PAUSED])
+    if expected not in (None, rollout.stage):
+        raise ConflictError(f"rollout {rollout.id} is in stage {rollout.stage + 1} by now")
     if is_last_stage(rollout):
         raise ConflictError(f"rollout {rollout.id} has no further stage")
     stage = rollout.stage + 1

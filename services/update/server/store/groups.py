@@ -92,7 +92,8 @@ async def add_grants(
 ) -> None:
     """Add to the running totals of a locked group."""
     found = await conn.execute(_LATEST, {"app": group.app_id, "group": group.id})
-    time, total_downloads, total_reboots = found.first() or (now, 0, 0)
+    latest: Any = found.first() or (now, 0, 0)
+    time, total_downloads, total_reboots = latest
     totals = {"downloads": total_downloads + downloads, "reboots": total_reboots + reboots}
     # The totals must grow with the time, even if another replica's clock is ahead.
     await conn.execute(

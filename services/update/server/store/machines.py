@@ -16,7 +16,7 @@ from services.update.locksmith.fleet_lock import node_id
 from services.update.server.model import BUSY, Event, Machine, State
 from services.update.server.policy import shares
 from services.update.server.policy.progress import Count
-from services.update.server.store.database import among, sha256
+from services.update.server.store.database import among, insert, sha256
 from services.update.server.store.schema import events, machines, tallies
 
 _FIELDS = tuple(field.name for field in dataclasses.fields(Machine))
@@ -161,13 +161,8 @@ async def _add_to_tallies(conn: AsyncConnection, difference: Counter[_Tally]) ->
         if number
     ]
     if values:
-        await conn.execute(_ADD_TO_TALLY, values)
-
-
-# SQLAlchemy compiles its own form of this statement again for every execution.
-_ADD_TO_TALLY = sa.text(
-    "INSERT INTO tallies (app_id, group_id, state, version, reason, zone, machines)"
-    " VALUES (:app_id, :group_id, :state, :version, :reason, :zone, :machines)"
-    " ON CONFLICT (app_id, group_id, state, version, reason, zone)"
-    " DO UPDATE SET machines = tallies.machines + excluded.machines"
-)
+        add = insert(conn, tallies)
+        total = {"machines": tallies.c.machines + add.excluded.machines}
+        await conn.execute(
+            add.on_conflict_do_update(index_elements=tallies.primary_key, set_=total), values
+        )

@@ -89,9 +89,11 @@ async def cancel(conn: AsyncConnection, rollout_id: int, now: float) -> Rollout:
     return await _change(conn, rollout_id, lambda rollout: rules.cancel(rollout, now))
 
 
-async def advance(conn: AsyncConnection, rollout_id: int, now: float) -> Rollout:
-    """Confirm or force the next stage."""
-    return await _change(conn, rollout_id, lambda rollout: rules.advance(rollout, now))
+async def advance(
+    conn: AsyncConnection, rollout_id: int, now: float, *, stage: int | None = None
+) -> Rollout:
+    """Confirm or force the next stage. With `stage`, only if the rollout is still in that one."""
+    return await _change(conn, rollout_id, lambda rollout: rules.advance(rollout, now, stage))
 
 
 async def reset(
