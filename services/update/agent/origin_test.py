@@ -1,4 +1,4 @@
-"""The settings and options that choose a source, and the files that strakectl opens for the agent."""
+"""The settings and options that choose a source, and the files that strakectl opens."""
 
 import argparse
 import datetime
