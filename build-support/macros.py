@@ -99,6 +99,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version"):
             "sbom.cdx.json",
             "packages.json",
             "packages.json.xz",
+            "files.json.xz",
             "symbols.json",
         ],
     )

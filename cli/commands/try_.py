@@ -12,6 +12,7 @@ import click
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_containers import containers
+from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
 from cli.commands.try_rollout import rollout
 from cli.commands.try_secure import secure
@@ -54,15 +55,16 @@ _DISK = "{brand}_{version}.raw.zst"
 def try_() -> None:
     """Run an end-to-end scenario and watch it.
 
-    `update`, `upgrade`, `cluster-update`, `released` and `isolation` use virtual machines, and
-    `rollout` simulates its machines. The other scenarios use namespaces on this host if you are
-    root, and virtual machines if you are not or if you pass --vm.
+    `update`, `upgrade`, `cluster-update`, `history`, `released` and `isolation` use virtual
+    machines, and `rollout` simulates its machines. The other scenarios use namespaces on this host
+    if you are root, and virtual machines if you are not or if you pass --vm.
     """
 
 
 try_.add_command(upgrade)
 try_.add_command(cluster_update)
 try_.add_command(rollout)
+try_.add_command(history)
 try_.add_command(secure)
 try_.add_command(containers)
 try_.add_command(isolation)

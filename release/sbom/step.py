@@ -11,6 +11,7 @@ Outputs:
     packages.json        the version, licence and changelog security fixes of every package,
                          including the kernel as `linux`
     packages.json.xz     a compressed copy, which machines use to show what an update changes
+    files.json.xz        a compressed copy of tree.json, for the same purpose
     symbols.json         the exported symbols of every shared library
 """
 
@@ -74,6 +75,8 @@ def build(step: guest.Step) -> None:
     packages = _packages(package_info, source).encode()
     (step.out / "packages.json").write_bytes(packages)
     (step.out / "packages.json.xz").write_bytes(lzma.compress(packages, preset=9))
+    listing = (step.inputs["tree"] / "tree.json").read_bytes()
+    (step.out / "files.json.xz").write_bytes(lzma.compress(listing))
     guest.progress("list the symbols of libraries")
     with tarfile.open(archive) as tar:
         found = symbols_of(tar)

@@ -23,8 +23,8 @@ from services.update.errors import IntegrityError, NotOfferedError
 from services.update.history.store import Store
 
 PACKAGES = "-packages.json.xz"
-FILES = "-files.json"
-"""The file name suffixes of the two lists. The prefix is the brand and the version."""
+FILES = "-files.json.xz"
+"""The file name suffixes of the two lists. Older releases have the second only uncompressed."""
 _MAX_LIST_SIZE = 16 << 20
 _PRESET = 1
 """The xz preset of the cache. A higher one needs more memory than the agent has."""
@@ -102,7 +102,7 @@ class Lists:
             if text is None:
                 raise
             return text
-        is_packed = suffix.endswith(".xz")
+        is_packed = target.path.endswith(suffix)
         cached = (packed if is_packed else text) or b""
         if text is not None and hashlib.sha256(cached).hexdigest() == target.sha256:
             return text
@@ -115,9 +115,11 @@ class Lists:
         what = "package list" if suffix == PACKAGES else "file list"
         if self.session is None:
             raise NotOfferedError(f"the {what} of {version} is not on this machine")
-        for target in self.session.files(self._channel_with(self.session, version), version):
-            if target.path.endswith(suffix):
-                return self.session, target
+        targets = self.session.files(self._channel_with(self.session, version), version)
+        for ending in (suffix, suffix.removesuffix(".xz")):
+            for target in targets:
+                if target.path.endswith(ending):
+                    return self.session, target
         raise NotOfferedError(f"{version} has no {what}")
 
     def _channel_with(self, session: trust.Session, version: Version) -> str:
@@ -190,7 +192,7 @@ def _tree(entries: list[tuple[str, File]]) -> Tree:
 
 
 def _path(store: Store, version: Version, suffix: str) -> Path:
-    return store.top / "lists" / f"{version}{suffix.removesuffix('.xz')}.xz"
+    return store.top / "lists" / f"{version}{suffix}"
 
 
 def _unpack(packed: bytes) -> bytes:

@@ -1,4 +1,5 @@
 import json
+import lzma
 import os
 
 import pytest
@@ -60,7 +61,9 @@ def test_published_lists_are_compared_and_cached(tmp_path):
             {"path": "usr/hard", "kind": "hard", "target": "etc/a", **owner},
         ]
         files = {name: f"{name} {version}".encode() for name in ("strake.root.erofs", "strake.efi")}
-        files[f"a_{version}{contents.FILES}"] = json.dumps(rows).encode()
+        text = json.dumps(rows).encode()
+        old, new = {"a-files.json": text}, {"a-files.json.xz": lzma.compress(text)}
+        files |= old if version == ONE else new
         add(made, make_release(tmp_path, version, made.keys, files), "alpha", Policy(), NOW)
     write(tmp_path / "root", {"etc/a": "mine"})
 
