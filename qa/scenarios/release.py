@@ -3,12 +3,13 @@
 The derived release has a different dm-verity salt, and therefore a different root hash and
 partition UUID. Its UKI, its os-release file and the level of its extensions are patched in place,
 with strings of the same length. Patching invalidates the UKI's signature, which matters only under
-Secure Boot.
+Secure Boot. Its TPM policy is signed again, so that it unlocks an encrypted machine.
 """
 
 from __future__ import annotations
 
 import hashlib
+import io
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -16,9 +17,12 @@ from pathlib import Path
 from uuid import UUID
 
 from qa.scenarios.extension import with_level
-from services.lib.disk import verity
+from release.keys.rsa import open_rsa
+from services.lib.disk import pcr_policy, pe, verity
 from services.lib.version import Version, parse_version
 
+TEST_KEY = Path(__file__).resolve().parents[2] / "os/brands/strake/keys/test-secure-boot.key"
+_PE_HEADER_BYTES = 4096
 _TREE_UUID = UUID("6f1a3c2e-8d57-5b5c-a2f6-0d3d1d0f7a11")
 
 
@@ -71,6 +75,7 @@ class Release:
         uki = retarget_uki(self.uki, self, tree.root_hash, tree.salt)
         if version != self.version:
             uki = _patched(uki, str(self.version), str(version))
+        uki = with_policy_signed(uki)
         extensions = dict(self.extensions)
         if version.build != self.version.build:
             for name, image in self.extensions.items():
@@ -104,6 +109,18 @@ def retarget_uki(uki: bytes, old: Release, root_hash: str, salt: str) -> bytes:
     for before, after in replacements:
         uki = _patched(uki, before, after)
     return uki
+
+
+def with_policy_signed(uki: bytes, key: Path = TEST_KEY) -> bytes:
+    """Return a UKI whose TPM policy matches its other sections, if it has a policy."""
+    if b".pcrsig\0" not in uki[:_PE_HEADER_BYTES]:
+        return uki
+    image = io.BytesIO(uki)
+    sections = pe.sections(image)
+    digest, public = pcr_policy.policy_digest(image), sections[".pcrpkey"].read(image)
+    signature = open_rsa(f"file:{key.name}", key.parent, input)(digest)
+    signed = pcr_policy.signature_section(public, digest, signature)
+    return uki.replace(sections[".pcrsig"].read(image), signed)
 
 
 def _relabelled(erofs: bytes, old: Version, new: Version) -> bytes:

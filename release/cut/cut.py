@@ -221,7 +221,10 @@ def _commit_version(tree: WorkTree, version: Version, log: Log) -> bool:
 def _sign_for_secure_boot(
     request: Request, effects: SideEffects, tree: WorkTree, version: Version, new_version: bool
 ) -> None:
-    """Sign the EFI binaries that lack a Secure Boot signature, and commit the signatures."""
+    """Sign what the UKI's build lacks a signature for, and commit the signatures.
+
+    That takes two rounds: the signed TPM policy is a part of the UKI, which is signed after it.
+    """
     brand = request.brand
     # A new version always needs a signature, so open the key before building to fail early.
     signer = request.boot_signing() if new_version else None
@@ -229,13 +232,16 @@ def _sign_for_secure_boot(
     effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
     effects.build((built.addresses["uki"],))
     _require_clean_tree(tree)
-    payloads = secureboot.unsigned_payloads(built.output("uki", "uki.json", request.root))
-    if not payloads:
+    facts = built.output("uki", "uki.json", request.root)
+    if not (payloads := secureboot.unsigned_payloads(facts)):
         return
-    effects.log(f"sign the UKI for Secure Boot with {brand.keys.key_uri}")
+    effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
     file = BRANDS / brand.directory.name / signatures.SIGNATURES_FILE
     try:
-        secureboot.sign(brand, payloads, signer or request.boot_signing())
+        signer = signer or request.boot_signing()
+        secureboot.sign(brand, payloads, signer)
+        effects.build((built.addresses["uki"],))
+        secureboot.sign(brand, secureboot.unsigned_payloads(facts), signer)
         tree.commit(f"Sign the UKI of {version}", file)
     except BaseException:
         tree.restore(file)

@@ -29,6 +29,7 @@ from release.versions import VersionTakenError
 from services.lib import trust
 from services.lib.trust.file_names import MANIFEST
 from services.lib.version import Version
+from tools.image import signatures
 
 
 def test_a_release_is_published(tree: FakeTree) -> None:
@@ -300,6 +301,7 @@ def test_an_uncommitted_secure_boot_key_is_needed_once_per_version(
     signed = "os/brands/strake/keys/secure-boot.json"
     assert changed == ["Sign the UKI of 324.1.0", "", signed]
     assert tree.git("log", "-2", "--format=%s").splitlines()[1] == "Cut 324.1.0"
+    assert len(signatures.load(tree.brand.directory)) == 2  # the TPM policy, and then the UKI
     # Anyone with the commit builds identical files, without the key.
     private.unlink()
     again = cut(tree.request("beta", repository=tmp_path / "other"), tree.effects())

@@ -119,11 +119,14 @@ class FakeTree:
 
     def _unsigned(self, version: str) -> dict[str, str]:
         """Return the data that needs a Secure Boot signature. A committed key leaves none."""
-        data = b"kernel of " + version.encode()
+        payloads = {"the TPM policy": b"policy of ", "strake.efi": b"kernel of "}
         certificate = load_certificate(self.brand.keys.secure_boot_certificate)
-        name = signatures.signature_id(data, certificate.public_bytes(Encoding.DER))
-        done = name in signatures.load(self.brand.directory)
-        return {} if done or not self.brand.keys.key_uri else {"strake.efi": data.hex()}
+        der, done = certificate.public_bytes(Encoding.DER), signatures.load(self.brand.directory)
+        for name, prefix in payloads.items() if self.brand.keys.key_uri else ():
+            data = prefix + version.encode()
+            if signatures.signature_id(data, der) not in done:
+                return {name: data.hex()}
+        return {}
 
     def _files(self, version: str) -> dict[str, Any]:
         scratch = self.root / "dist/slot"

@@ -84,6 +84,12 @@ def read_certificate(path: Path) -> bytes:
     return run(["openssl", "x509", "-in", path, "-outform", "DER"]).stdout
 
 
+def public_key(certificate: bytes) -> bytes:
+    """Return the public key of a DER certificate, PEM-encoded."""
+    argv = ["openssl", "x509", "-inform", "DER", "-noout", "-pubkey"]
+    return run(argv, stdin=certificate).stdout
+
+
 def _offsets(image: bytes) -> _Offsets:
     try:
         (pe,) = struct.unpack_from("<I", image, 0x3C)

@@ -7,7 +7,8 @@ Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json.
 
 If the brand's private key is not in the source tree, detached signatures are used (see
 `signatures`). The signed kernel command line contains the dm-verity root hash, so the UKI's
-signature covers every block of the root file system.
+signature covers every block of the root file system. The same key signs the UKI's TPM policy, with
+which an encrypted machine unlocks STATE.
 """
 
 from __future__ import annotations
@@ -15,10 +16,12 @@ from __future__ import annotations
 import hashlib
 import json
 import struct
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 from services.lib import textfile
+from services.lib.disk import pcr_policy
 from services.lib.proc import run
 from services.lib.version import load_version
 from tools.brand import Brand, load_brand, loader_release
@@ -29,6 +32,8 @@ from tools.sandbox import guest
 _BOOT = Path("/usr/lib/systemd/boot/efi")
 STUB = _BOOT / "linuxx64.efi.stub"
 LOADER = _BOOT / "systemd-bootx64.efi"
+POLICY = "the TPM policy"
+"""The name of the policy in the list of missing signatures."""
 
 
 def build(step: guest.Step) -> None:
@@ -41,8 +46,16 @@ def build(step: guest.Step) -> None:
     release = kernel_release(kernel.read_bytes())
     unsigned = step.build / "plain.efi"
     guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {release}")
-    assemble(kernel, line, loader_release(brand, version), release, unsigned, step.build)
-    signed, missing = _sign_images({"strake.efi": unsigned, "systemd-boot.efi": LOADER}, brand)
+    certificate = authenticode.read_certificate(brand.keys.secure_boot_certificate)
+    signer = _signer(brand, certificate)
+    os_release = loader_release(brand, version)
+    build_uki = partial(assemble, kernel, line, os_release, release, unsigned, step.build)
+    policy = add_policy(build_uki, unsigned, authenticode.public_key(certificate), signer)
+    images = {"strake.efi": unsigned, "systemd-boot.efi": LOADER}
+    signed, missing = _sign_images(images, certificate, signer)
+    if policy is not None:  # its signature becomes part of the UKI, which can be signed only then
+        missing.pop("strake.efi", None)
+        missing[POLICY] = policy.hex()
     for name, data in signed.items():
         (step.out / name).write_bytes(data)
     metadata: dict[str, object] = {
@@ -62,10 +75,40 @@ def build(step: guest.Step) -> None:
     (step.out / "uki.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
 
+def add_policy(
+    build_uki: Callable[[Mapping[str, bytes]], None],
+    uki: Path,
+    key: bytes,
+    signer: authenticode.Signer,
+) -> bytes | None:
+    """Build `uki` with a signed TPM policy. If the signature is missing, return the data to sign.
+
+    The UKI is built twice, because the policy depends on all of its other sections.
+    """
+    sections = {".pcrpkey": key}
+    build_uki(sections)
+    with uki.open("rb") as image:
+        digest = pcr_policy.policy_digest(image)
+    try:
+        signature = signer(digest)
+    except signatures.NotSignedError:
+        return digest
+    build_uki({**sections, ".pcrsig": pcr_policy.signature_section(key, digest, signature)})
+    return None
+
+
 def assemble(
-    kernel: Path, line: str, release_text: str, uname: str, target: Path, scratch: Path
+    kernel: Path,
+    line: str,
+    release_text: str,
+    uname: str,
+    target: Path,
+    scratch: Path,
+    sections: Mapping[str, bytes],
 ) -> None:
-    """Build an unsigned UKI with ukify."""
+    """Build an unsigned UKI with ukify. `sections` are added at the end, where preinit looks."""
+    for name, content in sections.items():
+        (scratch / name).write_bytes(content)
     (scratch / "cmdline").write_text(line)
     (scratch / "os-release").write_text(release_text)
     run(
@@ -76,6 +119,7 @@ def assemble(
             f"--cmdline=@{scratch / 'cmdline'}",
             f"--os-release=@{scratch / 'os-release'}",
             f"--uname={uname}",
+            *(f"--section={name}:@{scratch / name}" for name in sections),
             f"--stub={STUB}",
             f"--output={target}",
         ]
@@ -95,18 +139,19 @@ def kernel_release(image: bytes) -> str:
     return text.decode("ascii", "replace").split(" ")[0]
 
 
+def _signer(brand: Brand, certificate: bytes) -> authenticode.Signer:
+    if brand.keys.secure_boot_key is not None:
+        return authenticode.openssl_signer(brand.keys.secure_boot_key)
+    return signatures.signer(signatures.load(brand.directory), certificate)
+
+
 def _sign_images(
-    images: Mapping[str, Path], brand: Brand
+    images: Mapping[str, Path], certificate: bytes, signer: authenticode.Signer
 ) -> tuple[dict[str, bytes], dict[str, str]]:
     """Sign the images. Return their contents, and the hex data to sign for each missing signature.
 
     An image whose signature is missing is returned unsigned.
     """
-    certificate = authenticode.read_certificate(brand.keys.secure_boot_certificate)
-    if brand.keys.secure_boot_key is not None:
-        signer = authenticode.openssl_signer(brand.keys.secure_boot_key)
-    else:
-        signer = signatures.signer(signatures.load(brand.directory), certificate)
     signed: dict[str, bytes] = {}
     missing: dict[str, str] = {}
     for name, path in images.items():

@@ -1,0 +1,88 @@
+"""The signed PCR 11 policy of a unified kernel image (UKI), as systemd-measure(1) defines it.
+
+systemd-stub measures the sections of a UKI into PCR 11 of the TPM. A secret that is sealed to a
+public key is released in every state of that PCR whose policy digest the private key has signed.
+The UKI carries the public key in `.pcrpkey`, and the signature for its own state in `.pcrsig`.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import struct
+from pathlib import Path
+from typing import BinaryIO
+
+from services.lib.disk import pe
+
+PCR = 11
+PHASE = b"enter-initrd"
+"""The word that /usr/lib/strake/crypt-state measures before it asks the TPM for the key."""
+
+_MEASURED = (
+    ".linux", ".osrel", ".cmdline", ".initrd", ".ucode", ".splash", ".dtb", ".uname", ".sbat",
+    ".pcrpkey",
+)  # fmt: skip
+"""The sections that systemd-stub measures, in its order (UAPI.5)."""
+_CC_POLICY_PCR = 0x17F
+_ALG_SHA256 = 0x0B
+
+
+def policy_digest(uki: BinaryIO) -> bytes:
+    """Return the digest of TPM2_PolicyPCR for the state in which a UKI unlocks its disk."""
+    sections = pe.sections(uki)
+    events = []
+    for name in _MEASURED:
+        if section := sections.get(name):
+            events += [f"{name}\0".encode(), section.read(uki).ljust(section.size, b"\0")]
+    value = bytes(32)
+    for event in (*events, PHASE):
+        value = _sha256(value + _sha256(event))
+    selection = struct.pack(">IHB", 1, _ALG_SHA256, 3) + (1 << PCR).to_bytes(3, "little")
+    return _sha256(bytes(32) + struct.pack(">I", _CC_POLICY_PCR) + selection + _sha256(value))
+
+
+def signature_section(key: bytes, digest: bytes, signature: bytes) -> bytes:
+    """Return the content of `.pcrsig`, given an RSA PKCS#1 v1.5 signature over a policy digest."""
+    entry = {
+        "pcrs": [PCR],
+        "pkfp": fingerprint(key),
+        "pol": digest.hex(),
+        "sig": base64.b64encode(signature).decode(),
+    }
+    return json.dumps({"sha256": [entry]}, separators=(",", ":")).encode()
+
+
+def fingerprint(key: bytes) -> str:
+    """Return systemd's fingerprint of an RSA public key in PEM: the SHA-256 of its PKCS#1 form."""
+    der = base64.b64decode(b"".join(line for line in key.splitlines() if b"-" not in line))
+    info, _ = _der_value(der)
+    _, after_algorithm = _der_value(info)
+    bits, _ = _der_value(after_algorithm)
+    return _sha256(bits[1:]).hex()
+
+
+def signing_key(uki: Path) -> bytes | None:
+    """Return the public key (PEM) of a UKI's policy, or None if it has no signed policy.
+
+    Raises:
+        ValueError: the file is not a PE file.
+    """
+    with uki.open("rb") as image:
+        sections = pe.sections(image)
+        is_signed = sections.keys() >= {".pcrsig", ".pcrpkey"}
+        return sections[".pcrpkey"].read(image) if is_signed else None
+
+
+def _der_value(data: bytes) -> tuple[bytes, bytes]:
+    """Split DER into the content of its first value, and what follows that value."""
+    start, length = 2, int.from_bytes(data[1:2], "big")
+    if length & 0x80:
+        start += length & 0x7F
+        length = int.from_bytes(data[2:start], "big")
+    return data[start : start + length], data[start + length :]
+
+
+def _sha256(data: bytes) -> bytes:
+    return hashlib.sha256(data).digest()

@@ -1,0 +1,48 @@
+"""Finds the sections of a PE file, such as a unified kernel image (UKI)."""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from typing import BinaryIO
+
+_PE_AT = 0x3C
+_COFF = struct.Struct("<4sHHIIIHH")
+_SECTION = struct.Struct("<8sIIIIIIHHI")
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """A section. In memory, its `stored` bytes are padded with zeros to `size`."""
+
+    offset: int
+    stored: int
+    size: int
+
+    def read(self, image: BinaryIO) -> bytes:
+        """Return the bytes that the file stores for this section."""
+        image.seek(self.offset)
+        return image.read(self.stored)
+
+
+def sections(image: BinaryIO) -> dict[str, Section]:
+    """Return the sections by name. Of several with one name, the first is returned.
+
+    Raises:
+        ValueError: the image is truncated, or is not a PE file.
+    """
+    try:
+        image.seek(_PE_AT)
+        (start,) = struct.unpack("<I", image.read(4))
+        image.seek(start)
+        signature, _, count, _, _, _, optional, _ = _COFF.unpack(image.read(_COFF.size))
+        if signature != b"PE\0\0":
+            raise ValueError("not a PE file")
+        image.seek(optional, 1)
+        table = list(_SECTION.iter_unpack(image.read(count * _SECTION.size)))
+    except struct.error as error:
+        raise ValueError("truncated") from error
+    return {
+        name.rstrip(b"\0").decode("latin-1"): Section(offset, min(size, stored), size)
+        for name, size, _, stored, offset, *_ in reversed(table)
+    }
