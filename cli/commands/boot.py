@@ -87,7 +87,8 @@ def _machine_options(command: Command) -> Command:
     type=click.Choice(sorted(GUESTS)),
     help="Simulate this cloud. The machine can reach only a mock of its metadata service.",
 )
-@click.option("--keep", is_flag=True, help="Reuse the disk of the previous run.")
+@click.option("--tpm", is_flag=True, help="Attach an emulated TPM 2.0, for disk encryption.")
+@click.option("--keep", is_flag=True, help="Reuse the disk and the TPM of the previous run.")
 @click.option("--check", is_flag=True, help="Boot headless, print a report, and exit.")
 @click.option("--json", "as_json", is_flag=True, help="With --check: print the report as JSON.")
 def boot(
@@ -101,6 +102,7 @@ def boot(
     brand: str,
     config: Path | None,
     cloud: str | None,
+    tpm: bool,
     keep: bool,
     check: bool,
     as_json: bool,
@@ -114,6 +116,7 @@ def boot(
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
     ./strake boot --config FILE   provision the machine with FILE
+    ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
     ./strake boot --cloud ec2 --config FILE    pass FILE as EC2 user data
 
     With --check, the exit status is 1 if the machine is not healthy. Each run starts from a fresh
@@ -131,6 +134,7 @@ def boot(
         direct=direct,
         disk_size=disk_size,
         keep=keep,
+        tpm=tpm,
         outbound=not check,
         extra=fw_cfg_args(config) if config and not cloud else (),
     )

@@ -14,7 +14,8 @@ started.
 
 Preparing:  tree, programs (QEMU and other tools), image (disks), accel (KVM or emulation),
             firmware, uefivars, first_boot (OVMF and its variables)
-Running:    spec (QEMU arguments), launch, machine, state (names and locks), relay (guestfwd)
+Running:    spec (QEMU arguments), launch, machine, state (names and locks), relay (guestfwd),
+            tpm (swtpm)
 Accessing:  serial, lines, prompt, console (serial console), qmp (monitor), ssh
 Checking:   check (boot health check), probe (measurements inside the guest)
 """

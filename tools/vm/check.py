@@ -22,6 +22,8 @@ from tools.vm.prompt import FATAL, IDLE_TIMEOUT_S, LOGIN, TIMER_LOST, UEFI_SHELL
 from tools.vm.qmp import Event
 from tools.vm.spec import Accel
 
+ENCRYPTING = "rebooting to encrypt STATE"
+"""Announces the one reboot that a healthy first boot can have."""
 _SAME_RESET_S = 1.0
 
 
@@ -190,7 +192,7 @@ def _collect_measurements(
         memory_available=round(guest.memory_available / 1024, 1),
         state=guest.state,
         failed_units=guest.failed_units,
-        resets=resets(machine.monitor.events()),
+        resets=max(0, resets(machine.monitor.events()) - (ENCRYPTING in machine.console.text)),
     )
 
 

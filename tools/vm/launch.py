@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tools.vm import ssh
+from tools.vm import ssh, tpm
 from tools.vm.accel import AccelChoice, choose
 from tools.vm.firmware import uefi
 from tools.vm.image import MIB, Image, overlay, raw_disk
@@ -44,6 +44,8 @@ class Options:
     """Reuse the disk from the machine's last run, if that run used the same image."""
     secure_boot: Path | None = None
     """Enable Secure Boot and trust only this certificate."""
+    tpm: bool = False
+    """Attach a TPM 2.0. With `keep`, it is the TPM of the machine's last run."""
     credentials: tuple[Credential, ...] = ()
     fw_cfg: tuple[tuple[str, str], ...] = ()
     forwards: tuple[PortForward, ...] = (PortForward(),)
@@ -92,7 +94,13 @@ def launched(
         disk = _disk(image, options, programs, base_dir, directory, notify)
         key = ssh.make_key(directory, programs)
         spec = _spec(image, options, programs, directory, choice, disk, key)
-        with Machine(spec, programs, directory, key=key, tap=tap) as machine:
+        chip = tpm.emulated(programs, directory, keep=options.keep) if options.tpm else None
+        with (
+            chip or nullcontext() as socket,
+            Machine(
+                replace(spec, tpm_socket=socket), programs, directory, key=key, tap=tap
+            ) as machine,
+        ):
             port = machine.port() if _has_ssh(options) else 0
             state = VmState(
                 options.name, machine.pid, port, str(key), choice.accel, str(machine.log)

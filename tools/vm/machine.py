@@ -18,7 +18,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import TracebackType
@@ -45,6 +45,11 @@ os.getppid() == int(sys.argv[1]) or sys.exit(1)
 os.execv(sys.argv[2], sys.argv[2:])
 """
 _FORWARD = re.compile(r"TCP\[HOST_FORWARD\]\s+\d+\s+\S+\s+(\d+)\s+\S+\s+(\d+)")
+
+
+def dying_with_parent(argv: Sequence[str]) -> list[str]:
+    """Wrap a command line, so that the kernel kills the process when the calling thread exits."""
+    return [sys.executable, "-ISc", _TRAMPOLINE, str(os.getpid()), *argv]
 
 
 class Machine:
@@ -226,13 +231,7 @@ class Machine:
         self._power_on = time.monotonic()
         with self._qemu_log.open("wb") as messages:
             self._process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-ISc",
-                    _TRAMPOLINE,
-                    str(os.getpid()),
-                    *self._argv(fds),
-                ],
+                dying_with_parent(self._argv(fds)),
                 env={**FIXED_ENV, **self.programs.env},
                 stdin=subprocess.DEVNULL,
                 stdout=messages,

@@ -21,7 +21,7 @@ TREE_VARIABLE = "STRAKE_VM_TREE"
 
 _LOADER = "usr/lib64/ld-linux-x86-64.so.2"
 _LIBRARIES = "usr/lib/x86_64-linux-gnu"
-_BIN_DIRS = ("usr/bin", "usr/sbin", "bin", "sbin", "usr/lib/qemu")
+_BIN_DIRS = ("usr/bin", "usr/sbin", "bin", "sbin", "usr/lib/qemu", "usr/libexec")
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class Programs:
         if not loader.is_file():
             raise ToolFailed(f"no dynamic loader {_LOADER} in {self.root}")
         libraries = self.root / _LIBRARIES
-        path = ":".join(str(libraries / part) for part in ("", "pulseaudio", "systemd"))
+        path = ":".join(str(libraries / part) for part in ("", "pulseaudio", "swtpm", "systemd"))
         return (str(loader), "--inhibit-cache", "--library-path", path, "--argv0", name)
 
 
