@@ -9,6 +9,7 @@ commands run last, in config order, followed by `runcmd`.
 
 from __future__ import annotations
 
+import subprocess
 import sys
 import time
 from dataclasses import replace
@@ -19,6 +20,7 @@ from services.config.addresses import NAMES
 from services.config.apply import record
 from services.config.apply.machine import DEVICE_TIMEOUT_S, LocalMachine
 from services.config.desired import Remote
+from services.config.encryption.state import State
 from services.config.provision import Provisioner
 from services.config.read import has_boot_commands, is_first_boot_only
 from services.config.sources import azure
@@ -33,6 +35,8 @@ SAVED_USER_DATA = Path("/var/lib/strake/config/user-data")
 
 _ADDRESS_TIMEOUT_S = 60
 """How long to wait for an IP address before provisioning without one."""
+
+_SHUTDOWN_TIMEOUT_S = 300
 
 _KERNEL_LOG = Path("/dev/kmsg")
 _MAX_RECORD_BYTES = 900
@@ -62,6 +66,7 @@ def main() -> int:
     applied = (metadata.user_data is not None or not online) and _apply_offline(
         provisioner, metadata
     )
+    _reboot_if_encrypting(provisioner)
     waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
@@ -87,13 +92,25 @@ def main() -> int:
         _report_to_azure(provisioner)
     if not applied:
         provisioner.apply_user_data(metadata)
+    _reboot_if_encrypting(provisioner)
     provisioner.fail(sources.erase_applied_config(current, system))
+    provisioner.fail(State().erase_applied_config())
     for line in (*provisioner.report.findings, *provisioner.report.notes):
         print(line, flush=True)
     _log_lockouts(machine)
     provisioner.run_commands()
     provisioner.report.save()
     return 1 if provisioner.report.problems else 0
+
+
+def _reboot_if_encrypting(provisioner: Provisioner) -> None:
+    """Reboot if STATE is to be encrypted. The boot waits until systemd stops this service."""
+    if not provisioner.must_reboot:
+        return
+    _log("rebooting to encrypt STATE")
+    subprocess.run(("systemctl", "reboot", "--no-wall", "--check-inhibitors=no"), check=True)
+    time.sleep(_SHUTDOWN_TIMEOUT_S)
+    sys.exit(1)
 
 
 def _apply_offline(provisioner: Provisioner, metadata: Metadata) -> bool:

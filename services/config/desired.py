@@ -288,6 +288,49 @@ class Filesystem:
 
 
 @dataclass(frozen=True, slots=True)
+class Tang:
+    """A Tang server, with the thumbprint of the key that must have signed its advertisement."""
+
+    url: str
+    thumbprint: str
+    advertisement: bytes | Remote
+    offline: bool = False
+    """The config contains the advertisement, so the server need not be reachable yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Luks:
+    """A LUKS2 volume, which is opened as /dev/mapper/NAME."""
+
+    name: str
+    device: str
+    key: bytes | Remote | None = field(default=None, repr=False)
+    """The content of the key file. If it is None and the volume is not bound, one is generated."""
+    label: str | None = None
+    uuid: str | None = None
+    wipe: bool = False
+    discard: bool = False
+    options: tuple[str, ...] = ()
+    open_options: tuple[str, ...] = ()
+    tpm: bool = False
+    pcrs: str = ""
+    """The PCRs that the TPM checks, such as "0+7"."""
+    tang: tuple[Tang, ...] = ()
+    threshold: int = 1
+    """How many of the TPM and the Tang servers are needed."""
+
+    @property
+    def is_bound(self) -> bool:
+        """Whether the TPM or Tang unlocks the volume at boot, and not a stored key file."""
+        return self.tpm or bool(self.tang)
+
+    @staticmethod
+    def paths(name: str) -> tuple[str, str]:
+        """Return the paths of the open volume with this name."""
+        return f"/dev/mapper/{name}", f"/dev/disk/by-id/dm-name-{name}"
+
+
+@dataclass(frozen=True, slots=True)
 class DesiredState:
     """The complete desired state. Lists are in config order."""
 
@@ -300,6 +343,9 @@ class DesiredState:
     groups: tuple[Group, ...] = ()
     users: tuple[User, ...] = ()
     disks: tuple[Disk, ...] = ()
+    volumes: tuple[Luks, ...] = ()
+    state_volume: Luks | None = None
+    """If it is set, STATE is encrypted and bound to the TPM."""
     filesystems: tuple[Filesystem, ...] = ()
     directories: tuple[Directory, ...] = ()
     files: tuple[File, ...] = ()

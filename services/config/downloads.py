@@ -12,7 +12,7 @@ from typing import IO
 
 from services.config import compression
 from services.config.apply.machine import Machine
-from services.config.desired import DesiredState, File, Remote
+from services.config.desired import DesiredState, File, Luks, Remote
 from services.config.errors import ConfigError
 from services.config.limits import MAX_BYTES, MAX_DOWNLOAD_BYTES, LimitError, RemainingLimit
 from services.config.redaction import redact_url
@@ -23,6 +23,8 @@ Fetch = Callable[[Remote], bytes]
 LOCAL = "file://"
 _SPOOL = "/var/tmp"
 _MAX_LINKS = 8
+_MAX_KEY_BYTES = 8 << 20
+"""The limit of cryptsetup for a key file."""
 
 
 @dataclass(slots=True)
@@ -81,6 +83,11 @@ def resolve(
     Raises:
         ConfigError: a file of a first-boot config is unavailable, or `max_bytes` is exceeded.
     """
+    desired = replace(
+        desired,
+        volumes=tuple(_with_keys(volume, fetch) for volume in desired.volumes),
+        state_volume=desired.state_volume and _with_keys(desired.state_volume, fetch),
+    )
     result = FetchedState(desired)
     remotes = [part for file in desired.files for part in _parts(file) if isinstance(part, Remote)]
     if not remotes:
@@ -100,6 +107,18 @@ def resolve(
             files.append(replace(file, content=content, append=tuple(append)))
     result.desired = replace(desired, files=tuple(files))
     return result
+
+
+def _with_keys(volume: Luks, fetch: Fetch) -> Luks:
+    """Fetch a volume's key file and advertisements. They are never spooled to a disk."""
+
+    def local(content: bytes | Remote) -> bytes:
+        if isinstance(content, bytes):
+            return content
+        return fetch(replace(content, max_bytes=_MAX_KEY_BYTES))
+
+    tang = tuple(replace(each, advertisement=local(each.advertisement)) for each in volume.tang)
+    return replace(volume, key=None if volume.key is None else local(volume.key), tang=tang)
 
 
 def _parts(file: File) -> tuple[bytes | Remote, ...]:

@@ -34,6 +34,7 @@ from services.config.desired import (
     User,
 )
 from services.config.downloads import Fetch
+from services.config.encryption import state as encryption
 from services.config.errors import ConfigError
 from services.config.hostnames import HOSTNAME
 from services.config.imported_keys import with_imported_keys
@@ -92,6 +93,8 @@ class Provisioner:
         self._rescue_keys: Callable[[], object] = lambda: None
         self._keeps_environment = True
         self.report = Report()
+        self.must_reboot = False
+        """STATE is encrypted at the next boot. The user data is applied only after that."""
 
     def apply_metadata(self, metadata: Metadata, *, final: bool = False) -> None:
         """Apply the hostname, SSH keys and network configuration.
@@ -143,6 +146,14 @@ class Provisioner:
         inputs = [_Input(data, read(data, context, fetch)) for data in pending]
         findings = [finding for item in inputs for finding in item.parsed.findings]
         self.report = replace(self.report, findings=tuple(map(str, findings)))
+        refused = [item for item in inputs if not self._prepare_encryption(item, keys)]
+        if self.must_reboot:
+            self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
+            return
+        inputs = [
+            _Input(item.data, replace(item.parsed, desired=None)) if item in refused else item
+            for item in inputs
+        ]
         first = {
             item: self._fetched(state, fetch, FIRST_BOOT)
             for item in inputs
@@ -228,6 +239,17 @@ class Provisioner:
         if keys := [key for result in results for key in result.keys]:
             owner = User(DEFAULT_USER, keys=(*stored, *keys))
             self._apply(DesiredState(users=(owner,)), replace(store, prune=False))
+
+    def _prepare_encryption(self, item: _Input, keys: KeyStore) -> bool:
+        """Request an encrypted STATE if the input asks for it. Return False to reject the input."""
+        try:
+            if desired := item.parsed.desired:
+                state = encryption.State(self._root)
+                self.must_reboot |= state.prepare(desired, at_boot=keys != MANUAL)
+        except ConfigError as error:
+            self.fail([error.message])
+            return False
+        return True
 
     def _fetched(self, desired: DesiredState, fetch: Fetch, store: KeyStore) -> DesiredState | None:
         """Fetch remote files and SSH keys. Return None if the config cannot do without them."""

@@ -177,10 +177,10 @@ def test_ignition_is_all_or_nothing(
 def test_ssh_keys_of_a_rejected_config_are_installed(machine: FakeMachine) -> None:
     text = f"""{{"ignition": {{"version": "3.4.0"}},
     "passwd": {{"users": [{{"name": "core", "sshAuthorizedKeys": ["{KEY} own"]}}]}},
-    "storage": {{"luks": [{{"name": "x", "device": "/dev/vdb"}}]}}}}"""
+    "storage": {{"raid": [{{"name": "x", "level": "raid1"}}]}}}}"""
     assert machine.boot(text.encode()).report.outcome == "refused"
     assert machine.keys == {"each/core": "own", "platform/core": "platform"}
-    assert "luks" in machine.logged[0]
+    assert "raid" in machine.logged[0]
 
 
 NAMED = b"""{"ignition": {"version": "3.3.0"}, "storage": {"files": [

@@ -281,10 +281,11 @@ def boot_fake_disk(root: Path, power_fails_at: str = "") -> None:
     for name, body in DISK.items():
         fails = "\ntouch off" if name == power_fails_at else ""
         write_script(root / "bin" / name, f"cd {disk}{fails}\n[ ! -e off ] || exit 1\n{body}")
-    give_up = (SCRIPTS / "give-up").read_text()
-    write_script(root / "give-up", f"PATH={root}/bin:$PATH\n{give_up}")
-    functions = (SCRIPTS / "preinit").read_text().split("\nmount -aT", 1)[0]
-    script = functions.replace("/usr/lib/strake/give-up", f"{root}/give-up")
+    script = (SCRIPTS / "preinit").read_text().split("\nmount -aT", 1)[0]
+    for name in ("give-up", "erase"):
+        text = (SCRIPTS / name).read_text().replace("/dev/kmsg", "/dev/null")
+        write_script(root / name, f"PATH={root}/bin:$PATH\n{text}")
+        script = script.replace(f"/usr/lib/strake/{name}", f"{root}/{name}")
     script = script.replace("/state/start-over", f"{disk}/fs/start-over")
     script = script.replace("/dev/kmsg", "/dev/null").replace("/dev/console", "/dev/null")
     script = script.replace("/sys/", f"{root}/sys/")

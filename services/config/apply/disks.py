@@ -1,4 +1,4 @@
-"""Plans the partitioning (sfdisk) and formatting (mkfs, mkswap) of additional disks."""
+"""Plans the partitioning (sfdisk), encryption and formatting (mkfs, mkswap) of additional disks."""
 
 from __future__ import annotations
 
@@ -6,8 +6,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from services.config.apply.machine import Machine, Volume
-from services.config.apply.steps import EnsureFilesystem, MakeDirectory, Run, Step
-from services.config.desired import DesiredState, Disk, Filesystem, Partition
+from services.config.apply.steps import (
+    ConfigureState,
+    EnsureFilesystem,
+    EnsureVolume,
+    MakeDirectory,
+    Run,
+    Step,
+)
+from services.config.desired import DesiredState, Disk, Filesystem, Luks, Partition
+from services.config.encryption import volumes
 
 _LINUX = "0FC63DAF-8483-4772-8E79-3D69D8477DE4"
 _MIB = 1 << 20
@@ -22,7 +30,7 @@ class DiskPlan:
 
 
 def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPlan:
-    """Plan partitions and filesystems.
+    """Plan partitions, encrypted volumes and filesystems.
 
     A filesystem that has a path is mounted there while files are written.
     """
@@ -38,9 +46,17 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
             before += _partitions(disk, volume, refusals)
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
-    repartitioned = bool(before)
+    repartitioned = desired.disks if before else ()
+    if desired.state_volume:
+        before.insert(0, ConfigureState(desired.state_volume))
+    for luks in desired.volumes:
+        is_new = any(_is_on(luks.device, disk) for disk in repartitioned)
+        if not is_new and (reason := volumes.obstacle(luks, machine.volume(luks.device))):
+            refusals.append(reason)
+        before.append(EnsureVolume(luks))
+    mapped = {path for luks in desired.volumes for path in Luks.paths(luks.name)}
     for filesystem in desired.filesystems:
-        if repartitioned and any(_is_on(filesystem.device, disk) for disk in desired.disks):
+        if filesystem.device in mapped or any(_is_on(filesystem.device, d) for d in repartitioned):
             before.append(EnsureFilesystem(filesystem))
         else:
             before += format_steps(filesystem, machine.volume(filesystem.device), refusals)

@@ -14,7 +14,15 @@ from dataclasses import replace
 
 from services.config.apply import record
 from services.config.apply.machine import Machine
-from services.config.apply.steps import Commit, EnsureFilesystem, Remove, Run, Step, Write
+from services.config.apply.steps import (
+    Commit,
+    EnsureFilesystem,
+    EnsureVolume,
+    Remove,
+    Run,
+    Step,
+    Write,
+)
 from services.config.desired import DesiredState
 
 _APPLIED = str(record.APPLIED)
@@ -28,6 +36,7 @@ def _wiped_marker(desired: DesiredState) -> str:
     """Return the marker for a config's disks. It still applies if a file in it is corrected."""
     devices = [(disk.device, disk.wipe, disk.partitions) for disk in desired.disks]
     formats = [(fs.device, fs.wipe, fs.kind, fs.label, fs.uuid) for fs in desired.filesystems]
+    formats += [(v.device, v.wipe, v.name, v.label, v.uuid) for v in desired.volumes]
     return f"{_DIRECTORY}/{_WIPED}{record.digest(repr((devices, formats)).encode())}"
 
 
@@ -37,6 +46,7 @@ def remaining(desired: DesiredState, machine: Machine) -> DesiredState:
         desired = replace(
             desired,
             disks=tuple(replace(disk, wipe=False) for disk in desired.disks),
+            volumes=tuple(replace(volume, wipe=False) for volume in desired.volumes),
             filesystems=tuple(replace(entry, wipe=False) for entry in desired.filesystems),
         )
     if machine.node(_APPLIED + _STAGED):  # the attempt was interrupted, and so not rolled back
@@ -80,4 +90,4 @@ def _starts_units(step: Step) -> bool:
 
 def _changes_disk(step: Step) -> bool:
     is_program = isinstance(step, Run) and step.argv[0].startswith(_DISK_PROGRAMS)
-    return is_program or isinstance(step, EnsureFilesystem)
+    return is_program or isinstance(step, EnsureFilesystem | EnsureVolume)

@@ -45,6 +45,8 @@ class Volume:
     system: bool = False
     """Whether the volume is on the system disk."""
     sector_size: int = 512
+    subsystem: str = ""
+    """The second label of a LUKS2 header."""
 
 
 class Machine(Protocol):
@@ -146,6 +148,7 @@ class LocalMachine:
             partitions=tuple(table.get("partitions", ())),
             system=_is_on_system_disk(device),
             sector_size=table.get("sectorsize", 512),
+            subsystem=fields.get("SUBSYSTEM", ""),
         )
 
     def _resolve(self, path: str) -> Path:

@@ -18,7 +18,10 @@ from services.config.apply.machine import DEVICE_TIMEOUT_S, LocalMachine
 from services.config.apply.record import APPLIED
 from services.config.apply.steps import (
     Commit,
+    ConfigureState,
     EnsureFilesystem,
+    EnsureVolume,
+    ListVolume,
     MakeDirectory,
     MakeLink,
     Marker,
@@ -31,8 +34,11 @@ from services.config.apply.steps import (
     Write,
     WriteMarker,
 )
+from services.config.encryption import volumes
+from services.config.encryption.state import State
 from services.config.errors import ConfigError
 from services.lib import files
+from services.lib.errors import StrakeError
 
 HOSTNAME = Path("/etc/hostname")
 _ROOT = Owner()
@@ -58,8 +64,8 @@ def perform(steps: Iterable[Step], *, atomic: bool, root: Path = Path("/")) -> t
                 if isinstance(step, Commit) and step.path == str(APPLIED):
                     atomic = False
                     undo.pop_all()
-            except (OSError, LookupError, ValueError, OverflowError, ConfigError) as error:
-                reason = error.message if isinstance(error, ConfigError) else _reason(error)
+            except (OSError, LookupError, ValueError, OverflowError, StrakeError) as error:
+                reason = error.message if isinstance(error, StrakeError) else _reason(error)
                 text = f"cannot {step}: {reason}"
                 if atomic and not (isinstance(step, Run) and not step.critical):
                     raise ConfigError(text) from error
@@ -110,6 +116,13 @@ def _execute(step: Step, root: Path, undo: ExitStack | None) -> None:
                 undo.callback(subprocess.run, step.undo, capture_output=True, check=False)
         case EnsureFilesystem():
             _ensure_filesystem(step)
+        case EnsureVolume():
+            found = LocalMachine(device_timeout=DEVICE_TIMEOUT_S).volume(step.volume.device)
+            volumes.ensure(step.volume, found, root)
+        case ListVolume():
+            volumes.register(step.volume, root)
+        case ConfigureState():
+            State(root).configure(step.volume)
 
 
 def _mark(marker: Marker | None, root: Path) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from services.config.apply import accounts, disks, nodes, scripts, units
+from services.config.apply import accounts, disks, nodes, scripts, units, volumes
 from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, KeyStore
 from services.config.apply.machine import Machine
 from services.config.apply.steps import Run, RunScript, SetHostname, Step, WriteMarker
@@ -58,7 +58,7 @@ def plan(desired: DesiredState, machine: Machine, keys: KeyStore | None = None) 
     else:
         steps += (*account_steps, *disk_plan.before)
     steps += nodes.steps(desired, machine, refusals)
-    steps += disk_plan.after
+    steps += (*disk_plan.after, *volumes.at_boot(desired))
     unit_plan = units.plan(desired, machine, steps, refusals)
     commands = unit_plan.commands
     if desired.script is not None:
@@ -66,7 +66,7 @@ def plan(desired: DesiredState, machine: Machine, keys: KeyStore | None = None) 
         steps += install
         commands += start
     return Plan(
-        (*steps, *unit_plan.steps),
+        (*steps, *unit_plan.steps, *volumes.start(desired)),
         commands,
         tuple(dict.fromkeys(refusals)),
         (*notes, *unit_plan.notes),

@@ -6,7 +6,7 @@ import re
 import shlex
 from dataclasses import dataclass, field
 
-from services.config.desired import Filesystem, Script
+from services.config.desired import Filesystem, Luks, Script
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +137,36 @@ class EnsureFilesystem:
 
 
 @dataclass(frozen=True, slots=True)
+class EnsureVolume:
+    """A step that creates or reuses a LUKS volume on an additional disk, and opens it."""
+
+    volume: Luks
+
+    def __str__(self) -> str:
+        return f"set up the encrypted volume {self.volume.name} on {self.volume.device}"
+
+
+@dataclass(frozen=True, slots=True)
+class ListVolume:
+    """A step that lists a LUKS volume in /etc/crypttab, by the UUID that it has by then."""
+
+    volume: Luks
+
+    def __str__(self) -> str:
+        return f"add {self.volume.name} to /etc/crypttab"
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigureState:
+    """A step that gives the encrypted STATE the key file and the flags of a config."""
+
+    volume: Luks
+
+    def __str__(self) -> str:
+        return "set up the encrypted STATE"
+
+
+@dataclass(frozen=True, slots=True)
 class RunScript:
     """A step that runs a cloud-init script as a transient unit, and waits for it."""
 
@@ -183,6 +213,9 @@ Step = (
     | SetHostname
     | Run
     | EnsureFilesystem
+    | EnsureVolume
+    | ListVolume
+    | ConfigureState
     | RunScript
     | WriteMarker
     | Commit

@@ -1,8 +1,8 @@
 """Parses Butane configs into a desired state, or translates them to Ignition JSON.
 
 The supported variants are this distribution's own, `flatcar` and `fcos`. A config is parsed
-(`document`), filtered to the keys of its spec version (`schema`) and desugared (`sugar`). The
-result is processed as an Ignition config. Findings refer to the lines of the YAML.
+(`document`), filtered to the keys of its spec version (`schema`) and desugared (`sugar`,
+`boot_device`). The result is processed as an Ignition config. Findings refer to the YAML's lines.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path as File
 from typing import Any
 
 from services.config import ignition, yamltext
-from services.config.butane import document, schema
+from services.config.butane import boot_device, document, schema
 from services.config.butane.document import Document
 from services.config.butane.sugar import DesugaredConfig
 from services.config.desired import Context, Finding, Level, ParseResult
@@ -29,10 +29,7 @@ Tree = Mapping[str, Any]
 
 _CONTAINER_LINUX_KEYS = frozenset({"docker", "etcd", "flannel", "locksmith", "networkd", "update"})
 _VARIANT_HINT = "want variant: strake, version: 1.0.0"
-_UNSUPPORTED_KEYS = {
-    "bootDevice": "the boot disk layout is fixed: remove boot_device; STATE grows automatically",
-    "grub": "there is no GRUB, and the boot loader and kernel are signed: remove grub",
-}
+_NO_GRUB = "there is no GRUB, and the boot loader and kernel are signed: remove grub"
 
 
 class ButaneError(StrakeError):
@@ -139,14 +136,14 @@ def _translate(
     tree = _camel(filtered)
     for key in ("variant", "version"):
         tree.pop(key, None)
-    for key, problem in _UNSUPPORTED_KEYS.items():
-        if tree.pop(key, None):
-            report.error((key,), problem)
+    if tree.pop("grub", None):
+        report.error(("grub",), _NO_GRUB)
+    origins = boot_device.desugar(tree, report)
     if report.failed:
         return _Config(tree, version, report), report
     _check_modes(tree, report)
     result = DesugaredConfig(tree, version, files, report, budget, compress=compress)
-    return _Config(result.tree, version, report.remapped(result.origins)), report
+    return _Config(result.tree, version, report.remapped(origins | result.origins)), report
 
 
 def _version(tree: Any, report: Report) -> tuple[str, str, Version]:

@@ -215,8 +215,8 @@ systemd:
             "line 5: error: /usr/bin/a cannot be written: it is verified and read-only",
         ),
         (
-            "storage:\n  luks:\n  - name: a\n    device: /dev/vdb",
-            "line 4: error: disk encryption is not supported (luks)",
+            "storage:\n  luks:\n  - name: a/b\n    device: /dev/vdb",
+            "line 5: error: device names cannot contain slashes",
         ),
         (
             "kernel_arguments:\n  should_exist:\n    - nosmt",
@@ -236,14 +236,17 @@ def test_errors_have_the_line_of_the_yaml(text, found):
 @pytest.mark.parametrize(
     ("text", "found"),
     [
-        ("boot_device:\n  luks: {tpm2: true}", "remove boot_device"),
+        ("boot_device: {mirror: {devices: [/dev/sda, /dev/sdb]}}", "remove mirror"),
         ("grub:\n  users: [{name: root, password_hash: x}]", "remove grub"),
     ],
 )
-def test_rejects_boot_device_and_grub(text, found):
+def test_rejects_mirrors_and_grub(text, found):
     (error,) = errors(read(text, variant("fcos", "1.5.0")))
     assert error.startswith("line 3:") and found in error
-    assert "unused key" in warnings(read(text))[0]
+
+
+def test_only_fcos_has_grub():
+    assert "unused key" in warnings(read("grub:\n  users: [{name: root}]"))[0]
 
 
 def test_warns_about_a_mode_without_leading_zero():

@@ -19,7 +19,7 @@ It is spelled this way because rebranding searches for the bare word.
 
 VARIANTS: Mapping[str, Mapping[str, Version]] = {
     OWN: {"1.0.0": (3, 4)},
-    "flatcar": {"1.0.0": (3, 3), "1.1.0": (3, 4)},
+    "flatcar": {"1.0.0": (3, 3), "1.1.0": (3, 4), "1.2.0-experimental": (3, 5)},
     "fcos": {
         "1.0.0": (3, 0),
         "1.1.0": (3, 1),
@@ -90,7 +90,10 @@ def schema_of(variant: str, version: str) -> Schema:
     tables["Tree"] = _TREE
     tables["Ignition"].pop("version")
     tables["Config"] |= {"variant": "str", "version": "str"}
-    if variant == "fcos" and version != "1.2.0":
+    if variant != "fcos":
+        tables |= _BOOT
+        tables["Config"]["bootDevice"] = _BOOT_KEYS["bootDevice"]
+    elif version != "1.2.0":
         tables |= _BOOT
         tables["Config"] |= _BOOT_KEYS
     return {

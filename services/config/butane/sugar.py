@@ -181,6 +181,7 @@ class DesugaredConfig:
             f"/dev/{place}{device.get('name')}"
             for device in storage.get("luks", [])
             if device.get("clevis", {}).get("tang")
+            or device.get("clevis", {}).get("custom", {}).get("needsNetwork")
             for place in ("mapper/", "disk/by-id/dm-name-")
         }
         units: dict[Path, Tree] = {}

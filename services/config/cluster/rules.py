@@ -50,6 +50,8 @@ def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator
     for name in ("disks", "filesystems"):
         if desired and getattr(desired, name):
             lines.setdefault(f"storage.{name}", 1)
+    if desired and (desired.volumes or desired.state_volume) and "boot_device" not in lines:
+        lines.setdefault("storage.luks", 1)
     for name, line in lines.items():
         text = (
             f"{name} {DISKS}: set up disks in the machine's own config, and mount them with a "

@@ -1,7 +1,7 @@
 """Parses Ignition configs (spec 2.0 to 2.4 and 3.0 to 3.6) into a desired state.
 
 A config is parsed (`jsontext`) and filtered to the keys of its spec version (`schema`). It is
-validated against Ignition's rules (`rules`, `values`, `content`) and this image's limitations
+validated against Ignition's rules (`rules`, `values`, `content`, `luks`) and this image's limits
 (`unsupported`), and findings are collected in a `report`. Spec 2 is first translated to spec 3
 (`spec2`). Referenced configs are fetched (`fetcher`), validated the same way and merged depth first
 (`merge`). Only a config without errors becomes a desired state (`convert`).

@@ -10,7 +10,7 @@ from services.config import desired, hostnames
 from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
-from services.config.ignition import values
+from services.config.ignition import luks, values
 from services.config.ignition.content import content_of
 
 Object = Mapping[str, Any]
@@ -21,7 +21,9 @@ _NO_PASSWORD = "*"
 def convert(tree: Object, transport: Transport) -> DesiredState:
     """Return the first-boot desired state for a config tree."""
     storage, passwd = tree.get("storage", {}), tree.get("passwd", {})
-    units = [_unit(unit) for unit in tree.get("systemd", {}).get("units", ())]
+    state = luks.state_entries(tree)
+    omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
+    units = [_unit(u) for u in tree.get("systemd", {}).get("units", ()) if u not in omitted]
     files = [_file(file, transport) for file in storage.get("files", ())]
     hostname = _hostname(files)
     if presets := _presets(units):
@@ -32,8 +34,16 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         groups=tuple(_group(group) for group in passwd.get("groups", ())),
         users=tuple(_user(user) for user in passwd.get("users", ())),
         disks=tuple(_disk(disk) for disk in storage.get("disks", ())),
+        volumes=tuple(
+            luks.convert(entry, transport)
+            for entry in storage.get("luks", ())
+            if entry not in state
+        ),
+        state_volume=luks.convert(state[0], transport) if state else None,
         filesystems=tuple(
-            _filesystem(entry) for entry in storage.get("filesystems", ()) if entry.get("format")
+            _filesystem(entry)
+            for entry in storage.get("filesystems", ())
+            if entry.get("format") and entry not in omitted
         ),
         directories=tuple(
             desired.Directory(**_node(entry), overwrite=entry.get("overwrite", False))

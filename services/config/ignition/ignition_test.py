@@ -178,7 +178,7 @@ def test_null_means_unset():
 
 
 def test_ssh_keys_are_extracted_from_a_rejected_config():
-    refused = read({**CORE, "storage": {"luks": [{"name": "a", "device": "/dev/vdb"}]}})
+    refused = read({**CORE, "storage": {"raid": [{"name": "a", "level": "raid1"}]}})
     assert refused.desired is None and refused.keys == (KEY,)
     assert read({**CORE, "storage": 1}).keys == (KEY,)
     assert read(CORE, "9.0.0").keys == (KEY,)

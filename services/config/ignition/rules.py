@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from services.config import hostnames, validators
-from services.config.ignition import content, schema, values
+from services.config.ignition import content, luks, schema, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
@@ -336,6 +336,7 @@ _OBJECTS: Mapping[str, Callable[[Object, Path, Version, Report], None]] = {
     "Disk": _check_disk,
     "File": _check_file,
     "Filesystem": _check_filesystem,
+    "Luks": luks.check_rules,
     "Owner": _check_owner,
     "Partition": _check_partition,
     "Proxy": _check_proxy,

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from services.config import ssh_keys, writable_paths
-from services.config.ignition import schema, values
+from services.config.ignition import luks, schema, values
 from services.config.ignition.report import Path, Report
 from services.lib.systemd import unit_file
 
@@ -59,12 +59,6 @@ def _device(device: str) -> str:
     return f"{device}: {_SYSTEM_DISK}" if system else ""
 
 
-def _luks(devices: list[Object]) -> str:
-    used = ["luks"] + ["clevis"] * any(device.get("clevis") for device in devices)
-    used += ["tang"] * any(device.get("clevis", {}).get("tang") for device in devices)
-    return f"disk encryption is not supported ({', '.join(used)}): use a plain partition with ext4"
-
-
 _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Directory", "path"): lambda path: ""
     if writable_paths.is_standard_directory(path)
@@ -77,12 +71,12 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ),
     ("Filesystem", "path"): _mount_point,
     ("Link", "path"): _path,
+    ("Luks", "device"): _device,
     ("Partition", "label"): lambda label: (
         f"the label {label} is reserved for a system partition: use another"
         if label in _OWN_LABELS
         else ""
     ),
-    ("Storage", "luks"): lambda devices: _luks(devices) if devices else "",
     ("Storage", "raid"): lambda arrays: (
         "raid is not supported: use a single disk, or RAID in the hypervisor or controller"
         if arrays
@@ -103,7 +97,11 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
         _mount_point(entry.get("path", ""))
         for entry in tree.get("storage", {}).get("filesystems", ())
     }
+    luks.check_limits(tree, report)
+    on_state = [*luks.state_entries(tree), *luks.state_filesystems(tree)]
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
+        if value in on_state:
+            continue
         for key, item in value.items():
             limit = _LIMITS.get((kind, key))
             if (

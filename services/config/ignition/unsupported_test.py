@@ -23,10 +23,6 @@ def mount(name, where):
         (path("/usr/bin/tool"), ["/usr/bin/tool cannot be written", "/opt/bin"]),
         (path("/boot/grub2/user.cfg"), ["/boot/grub2/user.cfg cannot be written"]),
         (path("/data/x"), ["below /var"]),
-        (
-            {"storage": {"luks": [{"name": "a", "clevis": {"tang": [{"url": "http://a"}]}}]}},
-            ["luks, clevis, tang", "ext4"],
-        ),
         ({"storage": {"raid": [{"name": "a", "level": "raid1"}]}}, ["raid", "use a single disk"]),
         (
             {"storage": {"filesystems": [{"device": "/dev/vdb", "format": "btrfs"}]}},

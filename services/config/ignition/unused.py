@@ -13,6 +13,7 @@ _CONTENT_KEYS = frozenset({"append", "contents", "data", "inline", "local", "rem
 _SOURCES = frozenset({"inline", "local", "source"})
 _INTEGRITY_KEYS = frozenset({"compression", "hash", "verification"})
 _DISK_KINDS = frozenset({"Create", "Disk", "Filesystem", "Mount", "Partition"})
+_ENCRYPTION_KINDS = frozenset({"BootDevice", "BootLuks", "Clevis", "Luks", "Pin", "Tang"})
 _ERASING_KEYS = frozenset({"force", "resize", "wipefilesystem", "wipepartitionentry", "wipetable"})
 
 
@@ -37,6 +38,8 @@ def danger(
         kind in ("Reference", "Resource") and meaning in _INTEGRITY_KEYS
     ):
         result = "the content would not be decompressed or verified as intended"
+    elif meaning in ("bootdevice", "luks") or kind in _ENCRYPTION_KINDS:
+        result = "data would not be encrypted as the config intends"
     elif meaning == "shouldexist" and kind in ("Group", "Partition", "User"):
         result = f"a {kind.lower()} that is to be deleted would be created"
     elif (kind == "Partition" and intended) or (kind in _DISK_KINDS and _erases(entry)):

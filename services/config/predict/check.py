@@ -153,8 +153,26 @@ def _created_accounts(script: str) -> Iterator[tuple[str, str]]:
                 break
 
 
+def _encryption(desired: DesiredState) -> Iterator[Notice]:
+    if desired.state_volume:
+        text = (
+            "STATE is encrypted and stays ext4: the machine needs UEFI and a TPM 2.0, and reboots "
+            "once before it applies this config"
+        )
+        yield Notice(text, ("luks",), Level.INFO)
+        return
+    for volume in (volume for volume in desired.volumes if not volume.is_bound):
+        text = (
+            f"the key of {volume.name} is stored in /etc/luks, on the unencrypted STATE: "
+            "`boot_device: {luks: {tpm2: true}}` encrypts that too"
+        )
+        yield Notice(text, (volume.name,), Level.INFO)
+
+
 def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:
+    yield from _encryption(desired)
     devices = [*(d.device for d in desired.disks), *(f.device for f in desired.filesystems)]
+    devices += [volume.device for volume in desired.volumes]
     for device in dict.fromkeys(devices) if is_image else ():
         if _FIRST_DISK.fullmatch(device):
             text = (

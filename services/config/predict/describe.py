@@ -7,7 +7,7 @@ from typing import Any
 
 from services.config.apply.presets import FROM_IGNITION
 from services.config.cloudconfig import services
-from services.config.desired import DesiredState, File, Remote, Unit, User
+from services.config.desired import DesiredState, File, Luks, Remote, Unit, User
 from services.config.read import SCRIPTS
 from services.config.redaction import redact_url
 from services.config.ssh_keys import is_public_key
@@ -32,6 +32,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
         "group": len({group.name for group in desired.groups}),
         "password": len({entry.user for entry in desired.passwords if entry.secret}),
         "disk": len(desired.disks),
+        "encrypted volume": len(desired.volumes),
         "filesystem": len(desired.filesystems),
         "directory": len(desired.directories),
         "file": len(paths - generated),
@@ -39,6 +40,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
         "unit": len({unit.name for unit in desired.units} - implied),
     }
     parts = [f"hostname {desired.hostname}"] if desired.hostname else []
+    parts += ["encrypted STATE"] if desired.state_volume else []
     parts += [count(number, noun) for noun, number in counts.items() if number]
     if any(item.path == services.UPDATE_CONF for item in desired.env_files):
         parts.append("update settings")
@@ -86,6 +88,8 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
         "groups": [_pick(group, "name gid system exists members") for group in desired.groups],
         "passwords": [_pick(entry, "user locked expired") for entry in desired.passwords],
         "disks": [asdict(disk) for disk in desired.disks],
+        "volumes": [_volume(volume) for volume in desired.volumes],
+        "state_volume": desired.state_volume and _volume(desired.state_volume),
         "filesystems": [asdict(filesystem) for filesystem in desired.filesystems],
         "directories": [{**asdict(d), "mode": _octal(d.mode)} for d in desired.directories],
         "files": [file(item) for item in desired.files if item.path != FROM_IGNITION],
@@ -103,6 +107,15 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
             for script in desired.scripts
         ],
         "script": text(desired.script),
+    }
+
+
+def _volume(volume: Luks) -> dict[str, Any]:
+    return {
+        **_pick(volume, "name device label uuid wipe discard options open_options"),
+        **_pick(volume, "tpm pcrs threshold"),
+        "has_key_file": volume.key is not None,
+        "tang": [{"url": redact_url(t.url), "thumbprint": t.thumbprint} for t in volume.tang],
     }
 
 

@@ -17,6 +17,7 @@ from services.lib.version import Version
 from services.update.agent import slots
 from services.update.agent.choice import ReleaseChoice, ReleaseCriteria, choose
 from services.update.agent.download import Downloader, clear
+from services.update.agent.encryption import require_unlockable
 from services.update.agent.machine import Machine
 from services.update.agent.preview import Preview, describe
 from services.update.agent.request import UpdateRequest
@@ -228,6 +229,8 @@ def previous_release(machine: Machine) -> slots.Release:
         )
     previous = slots.Release(entry.version, entry.partition, entry.stem)
     slots.next_step(disk, previous)  # raises if the running release is not marked good
+    if uki := machine.image(entry.partition):
+        require_unlockable(uki, entry.version)
     return previous
 
 
@@ -269,6 +272,7 @@ class _Job:
         version, downloader = self._offer.version, self._downloader
         self._report_progress(Operation.UPDATE_AVAILABLE)
         verity = downloader.fetch_uki()
+        require_unlockable(downloader.kernel, version)
         release = slots.Release(
             version,
             verity.partition,

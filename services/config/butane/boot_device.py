@@ -1,0 +1,54 @@
+"""Desugars `boot_device` into the `storage` entries that Butane generates for it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from services.config.ignition import merge
+from services.config.ignition.report import Path, Report
+
+Tree = dict[str, Any]
+
+_PATH: Path = ("bootDevice",)
+_FIXED = "the boot disk layout is fixed, and STATE grows automatically"
+
+
+def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
+    """Move `bootDevice` of a tree into its `storage`. Return the origins of the new entries."""
+    device = tree.pop("bootDevice", {})
+    luks = device.get("luks", {})
+    if device.get("layout", "x86_64") != "x86_64":
+        report.error((*_PATH, "layout"), f"{_FIXED}: the only layout of boot_device is x86_64")
+    if device.get("mirror", {}).get("devices"):
+        report.error((*_PATH, "mirror"), f"{_FIXED}: remove mirror from boot_device")
+    if luks.get("device") or luks.get("cex", {}).get("enabled"):
+        report.error((*_PATH, "luks"), "device and cex in boot_device are only for s390x")
+    if not (luks.get("tpm2") or luks.get("tang")):
+        if luks and "tpm2" not in luks:
+            report.error((*_PATH, "luks"), "boot_device encrypts nothing without `tpm2: true`")
+        return {}
+    volume = {
+        "clevis": {key: luks[key] for key in ("tang", "threshold", "tpm2") if key in luks},
+        "device": "/dev/disk/by-partlabel/root",
+        **({"discard": luks["discard"]} if "discard" in luks else {}),
+        "label": "luks-root",
+        "name": "root",
+        "wipeVolume": True,
+    }
+    filesystem = {
+        "device": "/dev/mapper/root",
+        "format": "xfs",
+        "label": "root",
+        "wipeFilesystem": True,
+    }
+    origins: dict[Path, Path] = {}
+    for kind, key, new in (("luks", "name", volume), ("filesystems", "device", filesystem)):
+        entries = tree.setdefault("storage", {}).setdefault(kind, [])
+        at = next((n for n, entry in enumerate(entries) if entry.get(key) == new[key]), None)
+        if at is None:
+            origins["storage", kind, len(entries)] = (*_PATH, "luks")
+            entries.append(new)
+        else:  # the config's own entry adds to the generated one
+            merged = merge.merge({"storage": {kind: [new]}}, {"storage": {kind: [entries[at]]}})
+            entries[at] = merged["storage"][kind][0]
+    return origins

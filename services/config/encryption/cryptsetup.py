@@ -1,0 +1,64 @@
+"""Runs cryptsetup and systemd's related programs. Keys never appear in their arguments."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from services.config.desired import Luks
+from services.config.errors import ConfigError
+
+TPM = Path("/dev/tpmrm0")
+NO_TPM = "this machine has no TPM 2.0"
+FAST_KEY_DERIVATION = ("--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000")
+"""A random key of 256 bits cannot be guessed, so a slow derivation would only delay the boot."""
+
+_MEMORY = "/run"
+
+
+def run(*argv: str | Path, stdin: bytes = b"") -> bytes:
+    """Run a program and return its output. Raises ConfigError with the end of its messages."""
+    process = subprocess.run(argv, input=stdin, capture_output=True, check=False)
+    if process.returncode:
+        lines = process.stderr.decode(errors="replace").strip().splitlines()
+        raise ConfigError(" ".join(lines[-2:]) or f"{argv[0]}: exit status {process.returncode}")
+    return process.stdout
+
+
+def succeeds(*argv: str | Path, stdin: bytes = b"") -> bool:
+    """Run a program and return whether it succeeded."""
+    return not subprocess.run(argv, input=stdin, capture_output=True, check=False).returncode
+
+
+def accepts(device: str | Path, key: bytes) -> bool:
+    """Return whether a key unlocks a device."""
+    return succeeds("cryptsetup", "open", "--test-passphrase", "--key-file=-", device, stdin=key)
+
+
+@contextmanager
+def key_file(key: bytes) -> Iterator[str]:
+    """Yield the path of a file in memory that holds `key`, and that only root can read."""
+    with tempfile.NamedTemporaryFile(dir=_MEMORY, prefix="luks-") as file:
+        file.write(key)
+        file.flush()
+        yield file.name
+
+
+def add_key(device: str | Path, existing: bytes, new: bytes, *options: str) -> None:
+    """Add a key slot. Raises ConfigError."""
+    with key_file(new) as path:
+        run("cryptsetup", "luksAddKey", "--key-file=-", *options, device, path, stdin=existing)
+
+
+def format_options(volume: Luks) -> list[str]:
+    """Return the options of `cryptsetup luksFormat` that a config asks for."""
+    named = {"label": volume.label, "uuid": volume.uuid}
+    return [*(f"--{name}={value}" for name, value in named.items() if value), *volume.options]
+
+
+def open_options(volume: Luks) -> list[str]:
+    """Return the options of `cryptsetup open` that store a config's flags in the header."""
+    return ["--persistent", *["--allow-discards"] * volume.discard, *volume.open_options]

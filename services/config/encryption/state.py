@@ -1,0 +1,216 @@
+"""Requests the encryption of STATE, and manages the keys of an encrypted STATE.
+
+STATE is in use when a config is read, and the TPM releases its key only before systemd starts. So
+provisioning leaves a request and reboots, before it has stored anything of the config. preinit
+carries out the request with /usr/lib/strake/crypt-state, and the config is then applied.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from services.config.apply import record
+from services.config.apply.machine import DEVICE_TIMEOUT_S
+from services.config.desired import DesiredState, Luks
+from services.config.encryption import cryptsetup
+from services.config.encryption.cryptsetup import run
+from services.config.errors import ConfigError
+from services.lib import files
+from services.lib.disk import luks, pcr_policy, pe
+
+CRYPT_STATE = "/usr/lib/strake/crypt-state"
+_ESP = "/dev/disk/system/ESP"
+_ESP_MOUNT = Path("/run/strake/esp")
+_HEADROOM = 64 << 20
+"""The space for the LUKS2 header and the metadata of the new file system."""
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """The STATE partition of the machine under `root`. Its methods raise StrakeError."""
+
+    root: Path = Path("/")
+
+    @property
+    def partition(self) -> Path | None:
+        """The partition, if it is encrypted."""
+        return luks.state_partition(self._path(luks.ENCRYPTED_STATE))
+
+    @property
+    def was_recovered(self) -> bool:
+        """Whether a key was typed at this boot, and the TPM has not been bound since."""
+        return self._path("/run/strake/recovered").exists()
+
+    def prepare(self, desired: DesiredState, *, at_boot: bool) -> bool:
+        """Check that the machine can encrypt what a config asks for. Return whether to reboot."""
+        if not self._path(cryptsetup.TPM).exists():
+            for volume in (volume for volume in desired.volumes if volume.tpm):
+                raise ConfigError(f"cannot encrypt {volume.device}: {cryptsetup.NO_TPM}")
+        if desired.state_volume is None or self.partition:
+            return False
+        try:
+            if not at_boot:
+                raise ConfigError("only a config that is applied at boot can do that")
+            self._request(desired.state_volume)
+        except (ConfigError, OSError) as error:
+            reason = error.message if isinstance(error, ConfigError) else error.strerror
+            raise ConfigError(f"cannot encrypt STATE: {reason}") from error
+        return True
+
+    def configure(self, volume: Luks) -> None:
+        """Add a config's key file to the encrypted STATE, and store its flags in the header."""
+        device, key = self._device, volume.key
+        if key == b"":
+            raise ConfigError("the key file is empty")
+        if isinstance(key, bytes) and not cryptsetup.accepts(device, key):
+            cryptsetup.add_key(device, self.recovery_key(), key)
+        if volume.discard or volume.open_options:
+            options = ("--key-file=-", "--disable-keyring", *cryptsetup.open_options(volume))
+            run("cryptsetup", "refresh", *options, "state", stdin=self.recovery_key())
+
+    def erase_applied_config(self) -> list[str]:
+        """Erase the applied config from the ESP, which is not encrypted. Return the problems."""
+        copy, applied = self._path("/run/strake/boot/user-data"), self._path(record.APPLIED)
+        if not (self.partition and copy.exists() and applied.exists()):
+            return []
+        if applied.read_bytes() != record.applied_content(copy.read_bytes()):
+            return []
+        try:
+            with self._esp() as esp:
+                if (esp / "user-data").exists():
+                    run("shred", "--iterations=0", "--zero", "--remove=unlink", esp / "user-data")
+                    files.sync_directory(esp)
+        except (ConfigError, OSError):
+            return ["the config in /boot/user-data is not encrypted, and cannot be erased"]
+        return []
+
+    def recovery_key(self) -> bytes:
+        """Return the stored recovery key."""
+        try:
+            return self._key_file.read_bytes().strip()
+        except FileNotFoundError:
+            raise ConfigError(
+                f"{self._key_file} is missing", "write your copy of the recovery key to that file"
+            ) from None
+
+    def reveal_recovery_key(self) -> str:
+        """Return the recovery key after checking it, and end the reminder to store it."""
+        key = self.recovery_key()
+        if not cryptsetup.accepts(self._device, key):
+            raise ConfigError(
+                f"the key in {self._key_file} no longer unlocks STATE",
+                "write a key that does to that file, and then replace it",
+                command="sudo strakectl encryption recovery-key --renew",
+            )
+        with suppress(OSError):  # STATE may be full
+            self._key_file.with_suffix(".shown").touch()
+        if not self.was_recovered:
+            self._reminder.unlink(missing_ok=True)
+        return key.decode()
+
+    def renew_recovery_key(self) -> None:
+        """Replace the recovery key. The stored key is valid at every point."""
+        device = self._device
+        tokens = luks.tokens(device, luks.RECOVERY_TOKEN)
+        old = [slot for token in tokens for slot in token["keyslots"]]
+        with cryptsetup.key_file(self.recovery_key()) as path:
+            new = run("systemd-cryptenroll", f"--unlock-key-file={path}", "--recovery-key", device)
+        files.write(self._key_file, new.strip(), mode=0o600)
+        if old:
+            run("systemd-cryptenroll", f"--wipe-slot={','.join(old)}", device)
+
+    def bind(self, other_keys: list[bytes]) -> None:
+        """Bind STATE to this TPM and its present PCR 7, in place of all earlier bindings.
+
+        Args:
+            other_keys: policy keys (PEM) to trust in addition to that of the running release.
+        """
+        device = self._device
+        self._require_measured_boot()
+        with self._esp() as esp:
+            keys = dict.fromkeys((self._policy_key(esp), *other_keys))
+        self.reveal_recovery_key()
+        # systemd-cryptenroll keeps a binding that has the same policy, even if it is another TPM's.
+        run("systemd-cryptenroll", "--wipe-slot=tpm2", device)
+        try:
+            for key in keys:
+                with cryptsetup.key_file(key) as path:
+                    run(CRYPT_STATE, "bind", device, self._key_file, path)
+        except ConfigError as error:
+            hint = "until this command succeeds, the next boot may ask for the recovery key"
+            raise ConfigError(f"cannot bind STATE to the TPM: {error.message}", hint) from error
+        self._path("/run/strake/recovered").unlink(missing_ok=True)
+        self._reminder.unlink(missing_ok=True)
+
+    def _request(self, volume: Luks) -> None:
+        for flag in ("volatile", "encryption-failed"):
+            if (path := self._path(f"/run/strake/{flag}")).exists():
+                raise ConfigError(" ".join(path.read_text(errors="replace").split()))
+        self._require_measured_boot()
+        with self._esp() as esp:
+            key, room = self._policy_key(esp), shutil.disk_usage(esp).free
+        usage = shutil.disk_usage(self._path("/state"))
+        if usage.used > (limit := min(room, usage.total) - _HEADROOM):
+            raise ConfigError(
+                f"it holds {usage.used >> 20} MiB, and at most {max(limit, 0) >> 20} MiB can be "
+                "moved; delete data, or erase it all with `strakectl reset`"
+            )
+        request, draft = self._path("/state/encrypt"), self._path("/state/encrypt.new")
+        draft.mkdir(exist_ok=True)
+        options = "".join(f"{option}\n" for option in cryptsetup.format_options(volume))
+        files.write(draft / "options", options.encode())
+        files.write(draft / "policy-key.pem", key)
+        shutil.rmtree(request, ignore_errors=True)
+        draft.rename(request)
+        files.sync_directory(request.parent)
+
+    def _require_measured_boot(self) -> None:
+        if not self._path(cryptsetup.TPM).exists():
+            raise ConfigError(cryptsetup.NO_TPM)
+        if not any(self._path("/sys/firmware/efi/efivars").glob("StubPcrKernelImage-*")):
+            raise ConfigError("the boot was not measured: it needs UEFI firmware with TPM support")
+
+    def _policy_key(self, esp: Path) -> bytes:
+        """Return the key that signed the TPM policy of the running release."""
+        running = self._path("/proc/cmdline").read_bytes()
+        for uki in sorted(esp.glob("EFI/Linux/*.efi")):
+            with suppress(ValueError, KeyError), uki.open("rb") as image:
+                is_running = pe.sections(image)[".cmdline"].read(image).strip(b"\0\n ") in running
+                if is_running and (key := pcr_policy.signing_key(uki)):
+                    return key
+        raise ConfigError("this build has no signed TPM policy: use a release that was cut")
+
+    @contextmanager
+    def _esp(self) -> Iterator[Path]:
+        """Mount the ESP. /boot is of no use, because it waits for the end of provisioning."""
+        if self.root != Path("/"):
+            yield self._path("/boot")
+            return
+        run("udevadm", "wait", f"--timeout={DEVICE_TIMEOUT_S}", _ESP)
+        run("mount", "--mkdir", "--types=vfat", "--options=umask=0077", _ESP, _ESP_MOUNT)
+        try:
+            yield _ESP_MOUNT
+        finally:
+            run("umount", _ESP_MOUNT)
+
+    @property
+    def _device(self) -> Path:
+        if self.partition is None:
+            hint = "provision the machine with `boot_device: {luks: {tpm2: true}}`"
+            raise ConfigError("STATE is not encrypted", hint)
+        return self.partition
+
+    @property
+    def _key_file(self) -> Path:
+        return self._path("/state/recovery-key")
+
+    @property
+    def _reminder(self) -> Path:
+        return self._path("/run/motd.d/56-encryption")
+
+    def _path(self, path: str | Path) -> Path:
+        return self.root / str(path).lstrip("/")

@@ -1,0 +1,159 @@
+"""A client of Tang, which implements the McCallum-Relyea exchange.
+
+Encryption is ECDH-ES (RFC 7518) with the server's public key S and a client key c, of which only
+the public half C is kept. To decrypt, the client sends C + E for a fresh key e. The server
+multiplies that by its private key s, and the client subtracts eS, which leaves sC = cS. Neither the
+server nor the network learns the key.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import struct
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from contextlib import suppress
+from http.client import HTTPException
+
+from cryptography.exceptions import InvalidSignature, InvalidTag
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
+from cryptography.hazmat.primitives.kdf.concatkdf import ConcatKDFHash
+
+from services.config.encryption import jwe
+from services.config.encryption.jwe import Json
+from services.config.errors import ConfigError
+from services.config.redaction import redact_url
+
+Post = Callable[[str, bytes], bytes]
+"""Sends a JWK to a URL, and returns the response. Raises ConfigError."""
+
+_CURVES = {
+    "P-256": (ec.SECP256R1(), hashes.SHA256(), 2**256 - 2**224 + 2**192 + 2**96 - 1),
+    "P-384": (ec.SECP384R1(), hashes.SHA384(), 2**384 - 2**128 - 2**96 + 2**32 - 1),
+    "P-521": (ec.SECP521R1(), hashes.SHA512(), 2**521 - 1),
+}
+"""Each curve, with the hash of its signatures and the prime of its field."""
+_MALFORMED = (ValueError, LookupError, TypeError, AttributeError, StopIteration)
+_TIMEOUT_S = 10
+_MAX_RESPONSE_BYTES = 1 << 16
+
+
+def encrypt(url: str, trusted: str, advertisement: bytes, plaintext: bytes) -> str:
+    """Return a JWE that only the server at `url` can help to decrypt. This needs no network.
+
+    Raises:
+        ConfigError: the advertisement is not signed by the key with the thumbprint `trusted`.
+    """
+    try:
+        keys = _verified_keys(json.loads(advertisement), trusted)
+        if keys is None:
+            raise ConfigError(
+                f"the advertisement of {redact_url(url)} is not signed by the key {trusted}: "
+                "tang-show-keys prints the server's thumbprint"
+            )
+        server = next(key for key in keys if "deriveKey" in key.get("key_ops", ()))
+        public = _public_key(server)
+    except _MALFORMED as error:
+        raise ConfigError(f"{redact_url(url)} has no valid Tang advertisement") from error
+    client = ec.generate_private_key(public.curve)
+    fields = {
+        "alg": "ECDH-ES",
+        "clevis": {"pin": "tang", "tang": {"url": url, "adv": {"keys": keys}}},
+        "epk": to_jwk(server["crv"], client.public_key()),
+        "kid": thumbprint(server),
+    }
+    return jwe.encrypt(fields, _derive(client.exchange(ec.ECDH(), public)), plaintext)
+
+
+def decrypt(compact: str, post: Post) -> bytes:
+    """Decrypt a JWE with the help of its server. Raises ConfigError."""
+    fields = jwe.header(compact)
+    url, name = fields["clevis"]["tang"]["url"], fields["epk"]["crv"]
+    keys = fields["clevis"]["tang"]["adv"]["keys"]
+    server = _public_key(next(key for key in keys if _is_named(key, fields["kid"])))
+    blinding = ec.generate_private_key(server.curve)
+    request = _add(name, _public_key(fields["epk"]), blinding.public_key())
+    body = json.dumps({**to_jwk(name, request), "alg": "ECMR"}).encode()
+    response = post(f"{url.rstrip('/')}/rec/{fields['kid']}", body)
+    # ECDH gives only the x coordinate of eS. Both points that have it are tried.
+    x = blinding.exchange(ec.ECDH(), server)
+    for sign in (b"\x02", b"\x03"):
+        with suppress(InvalidTag, *_MALFORMED):
+            offset = ec.EllipticCurvePublicKey.from_encoded_point(server.curve, sign + x)
+            shared = _add(name, _public_key(json.loads(response)), offset).public_numbers().x
+            return jwe.decrypt(compact, _derive(shared.to_bytes(len(x), "big")))
+    raise ConfigError(f"the response of {redact_url(url)} does not decrypt the key")
+
+
+def http_post(url: str, body: bytes) -> bytes:
+    """Send a request to a Tang server, without a proxy. Raises ConfigError."""
+    request = urllib.request.Request(url, body, {"Content-Type": "application/jwk+json"})
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with opener.open(request, timeout=_TIMEOUT_S) as response:
+            return bytes(response.read(_MAX_RESPONSE_BYTES))
+    except (OSError, HTTPException) as error:
+        reason = error.reason if isinstance(error, urllib.error.URLError) else error
+        raise ConfigError(f"{redact_url(url)}: {reason}") from error
+
+
+def thumbprint(key: Json, algorithm: str = "sha256") -> str:
+    """Return the thumbprint of an elliptic curve JWK (RFC 7638)."""
+    members = {name: key[name] for name in ("crv", "kty", "x", "y")}
+    text = json.dumps(members, separators=(",", ":"))
+    return jwe.encode(hashlib.new(algorithm, text.encode()).digest())
+
+
+def to_jwk(name: str, key: ec.EllipticCurvePublicKey) -> Json:
+    """Return a public key on the curve `name` as a JWK."""
+    point, size = key.public_numbers(), (key.curve.key_size + 7) // 8
+    x, y = (jwe.encode(value.to_bytes(size, "big")) for value in (point.x, point.y))
+    return {"crv": name, "kty": "EC", "x": x, "y": y}
+
+
+def _is_named(key: Json, name: str) -> bool:
+    """Return whether a key has a thumbprint. Those of old servers use SHA-1."""
+    return name in (thumbprint(key), thumbprint(key, "sha1"))
+
+
+def _verified_keys(signed: Json, trusted: str) -> list[Json] | None:
+    """Return the keys in an advertisement (a JWS), or None unless the trusted key signed it."""
+    keys: list[Json] = json.loads(jwe.decode(signed["payload"]))["keys"]
+    for key in (key for key in keys if _is_named(key, trusted)):
+        for entry in signed.get("signatures", [signed]):
+            raw = jwe.decode(entry["signature"])
+            r, s = (int.from_bytes(p, "big") for p in (raw[: len(raw) // 2], raw[len(raw) // 2 :]))
+            message = f"{entry['protected']}.{signed['payload']}".encode()
+            with suppress(InvalidSignature):
+                algorithm = ec.ECDSA(_CURVES[key["crv"]][1])
+                _public_key(key).verify(encode_dss_signature(r, s), message, algorithm)
+                return keys
+    return None
+
+
+def _public_key(key: Json) -> ec.EllipticCurvePublicKey:
+    """Convert a JWK. Raises ValueError if its point is not on the curve."""
+    x, y = (int.from_bytes(jwe.decode(key[name]), "big") for name in "xy")
+    return ec.EllipticCurvePublicNumbers(x, y, _CURVES[key["crv"]][0]).public_key()
+
+
+def _add(
+    name: str, first: ec.EllipticCurvePublicKey, second: ec.EllipticCurvePublicKey
+) -> ec.EllipticCurvePublicKey:
+    """Add two points that have different x coordinates. Raises ValueError otherwise."""
+    curve, _, prime = _CURVES[name]
+    a, b = first.public_numbers(), second.public_numbers()
+    slope = (b.y - a.y) * pow(b.x - a.x, -1, prime) % prime
+    x = (slope * slope - a.x - b.x) % prime
+    return ec.EllipticCurvePublicNumbers(x, (slope * (a.x - x) - a.y) % prime, curve).public_key()
+
+
+def _derive(shared: bytes) -> bytes:
+    """Derive the content key from a shared secret (RFC 7518, section 4.6.2)."""
+    name = jwe.ENCRYPTION.encode()
+    info = struct.pack(">I", len(name)) + name + struct.pack(">III", 0, 0, 256)
+    return ConcatKDFHash(hashes.SHA256(), 32, info).derive(shared)

@@ -1,0 +1,210 @@
+"""Creates and opens the LUKS2 volumes of additional disks, and lists them in /etc/crypttab."""
+
+from __future__ import annotations
+
+import json
+import secrets
+from functools import partial
+from pathlib import Path
+
+from services.config.apply.machine import Volume
+from services.config.desired import Luks, Remote
+from services.config.encryption import cryptsetup
+from services.config.encryption.cryptsetup import run
+from services.config.errors import ConfigError
+from services.lib import files
+from services.lib.disk import luks
+
+LUKS = "crypto_LUKS"
+UNFINISHED = "unfinished"
+"""The subsystem label of a volume until it has all its keys. Until then it holds no data."""
+
+_KEYS = "etc/luks"
+_CRYPTTAB = "etc/crypttab"
+
+
+class UnavailableError(ConfigError):
+    """Too few of a volume's Tang servers helped to unlock it."""
+
+
+def obstacle(volume: Luks, found: Volume | None) -> str:
+    """Return why a device cannot become or remain this volume, or ""."""
+    if found is None or found.system:
+        reason = "is on the system disk" if found else "does not exist on this machine"
+        return f"{volume.device} {reason}"
+    if _needs_format(volume, found):
+        return ""
+    if found.kind != LUKS:
+        content = f"{found.kind} {found.label!r}" if found.kind else "partitions"
+        return f"{volume.device} contains {content}; set `wipe_volume` to replace it"
+    if volume.label not in (None, found.label) or (volume.uuid or found.uuid).lower() != found.uuid:
+        return (
+            f"{volume.device} is a LUKS volume with the label {found.label!r} and the UUID "
+            f"{found.uuid}; correct the config to keep its data, or set `wipe_volume` to erase it"
+        )
+    return ""
+
+
+def ensure(volume: Luks, found: Volume | None, root: Path) -> None:
+    """Create the volume, unless the config's keys unlock an existing one, and open it.
+
+    Raises:
+        ConfigError: that failed. An existing volume is unchanged, unless it was to be wiped.
+    """
+    if (reason := obstacle(volume, found)) or found is None:
+        raise ConfigError(reason)
+    if _needs_format(volume, found):
+        _create(volume, root)
+    else:
+        _reuse(volume, found, root)
+
+
+def register(volume: Luks, root: Path) -> None:
+    """Write the volume's line in /etc/crypttab, so that systemd opens it at boot."""
+    uuid = run("cryptsetup", "luksUUID", volume.device).decode().strip()
+    key = "none" if volume.is_bound else f"/{_KEYS}/{volume.name}"
+    # Without `headless`, a volume that stays locked would block the boot before anyone can log in.
+    options = ["luks", "headless=true"]
+    options += ["_netdev"] if volume.tang else ["tpm2-device=auto"] * volume.tpm
+    path = root / _CRYPTTAB
+    lines = path.read_text().splitlines() if path.exists() else []
+    lines = [line for line in lines if line.split()[:1] != [volume.name]]
+    lines.append(f"{volume.name} UUID={uuid} {key} {','.join(options)}")
+    files.write(path, "".join(f"{line}\n" for line in lines).encode(), mode=0o600)
+
+
+def network_key(device: str) -> bytes:
+    """Get a volume's key from its Tang servers. Raises StrakeError."""
+    # Imported lazily, as in `_network_token`.
+    from services.config.encryption import clevis, jwe
+
+    failure = ConfigError(f"{device} is not bound to a Tang server")
+    for token in luks.tokens(Path(device), clevis.TOKEN):
+        try:
+            return clevis.decrypt(jwe.from_json(token["jwe"]))
+        except ConfigError as error:
+            failure = UnavailableError(error.message)
+    raise failure
+
+
+def listed_device(name: str, root: Path = Path("/")) -> str:
+    """Return the device of a volume in /etc/crypttab. Raises ConfigError or OSError."""
+    for words in map(str.split, (root / _CRYPTTAB).read_text().splitlines()):
+        if len(words) > 1 and words[0] == name:
+            tag, is_tag, value = words[1].partition("=")
+            return f"/dev/disk/by-{tag.lower()}/{value}" if is_tag else words[1]
+    raise ConfigError(f"/{_CRYPTTAB} has no volume named {name}")
+
+
+def is_open(name: str) -> bool:
+    """Return whether a mapping with this name exists."""
+    return Path("/dev/mapper", name).exists()
+
+
+def _needs_format(volume: Luks, found: Volume) -> bool:
+    is_empty = not (found.kind or found.partitions)
+    return volume.wipe or is_empty or (found.kind, found.subsystem) == (LUKS, UNFINISHED)
+
+
+def _create(volume: Luks, root: Path) -> None:
+    """Format the device. After a power cut at any point, the next attempt starts over."""
+    device, given = volume.device, _downloaded(volume.key)
+    key = given or secrets.token_hex(32).encode()
+    token = _network_token(volume) if volume.tang else None  # it may fail, so before the wipe
+    if is_open(volume.name):
+        run("cryptsetup", "close", volume.name)
+    if volume.wipe:
+        run("wipefs", "--all", "--quiet", device)
+    options = ["--type=luks2", f"--subsystem={UNFINISHED}", "--key-slot=0", "--key-file=-"]
+    options += ["--luks2-metadata-size=64k"] * bool(token)
+    if not given and not any(o.startswith(("--pbkdf", "--iter", "-i")) for o in volume.options):
+        options += cryptsetup.FAST_KEY_DERIVATION
+    options += cryptsetup.format_options(volume)
+    run("cryptsetup", "luksFormat", "--batch-mode", *options, device, stdin=key)
+    _bind(volume, key, token, root)
+    _open(volume, key)
+    if volume.is_bound and not given:
+        run("cryptsetup", "luksKillSlot", "--batch-mode", device, "0")
+    run("cryptsetup", "config", "--subsystem=", f"--label={volume.label or ''}", device)
+
+
+def _reuse(volume: Luks, found: Volume, root: Path) -> None:
+    device, stored = volume.device, root / _KEYS / volume.name
+    key = _downloaded(volume.key) or (stored.read_bytes() if stored.exists() else None)
+    kind = "clevis" if volume.tang else luks.TPM_TOKEN
+    is_bound = bool(luks.tokens(Path(device), kind)) and volume.is_bound
+    if key is None and is_bound:
+        key = network_key(device) if volume.tang else None
+    elif key is None or not cryptsetup.accepts(device, key):
+        raise ConfigError(
+            f"{device} is a LUKS volume, and the config has no key that unlocks it; give its "
+            "`key_file` to keep its data, or set `wipe_volume` to erase it"
+        )
+    elif not (is_bound and _unlocks_by_itself(volume)):
+        _bind(volume, key, _network_token(volume) if volume.tang else None, root)
+    mapping = f"/dev/disk/by-id/dm-uuid-CRYPT-LUKS2-{found.uuid.replace('-', '')}-{volume.name}"
+    if not Path(mapping).exists():
+        _open(volume, key)
+
+
+def _unlocks_by_itself(volume: Luks) -> bool:
+    if not volume.tang:
+        return cryptsetup.succeeds(
+            "cryptsetup", "open", "--test-passphrase", "--token-only", volume.device
+        )
+    try:
+        return cryptsetup.accepts(volume.device, network_key(volume.device))
+    except ConfigError:
+        return False
+
+
+def _bind(volume: Luks, key: bytes, token: tuple[bytes, str] | None, root: Path) -> None:
+    """Arrange for the volume to be unlocked at boot."""
+    device = volume.device
+    if token:
+        passphrase, sealed = token
+        slot = luks.free_slot(Path(device))
+        options = (f"--new-key-slot={slot}", *cryptsetup.FAST_KEY_DERIVATION)
+        cryptsetup.add_key(device, key, passphrase, *options)
+        content = {"type": "clevis", "keyslots": [str(slot)], "jwe": json.loads(sealed)}
+        run("cryptsetup", "token", "import", device, stdin=json.dumps(content).encode())
+    elif volume.tpm:
+        run("systemd-cryptenroll", "--wipe-slot=tpm2", device)
+        with cryptsetup.key_file(key) as path:
+            tpm = ("--tpm2-device=auto", f"--tpm2-pcrs={volume.pcrs}")
+            run("systemd-cryptenroll", f"--unlock-key-file={path}", *tpm, device)
+        run("cryptsetup", "open", "--test-passphrase", "--token-only", device)
+    else:
+        (root / _KEYS).mkdir(mode=0o700, exist_ok=True)
+        files.write(root / _KEYS / volume.name, key, mode=0o600)
+        files.sync_directory((root / _KEYS).parent)
+
+
+def _network_token(volume: Luks) -> tuple[bytes, str]:
+    """Return a new passphrase, and its JWE in JSON. The servers are tried, unless given offline."""
+    # Imported lazily: the cryptography library is large, and only Tang needs it.
+    from services.config.encryption import clevis, jwe, tang
+
+    holders: list[clevis.Encrypt] = [partial(clevis.seal, volume.pcrs)] * volume.tpm
+    holders += [
+        partial(tang.encrypt, each.url, each.thumbprint, _downloaded(each.advertisement) or b"")
+        for each in volume.tang
+    ]
+    passphrase = secrets.token_hex(32).encode()
+    sealed = clevis.split(passphrase, holders, volume.threshold)
+    if not any(server.offline for server in volume.tang):
+        clevis.decrypt(sealed)
+    return passphrase, json.dumps(jwe.to_json(sealed))
+
+
+def _open(volume: Luks, key: bytes | None) -> None:
+    """Open the volume with a key, or else with the TPM."""
+    options = ("--key-file=-" if key else "--token-only", *cryptsetup.open_options(volume))
+    run("cryptsetup", "open", *options, volume.device, volume.name, stdin=key or b"")
+
+
+def _downloaded(content: bytes | Remote | None) -> bytes | None:
+    assert not isinstance(content, Remote), "remote content is fetched before planning"
+    if content == b"":
+        raise ConfigError("the key file or the Tang advertisement is empty")
+    return content
