@@ -14,6 +14,7 @@ from cli.commands.build import IMAGE, run_build
 from cli.commands.try_containers import containers
 from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
+from cli.commands.try_encryption import encryption
 from cli.commands.try_rollout import rollout
 from cli.commands.try_secure import secure
 from cli.commands.try_setup import new_lab, timed_log
@@ -66,6 +67,7 @@ try_.add_command(cluster_update)
 try_.add_command(rollout)
 try_.add_command(history)
 try_.add_command(secure)
+try_.add_command(encryption)
 try_.add_command(containers)
 try_.add_command(isolation)
 

@@ -20,10 +20,14 @@ CHANNEL = "alpha"
 
 
 def publish(
+<<<<<<< HEAD
     releases: Iterable[Release],
     keys: KeyDirectory,
     directory: Path,
     now: datetime.datetime | None = None,
+=======
+    releases: Iterable[Release], keys: KeyDirectory, directory: Path, *, deltas: bool = True
+>>>>>>> ef10fb1d (Add try encryption)
 ) -> Repository:
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
@@ -53,6 +57,6 @@ def publish(
             CHANNEL,
             Policy(),
             now,
-            delta_generator=DeltaGenerator(generate_delta),
+            delta_generator=DeltaGenerator(generate_delta) if deltas else None,
         )
     return repository

@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
+from typing import Protocol
 
 from qa.scenarios.repository import CHANNEL
-from qa.scenarios.serving import RepositoryServer
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, RunningUpdate, ScenarioError, Stage
 from services.lib.version import Version, parse_version
 from tools.vm import Credential, Image, Machine, Options, Programs, launched
@@ -55,6 +55,13 @@ class File:
         return f"f+~ {self.path} {self.mode} root root - {encoded}\n"
 
 
+class Server(Protocol):
+    """The one server on the host's loopback interface that a machine can reach."""
+
+    server_port: int
+    unplugged: bool
+
+
 @dataclass(frozen=True, slots=True)
 class UpdateSetup:
     """The setup of an update scenario: the initial image, the VM settings and the update server."""
@@ -62,13 +69,14 @@ class UpdateSetup:
     image: Image
     programs: Programs
     directory: Path
-    server: RepositoryServer
+    server: Server
     channel: str = CHANNEL
     memory: int = 1024
     cpus: int = 2
     accel: str = "auto"
     disk_size: int | None = None
     """The size of the disk in MiB, if it should be larger than the image."""
+    tpm: bool = False
     qemu_args: tuple[str, ...] = ()
     """Extra arguments for QEMU."""
     files: tuple[File, ...] = ()
@@ -99,6 +107,7 @@ class UpdateSetup:
             accel=self.accel,
             disk_size=self.disk_size,
             keep=not fresh,
+            tpm=self.tpm,
             server=server,
             extra=self.qemu_args,
             credentials=(Credential("tmpfiles.extra", lines.encode()), *credentials),
