@@ -20,14 +20,12 @@ CHANNEL = "alpha"
 
 
 def publish(
-<<<<<<< HEAD
     releases: Iterable[Release],
     keys: KeyDirectory,
     directory: Path,
     now: datetime.datetime | None = None,
-=======
-    releases: Iterable[Release], keys: KeyDirectory, directory: Path, *, deltas: bool = True
->>>>>>> ef10fb1d (Add try encryption)
+    *,
+    deltas: bool = True,
 ) -> Repository:
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
