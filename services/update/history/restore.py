@@ -19,6 +19,7 @@ from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import attempt, slots
 from services.update.agent.attempt import Outcome
+from services.update.agent.encryption import require_unlockable
 from services.update.agent.machine import version_of
 from services.update.agent.preview import Preview, describe
 from services.update.agent.request import UpdateRequest
@@ -227,6 +228,7 @@ class Restoration:
         survey: ExtensionInventory | None,
     ) -> None:
         machine = self.keeper.machine
+        require_unlockable(kernel, release.version)
         while (step := slots.next_step(machine.read_disk_state(), release)) is not None:
             self.keeper.prepare(step)
             if survey is not None and not isinstance(step, slots.DestructiveStep):
