@@ -19,7 +19,9 @@ from tools.testing.postgres import postgres
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory):
-    return signed_repository(tmp_path_factory.mktemp("repository"), "1.0.0", "2.0.0").store.directory
+    return signed_repository(
+        tmp_path_factory.mktemp("repository"), "1.0.0", "2.0.0"
+    ).store.directory
 
 
 @pytest.fixture(scope="module", params=["sqlite", "postgresql"])
@@ -167,14 +169,21 @@ def test_approval_needs_a_second_person(admin):
     assert admin.offer(app, "g", "m") == "2.0.0"
 
 
-def test_who_moves_a_channel_cannot_approve_its_rollout(admin):
+def test_the_user_who_moved_a_channel_cannot_approve_its_rollout(admin):
     app = admin.new_app("g", require_approval=True, follow=True)
     admin("PATCH", f"apps/{app}/channels/main", {"version": "2.0.0"})
     rollout, *_ = eventually(
         lambda: [one for one in admin.items("rollouts", app_id=app) if one["version"] == "2.0.0"]
     )
     assert "chose 2.0.0" in admin.refused(409, "POST", f"rollouts/{rollout['id']}/approve")
-    assert admin.as_user("two", "operator")("POST", f"rollouts/{rollout['id']}/approve")
+    second = admin.as_user("two", f"admin:{app}/*")
+    assert second("POST", f"rollouts/{rollout['id']}/approve")["state"] != "pending"
+    admin("POST", f"apps/{app}/packages", {"version": "3.0.0", "url": "http://127.0.0.1/x"})
+    admin("POST", f"apps/{app}/channels", {"name": "next", "version": "3.0.0"})
+    second("PATCH", f"apps/{app}/groups/g", {"channel": "next"})
+    eventually(lambda: admin("GET", f"apps/{app}/groups/g/rollout")["version"] == "3.0.0")
+    newest = admin("GET", f"apps/{app}/groups/g/rollout")["id"]
+    assert "two chose" in second.refused(409, "POST", f"rollouts/{newest}/approve")
 
 
 def test_failures_and_waiting_machines_are_grouped(admin):
@@ -187,9 +196,14 @@ def test_failures_and_waiting_machines_are_grouped(admin):
     assert admin.offer(app, "g", "d") == "stopped"
     for route in (group, rollout):
         found = admin.items(f"{route}/failures")
-        assert [(f["cause"], f["machines"]) for f in found] == [("download failed", 2), ("rolled back", 1)]
+        assert [(f["cause"], f["machines"]) for f in found] == [
+            ("download failed", 2),
+            ("rolled back", 1),
+        ]
         assert found[1]["examples"] == [{"id": "c", "alias": "host-c"}]
-    assert any(one["reason"] == "stopped" and one["text"] for one in admin.items(f"{group}/waiting"))
+    assert any(
+        one["reason"] == "stopped" and one["text"] for one in admin.items(f"{group}/waiting")
+    )
     assert sum(one["events"] for one in admin.items("event-counts", app_id=app)) == 3
     metrics = admin.request("GET", "/metrics").text
     assert f'_rollout_state{{app="{app}",group="g",version="2.0.0",state="stopped"}} 1\n' in metrics
@@ -220,6 +234,9 @@ def test_machines_are_found_and_exported_whatever_their_text(admin):
     assert admin.offer(app, "g", "a/order") == "2.0.0"
     admin("DELETE", f"apps/{app}/machines/a%2Forder")
     assert admin("GET", "machines", app_id=app)["total"] == 3
+    assert f'{{app="{app}",group="g",version="other"}} 3' in admin.request("GET", "/metrics").text
+    admin("DELETE", f"apps/{app}")
+    assert f'app="{app}"' not in admin.request("GET", "/metrics").text
 
 
 def test_an_export_has_every_row_once(admin):
@@ -293,7 +310,9 @@ def test_objects_in_use_are_not_deleted(admin):
 
 def test_the_signed_application_offers_only_signed_releases(admin):
     assert [one["version"] for one in admin.items("apps/os/packages")] == ["2.0.0", "1.0.0"]
-    admin.refused(409, "POST", "apps/os/packages", {"version": "3.0.0", "url": "http://127.0.0.1/x"})
+    admin.refused(
+        409, "POST", "apps/os/packages", {"version": "3.0.0", "url": "http://127.0.0.1/x"}
+    )
     admin.refused(409, "DELETE", "apps/os")
     admin.refused(400, "PATCH", "apps/os/channels/alpha", {"version": "3.0.0"})
     channel = admin("POST", "apps/os/channels", {"name": "old", "version": "1.0.0"})
@@ -338,7 +357,9 @@ def test_bad_input_gets_one_clear_error(admin):
 def test_bodies_as_curl_sends_them(admin):
     def patch(body):
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
-        return admin.http.patch("/api/v1/apps/os", content=body, headers=headers, auth=("", admin.token))
+        return admin.http.patch(
+            "/api/v1/apps/os", content=body, headers=headers, auth=("", admin.token)
+        )
 
     assert patch(b'\xef\xbb\xbf{"description": "x"}\r\n').json()["description"] == "x"
     for body in (b"{", b"\xff", b"[" * 5000, b'{"label": "\\ud800"}', b""):

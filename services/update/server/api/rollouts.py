@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Annotated, Any
 
-import sqlalchemy as sa
 from fastapi import Path, Query
 from pydantic import Field
 from sqlalchemy.ext.asyncio import AsyncConnection
@@ -23,6 +22,10 @@ from services.update.server.store import audit, rollouts, rows, schema
 router = routing.router("rollouts")
 
 RolloutId = Annotated[int, Path(ge=0, le=MAX_INTEGER)]
+_CHOICES = {"version", "channel", "max_version"}
+"""The settings that decide which version a group follows."""
+_FOLLOW_SECONDS = 60
+"""The time after such a change within which an automatic rollout counts as its result."""
 _Step = Callable[[AsyncConnection, int, float], Awaitable[model.Rollout]]
 
 
@@ -39,6 +42,12 @@ class NewRollout(Input):
         default=None, description="The default is the policy's plan, or else all machines at once."
     )
     paused: bool = Field(default=False, description="Wait until the rollout is resumed.")
+
+
+class Advance(Input):
+    stage: int | None = Field(
+        default=None, description="Refuse unless the rollout is still in the stage with this index."
+    )
 
 
 class Reset(Input):
@@ -126,9 +135,12 @@ async def resume_rollout(access: Authenticated, rollout_id: RolloutId) -> Rollou
 
 
 @router.post("/rollouts/{rollout_id}/advance")
-async def advance_rollout(access: Authenticated, rollout_id: RolloutId) -> Rollout:
+async def advance_rollout(
+    access: Authenticated, rollout_id: RolloutId, options: Advance | None = None
+) -> Rollout:
     """Start the next stage now."""
-    return await _steer(access, rollout_id, rollouts.advance, "advanced")
+    step = partial(rollouts.advance, stage=options.stage if options else None)
+    return await _steer(access, rollout_id, step, "advanced")
 
 
 @router.post("/rollouts/{rollout_id}/cancel")
@@ -191,24 +203,18 @@ async def _record(
 
 
 async def _initiator(access: Access, conn: AsyncConnection, rollout: model.Rollout) -> str:
-    """Return the user who started a rollout, or whose change to a channel made the server do so."""
+    """Return the user who started a rollout, or whose change made the server start it."""
     if rollout.created_by != audit.SERVER.name:
         return rollout.created_by
     group, log = await _group(access, conn, rollout.app_id, rollout.group_id), schema.audit.c
-    pinned = sa.and_(
-        log.action.in_(("channel.created", "channel.updated")),
-        log.target == group.channel,
-        log.details["version"].as_string() == rollout.version,
+    of_channel = log.action.in_(("channel.created", "channel.updated")) & (
+        log.target == group.channel
     )
-    earlier = sa.select(sa.func.max(schema.rollouts.c.created_at)).filter_by(
-        app_id=rollout.app_id, group_id=group.id
-    )
-    since = await conn.scalar(earlier.where(schema.rollouts.c.id < rollout.id))
-    switched = sa.and_(
-        log.action == "group.updated",
-        log.group_id == group.id,
-        log.details["channel"].as_string() == group.channel,
-        log.time > (since or 0.0),
-    )
-    query = sa.select(log.actor).where(log.app_id == rollout.app_id, pinned | switched)
-    return str(await conn.scalar(query.order_by(log.id.desc()).limit(1)) or rollout.created_by)
+    of_group = (log.action == "group.updated") & (log.group_id == group.id)
+    changes = schema.audit.select().where(log.app_id == rollout.app_id, of_channel | of_group)
+    for entry in await conn.execute(changes.order_by(log.id.desc())):
+        changed = {*entry.details, *entry.details.get("policy", ())}
+        just_before = 0 <= rollout.created_at - entry.time < _FOLLOW_SECONDS
+        if entry.details.get("version") == rollout.version or (just_before and changed & _CHOICES):
+            return str(entry.actor)
+    return rollout.created_by

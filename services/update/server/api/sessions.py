@@ -148,6 +148,10 @@ async def _open_session(access: Access, request: Request, response: Response, me
 
 def _set_cookie(request: Request, response: Response, name: str, value: str, seconds: int) -> None:
     base = urlsplit(_base_url(request))
+    origin = request.headers.get("Origin", "").lower()
+    if origin and f"://{base.hostname}:" not in f"{origin}:":
+        # The browser uses another URL than --public-url, such as an SSH tunnel's.
+        base = base._replace(scheme=origin.partition(":")[0], path="")
     # With "strict", a browser would not send the cookies when it returns from the provider.
     response.set_cookie(
         name,

@@ -30,11 +30,14 @@ class ApiError(StrakeError):
         self.http_status = http_status
 
 
-class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """Report a redirect. Following it would turn a POST into a GET, and pass on the token."""
-
-    def redirect_request(self, *arguments: Any, **options: Any) -> None:
-        return None
+def _tls_context(flags: Mapping[str, Any]) -> ssl.SSLContext:
+    try:
+        context = client_context(ca_file=flags["ca-file"])
+    except OSError as error:
+        raise UsageError(f"cannot load --ca-file {flags['ca-file']}: {error}") from None
+    if flags["skip-ssl-verify"]:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
 
 
 def path(*segments: object) -> str:
@@ -59,14 +62,20 @@ class Client:
             raise UsageError(f"--server {self.url!r} is not a URL", "write http://HOST:PORT")
         if not (self._key.isascii() and self._key.isprintable()):
             raise UsageError("the value of --key is not a token")
-        try:
-            self.tls = client_context(ca_file=flags["ca-file"])
-        except OSError as error:
-            raise UsageError(f"cannot load --ca-file {flags['ca-file']}: {error}") from None
-        if flags["skip-ssl-verify"]:
-            self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
-        https = urllib.request.HTTPSHandler(context=self.tls)
-        self._opener = urllib.request.build_opener(ProxyHandler(), https, _NoRedirects())
+        # Loading the system's CAs takes longer than most commands do.
+        self.tls = _tls_context(flags) if parts.scheme == "https" else None
+        self._opener = urllib.request.OpenerDirector()
+        for handler in (
+            ProxyHandler(),
+            urllib.request.HTTPSHandler(context=self.tls)
+            if self.tls
+            else urllib.request.HTTPHandler(),
+            urllib.request.UnknownHandler(),
+            urllib.request.HTTPErrorProcessor(),
+            # A redirect is an error. Following it would turn a POST into a GET.
+            urllib.request.HTTPDefaultErrorHandler(),
+        ):
+            self._opener.add_handler(handler)
 
     def get(self, route: str, **query: object) -> Any:
         return self.send("GET", route, None, **query)
@@ -132,5 +141,6 @@ class Client:
             message = f"{self.url} returned HTTP {error.code} {error.reason}"
             hint = f"it redirects to {moved}; check --server" if moved else "check --server"
         if error.code == 401:
-            hint = "pass a valid token with --key or UPDATECTL_KEY"
+            flag = "--key or UPDATECTL_KEY" if "/api/" in error.url else "--machine-token"
+            hint = f"pass a valid token with {flag}"
         return ApiError(message, hint, error.code)

@@ -91,13 +91,13 @@ _SETTINGS = (
 _SERIES = (APP, GROUP, *PERIOD, Flag("resolution", "Seconds per row", integer, 60))
 
 
-def _settings(call: Call) -> dict[str, Any]:
+def _settings(call: Call, *, new_group: bool = False) -> dict[str, Any]:
     old = call.given(flag for flag in _SETTINGS if flag.name in _OLD_NAMES)
     policy = {_OLD_NAMES[name.replace("_", "-")]: value for name, value in old.items()}
     policy |= call.given(_POLICY)
     if call["window"]:
         policy["windows"] = [window for window in call["window"] if isinstance(window, dict)]
-    plan = plans.from_flags(call)
+    plan = plans.from_flags(call, new_group=new_group)
     if plan and call["no-plan"]:
         raise UsageError("--no-plan excludes the flags of a plan")
     if plan or call["no-plan"]:
@@ -137,11 +137,12 @@ def _show(call: Call) -> None:
 
 
 def _counts(key: str, group: Record) -> str:
-    return ", ".join(f"{name} ({count})" for name, count in Counter(group[key]).most_common())
+    counts = Counter[str](group[key])
+    return ", ".join(f"{name} ({count})" for name, count in counts.most_common())
 
 
 def _create(call: Call) -> None:
-    new = {"id": call["group-id"], **_settings(call)}
+    new = {"id": call["group-id"], **_settings(call, new_group=True)}
     call.table(_COLUMNS, call.client.send("POST", call.in_app("groups"), new))
 
 

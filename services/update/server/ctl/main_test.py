@@ -46,7 +46,9 @@ def test_the_originals_workflow(ctl, admin, tmp_path):
     (tmp_path / "update.gz").write_bytes(b"payload")
     (tmp_path / "meta.json").write_text('{"metadata_size": "7", "metadata_signature_rsa": "c2ln"}')
     app = "--app-id=a1b2c3d4-0000-4000-8000-00000000000f"
-    assert ctl(f"app create {app.upper().replace('APP-ID', 'app-id')} -label Demo").startswith("Id\t")
+    assert ctl(f"app create {app.upper().replace('APP-ID', 'app-id')} -label Demo").startswith(
+        "Id\t"
+    )
     assert "Demo\tText" in ctl(f"app update {app} --description Text")
     url = "http://127.0.0.1/1/update.gz"
     new = f"package create {app} --version 1.0.0 --file update.gz --url {url} --meta meta.json"
@@ -54,14 +56,22 @@ def test_the_originals_workflow(ctl, admin, tmp_path):
     (package,) = ctl(f"package list {app} --json")
     assert (package["sha1"], package["metadata_size"]) == ("8H5agVYTxavt3EtoIkekxC2Kld8=", 7)
     ctl(f"channel create {app} --channel main --version 1.0.0 --publish")
-    assert rows(ctl(f"channel update {app} --channel main --publish=false")) == [["main", "1.0.0", "false"]]
+    assert rows(ctl(f"channel update {app} --channel main --publish=false")) == [
+        ["main", "1.0.0", "false"]
+    ]
     group = f"{app} --group-id g"
     ctl(f"group create {group} --channel main --label G --update-count 5 --update-interval 60")
-    assert ctl(f"group percent {group} --update-percent 12.5") == "update percent set to 12.500000\n"
+    assert (
+        ctl(f"group percent {group} --update-percent 12.5") == "update percent set to 12.500000\n"
+    )
     assert rows(ctl(f"group pause {group}"))[0][4:6] == ["true", "12.5"]
     ctl(f"group unpause {group}")
     policy = ctl(f"group update {group} --oem-blacklist 'a, b' --json")["policy"]
-    assert (policy["oem_blacklist"], policy["max_per_period"], policy["period"]) == (["a", "b"], 5, 60)
+    assert (policy["oem_blacklist"], policy["max_per_period"], policy["period"]) == (
+        ["a", "b"],
+        5,
+        60,
+    )
     assert ctl(f"rollout create linear {group} --duration 600") == "rollout set\n"
     assert ctl(f"rollout {group} --json")["state"] == "paused"
     for _ in range(2):
@@ -103,6 +113,16 @@ def test_a_staged_rollout_with_approval(ctl, admin):
         assert ctl(f"rollout {action} {group} --json")["state"] == state
     assert rows(ctl(f"rollout list --app-id {app}"))[0][2:4] == ["2.0.0", "cancelled"]
     assert rows(ctl("audit list --actor second"))[0][2] == "rollout.approved"
+
+
+def test_plan_flags_change_only_their_part_of_the_groups_plan(ctl, admin):
+    group = f"--app-id {admin.new_app('g')} --group-id g"
+    ctl(f"group update {group} --stages 1,100 --stop-after-failures 2")
+    ctl(f"group update {group} --soak 5m")
+    plan = ctl(f"rollout start {group} --downgrade --json")["plan"]
+    assert [(stage["percent"], stage["soak"]) for stage in plan["stages"]] == [(1, 300), (100, 300)]
+    assert (plan["stop_after_failures"], plan["downgrade"]) == (2, True)
+    assert ctl(f"group update {group} --no-plan --json")["policy"]["plan"] is None
 
 
 def test_machines_by_alias_and_their_text(ctl, admin, tmp_path):
@@ -164,7 +184,12 @@ def test_watch_runs_the_program_and_reports_the_result(admin, tmp_path):
     app = admin.new_app("g")
     admin("POST", f"apps/{app}/groups/g/rollouts", {"version": "2.0.0"})
     script = f'echo "$UPDATE_SERVICE_VERSION $UPDATE_SERVICE_URL" >> {tmp_path}/seen'
-    command = [sys.executable, "-m", "services.update.server.ctl", f"--server={admin.http.base_url}"]
+    command = [
+        sys.executable,
+        "-m",
+        "services.update.server.ctl",
+        f"--server={admin.http.base_url}",
+    ]
     command += ["watch", "--app-id", app, "--group-id", "g", "sh", "-c", script]
     with subprocess.Popen(command, env={"PYTHONPATH": ":".join(sys.path)}) as process:
         try:
@@ -185,7 +210,7 @@ def test_watch_runs_the_program_and_reports_the_result(admin, tmp_path):
         ("group update --group-id g", 2, "nothing to change"),
         ("group update --group-id g --follow false", 2, "--FLAG=false"),
         ("group percent --group-id g --update-percent 101", 2, "0 to 100"),
-        ("rollout start --group-id g --soak 1h", 2, "--soak requires --stages"),
+        ("group create --group-id g --channel c --soak 1h", 2, "--soak requires --stages"),
         ("rollout start --group-id g --duration soon", 2, "such as 90s"),
         ("instance fake", 2, "--group-id"),
         ("upstream create --url x", 2, "upstream is not supported"),

@@ -46,19 +46,29 @@ FLAGS = (
 )
 
 
-def from_flags(call: Call) -> dict[str, Any] | None:
-    """Return the plan that the flags describe, or None if none of them is set."""
-    plan, each = call.given(RULES), call.given(_EACH_STAGE)
+def from_flags(call: Call, *, new_group: bool = False) -> dict[str, Any] | None:
+    """Return the group's plan with the flags' changes, or None if none of the flags is set."""
+    if not call.given(FLAGS):
+        return None
+    if call["stages"] and call["duration"] is not None:
+        raise UsageError("--stages and --duration exclude each other")
+    stored = None if new_group else call.client.get(call.in_group())["policy"]["plan"]
+    plan: dict[str, Any] = {"stages": [], "ramp": None, **(stored or {}), **call.given(RULES)}
+    each = call.given(_EACH_STAGE)
     if call["stages"]:
-        plan["stages"] = [each | stage for stage in call["stages"]]
-    elif each:
+        plan |= {"stages": [each | stage for stage in call["stages"]], "ramp": None}
+    elif call["duration"] is not None:
+        plan |= {"stages": [], "ramp": {"duration": call["duration"], "frame": 60}}
+    else:
+        plan["stages"] = [stage | each for stage in plan["stages"]]
+    if each and not plan["stages"]:
         raise UsageError(f"--{next(iter(each)).replace('_', '-')} requires --stages")
-    if (length := call["duration"]) is not None:
-        frame = 60 if call["frame-size"] is None else call["frame-size"]
-        plan["ramp"] = {"duration": length, "frame": min(frame, length)}
+    if ramp := plan["ramp"]:
+        frame = ramp["frame"] if call["frame-size"] is None else call["frame-size"]
+        ramp["frame"] = min(frame, ramp["duration"])
     elif call["frame-size"] is not None:
         raise UsageError("--frame-size requires --duration")
-    return plan or None
+    return plan
 
 
 def describe(plan: Record) -> str:

@@ -105,8 +105,9 @@ def _create_linear(call: Call) -> None:
 
 
 def _steer(action: str, call: Call) -> None:
-    route = path("rollouts", _find(call)["id"], action)
-    rollout = call.client.send("POST", route, {"retry": True} if call["retry"] else None)
+    rollout = _find(call)
+    options = {"advance": {"stage": rollout["stage"]}, "reset": {"retry": bool(call["retry"])}}
+    rollout = call.client.send("POST", path("rollouts", rollout["id"], action), options.get(action))
     call.report(rollout, *summary(rollout))
 
 
