@@ -78,7 +78,7 @@ def rollout(machines: int | None, vm: bool, port: int, keep: bool | None) -> Non
 def _simulated(
     count: int, keys: KeyDirectory, work: Path, listen: str, log: Log
 ) -> Iterator[UpdateServer]:
-    scenario = SimulatedRollouts(keys, work, log, pace_s=max(10, count / 300))
+    scenario = SimulatedRollouts(keys, work, log, pace_s=max(10, count / 200))
     with scenario.started(count, listen) as server:
         scenario.run(server)
         yield server

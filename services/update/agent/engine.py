@@ -266,7 +266,7 @@ class Engine:
             why = (
                 f"{installer.running} is not marked good yet: the update server is asked after that"
             )
-            return follower.Result(None, why)
+            return follower.Result(None, why, checked=False)
         if not _is_owners_choice(request, link):
             return follower.follow(link, installer, request, self._env.now(), periodic=periodic)
         with suppress(StrakeError):  # The server only gets to know about the machine.
@@ -404,7 +404,7 @@ class Engine:
             self._update_state(downgraded_from=self._state.downgraded_from | {installer.running})
         if note := link.prepare_for(staged):
             print(note, flush=True)
-            return follower.Result(staged, f"{outcome.why}; {note}", outcome.size)
+            return follower.Result(staged, f"{outcome.why}; {note}", outcome.size, outcome.checked)
         return outcome
 
     def _update_state(self, **fields: object) -> None:

@@ -19,6 +19,7 @@ from services.update.agent import ledger, settings, status
 from services.update.agent.attempt import Repository
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import ThisMachine
+from services.update.agent.reboot import GRACE
 from services.update.agent.server_link import ServerAccess
 from services.update.errors import UnsupportedError, UpdateServerError
 from services.update.omaha import Reason, UpdateCheck
@@ -279,6 +280,11 @@ def test_a_pin_outranks_an_order(world):
 def test_the_server_can_only_shorten_the_interval(world, asked, least):
     world.check(UpdateCheck(poll_interval_s=asked))
     assert least <= world.next_check <= least * 1.1
+
+
+def test_frequent_checks_do_not_keep_restarting_the_reboot_timer(world):
+    world.check(replace(OFFER, poll_interval_s=5))
+    assert world.next_check > 2 * GRACE.total_seconds()
 
 
 def test_retry_after_is_obeyed(world):

@@ -15,12 +15,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from services.lib import textfile
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
 from services.update import omaha
 from services.update.agent import ledger as ledgers
 from services.update.agent import reporting
-from services.update.agent.settings import Settings, portable
+from services.update.agent.settings import Settings, parse, portable
 from services.update.agent.status import State, StateError
 from services.update.locksmith import host
 from services.update.omaha import Event, EventKind, Reason
@@ -28,8 +29,11 @@ from services.update.omaha import Event, EventKind, Reason
 MIN_INTERVAL_S = 5
 TIMER_INTERVAL_S = 40 * 60
 """The interval of update-engine.timer. A server can only shorten it."""
+_REBOOT_INTERVAL_S = 30
+"""Each check restarts the reboot's timer, so checks must leave it the time to fire."""
 _RETRY_S = 60
 _JITTER = 0.1
+_OEM_RELEASE = Path("/etc/oem-release")
 
 
 def _exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.AppResponse:
@@ -37,6 +41,14 @@ def _exchange(settings: Settings, url: str, request: omaha.Request) -> omaha.App
     from services.update.agent.omaha_client import exchange
 
     return exchange(settings, url, request)
+
+
+def _oem() -> str:
+    """Return the OEM's ID, which the `coreos.oem` section of a cloud-config sets, or ""."""
+    try:
+        return parse(textfile.read(_OEM_RELEASE)).get("ID", "")
+    except StrakeError:
+        return ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +176,8 @@ class ServerLink:
             seconds = min(backoff, max(seconds, _RETRY_S))
         if state.retry_after and state.last_error:
             seconds = max(seconds, (state.retry_after - state.last_error.time).total_seconds())
+        if state.staged is not None and self.ledger.hold(state) is None:
+            seconds = max(seconds, _REBOOT_INTERVAL_S)
         seconds = max(seconds, self._settings.check_interval_s)
         return 0 if seconds >= TIMER_INTERVAL_S else seconds * random.uniform(1, 1 + _JITTER)
 
@@ -177,6 +191,7 @@ class ServerLink:
             self._access.machine_id(),
             self._boot_id,
             values.get("MACHINE_ALIAS") or os.uname().nodename,
+            oem=_oem(),
             ping=True,
             events=self.ledger.outbox,
             zone=values.get("MACHINE_ZONE", ""),

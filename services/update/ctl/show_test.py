@@ -8,6 +8,7 @@ import pytest
 
 from services.lib.trust import ServerBusyError
 from services.update.agent import status
+from services.update.agent.ledger import Ledger
 from services.update.agent.reboot_report import Report
 from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status, resting_status
@@ -16,6 +17,7 @@ from services.update.agent.windows import parse_window
 from services.update.ctl import show
 from services.update.ctl.show import Snapshot
 from services.update.errors import UpdateError
+from services.update.omaha import Event, Reason
 
 SETTINGS = Settings(channel="alpha", servers={"alpha": "https://alpha.example.org"})
 PLAIN = Snapshot("324.0.0", SETTINGS, State().after_check(NOW), Status())
@@ -153,3 +155,19 @@ def test_current_boot_determines_the_last_result(
     done = subprocess.CompletedProcess((), checks)
     monkeypatch.setattr(show.subprocess, "run", lambda *_, **__: done)
     assert show.with_boot_result(STAGED_STATE).history[-1].result is result
+
+
+def test_the_update_servers_reason_is_shown_without_its_login():
+    settings = Settings(channel="alpha", update_server="https://a:secret@u.org/v1/update/")
+    ledger = Ledger((Event(3, 2),), waiting=Reason("paused", "it is paused"), poll_interval_s=60)
+    snapshot = replace(PLAIN, settings=settings, ledger=ledger)
+
+    assert "waiting:    it is paused" in show.as_text(snapshot, NOW).splitlines()
+    assert show.as_json(snapshot, NOW)["update_server"] == {
+        "url": "https://u.org/v1/update/",
+        "group": "alpha",
+        "waiting": {"code": "paused", "message": "it is paused"},
+        "poll_interval": 60,
+        "unsent_events": 1,
+    }
+    assert "paused" not in show.as_text(replace(PLAIN, ledger=ledger), NOW)
