@@ -32,13 +32,15 @@ _PROGRAMS = Advice(
     "The system's programs, including /usr/local and extensions, are read-only for containers.",
     _READ_ONLY,
 )
+_SETTINGS = Advice("The system's settings in /etc are read-only for containers.", _READ_ONLY)
 _KERNEL = Advice("The kernel's settings are read-only for containers.", _TRUST)
 _HOST_PROCESS = Advice(
     "Containers can list the host's processes, but cannot signal them or look into them.",
     "Run a monitoring agent with --pid=host, which also exempts it from SELinux.",
 )
 _BY_TARGET = {
-    "etc_t": Advice("The system's settings in /etc are read-only for containers.", _READ_ONLY),
+    "etc_t": _SETTINGS,
+    "update_etc_t": _SETTINGS,
     "usr_t": _PROGRAMS,
     "usr_local_t": _PARENT,
     "state_t": _PARENT,
