@@ -110,3 +110,30 @@ def raft(seeds: int, first: int) -> None:
             checks += outcome.checks
     click.echo(f"{seeds} seeds, {failed} failed; {entries} entries, {checks} checks")
     sys.exit(1 if failed else 0)
+
+
+@torture.command("update-server")
+@click.option(
+    "--minutes", default=2.0, show_default=True, type=click.FloatRange(0.1), help="Test duration."
+)
+@click.option("--seed", default=1, show_default=True, help="Random seed for the order of faults.")
+@click.option("--sqlite", is_flag=True, help="Test one server on SQLite.")
+def update_server(minutes: float, seed: int, sqlite: bool) -> None:
+    """Kill two update servers and their PostgreSQL database again and again, under load.
+
+    \b
+    ./strake torture update-server
+    ./strake torture update-server --sqlite --minutes 1
+
+    Every acknowledged event must be stored exactly once, the servers together must never exceed a
+    group's limit, and 10% of 10,000 machines must be the same machines before and after. The
+    directory with the logs and the database is printed at the end.
+    """
+    from qa.faults.update_server import torture as run
+
+    where = Path(tempfile.mkdtemp(prefix="strake-torture-"))
+    report = run(where, minutes * 60, seed, lambda text: click.echo(text, err=True), sqlite=sqlite)
+    for line in report.lines():
+        click.echo(line)
+    click.echo(f"logs and database: {where}")
+    sys.exit(0 if report.passed else 1)
