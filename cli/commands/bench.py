@@ -220,6 +220,38 @@ def update(old: Path | None, commit: str | None, as_json: bool) -> None:
     sys.exit(1 if any(row.met is False for row in rows) else 0)
 
 
+@bench.command("update-server")
+@click.option(
+    "--machines",
+    default=100_000,
+    show_default=True,
+    type=click.IntRange(1000),
+    help="Size of the fleet. The targets apply up to the default.",
+)
+@click.option(
+    "--seconds",
+    default=15,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Duration of each load.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def update_server(machines: int, seconds: int, as_json: bool) -> None:
+    """Measure the update server's checks, pages and memory during a rollout.
+
+    \b
+    ./strake bench update-server
+    ./strake bench update-server --machines 1000000
+
+    The server, PostgreSQL and the load share two CPUs. All machines are in one group, whose rollout
+    is at 10 % with at most 100 updates at once. Throughput is shown as the time per check at full
+    load: 0.5 ms means 2000 checks a second. A million machines take several minutes to register.
+    """
+    from qa.bench.update_server import measure
+
+    _finish(measure(machines, seconds, cache_dir() / "bench" / "update-server", _log), as_json)
+
+
 @bench.command()
 @click.option(
     "--only",

@@ -28,6 +28,10 @@ export const apiUrl = (url, parameters) => withQuery(`api/v1${url}`, parameters)
 
 /** Send a request and return the JSON of its response. Throws ApiError. */
 export async function send(method, url, body, headers = {}) {
+  // A browser resolves these segments, so the request would reach another object.
+  if (/\/\.\.?(\/|$)/.test(url.split("?")[0])) {
+    throw new ApiError(400, 'a browser cannot address the names "." and ".."', "use updateservicectl");
+  }
   let response, text;
   try {
     response = await fetch(apiUrl(url), {

@@ -39,15 +39,15 @@ export const activity = (entries) => table(entries, (entry) => entry.id, [
 
 const group = (entry) => entry.group_id && h("a", { href: groupUrl(entry.app_id, entry.group_id) }, entry.group_id);
 
-function what({ action, target, app_id: appId, details: { version, alias } }) {
+function what({ action, target, app_id: appId, details: { rollout, alias } }) {
   const [kind, verb = ""] = action.split(".");
-  const name = kind === "rollout" ? h("a", { href: `#/rollouts/${encodeURIComponent(target)}` }, version ? `of ${version}` : target)
+  const name = kind === "rollout" ? ["of ", h("a", { href: `#/rollouts/${rollout}` }, target)]
     : kind === "machine" && appId ? machineLink(appId, target, alias) : h("bdi", target);
   return [`${capital(kind)} `, name, ": ", h(ALARMS.test(action) ? "span.bad" : "span", verb.replaceAll("-", " "))];
 }
 
 function details(values) {
-  const entries = Object.entries(values).filter(([, value]) => value !== null && value !== "");
+  const entries = Object.entries(values).filter(([name, value]) => value !== "" && !["rollout", "alias"].includes(name));
   const line = entries.map(([name, value]) =>
     `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`).join(", ");
   if (line.length <= SHORT) return line && h("small", line);

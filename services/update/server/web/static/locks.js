@@ -13,7 +13,7 @@ export const load = () => list("/locks");
 
 export const view = (locks) => [
   head("Reboot locks", "A slot never expires, so a machine that does not come back stops its group.",
-    may("admin") && button("New lock group", () => resize())),
+    may("operator") && button("New lock group", () => resize())),
   locks.map(card),
   !locks.length && h("section.card", h("h2", "No machine has asked for a slot"),
     h("p", "Put these lines in a machine's ", h("code", "update.conf"), ", or use the URL as Zincati's ",
@@ -29,7 +29,7 @@ function card(lock) {
   return h("section.card", { "data-key": lock.name },
     h("div.head",
       h("div", h("h2", lock.name), h("p", `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`)),
-      h("div.actions", may("admin") && [
+      h("div.actions", may("operator") && [
         !clients.length && button("Delete", () => remove(lock), "small", lock.name),
         button("Set slots", () => resize(lock), "small", `of ${lock.name}`)])),
     clients.length > 0 && table(clients, (client) => client.id, [

@@ -17,6 +17,7 @@ const TITLES = {
   granted: ({ target }) => `Update to ${target} granted`,
   installed: ({ target }) => `Installed ${target}`,
   deferred: () => "Deferred by the machine",
+  declined: () => "Declined by the machine",
   complete: ({ target, version }) => `Updated to ${target || version}`,
   failed: ({ target }) => target ? `Update to ${target} failed` : "Failed",
   "rolled-back": ({ target }) => target ? `Rolled back from ${target}` : "Rolled back",
@@ -84,7 +85,7 @@ async function order(url, machine, group) {
     body: [
       field("Version", select("version", versions, group.rollout?.version, { required: true }),
         !versions.length && `The channel ${group.channel} has no other release.`),
-      h("p", "The machine gets it at its next check, ahead of the rollout's stages."),
+      h("p", "The machine gets it at its next check, whatever the stages, limits and time windows say."),
     ],
     async submit(form) {
       await send("PUT", url, { version: form.version.value });

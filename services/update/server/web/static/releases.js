@@ -33,7 +33,7 @@ export function view({ apps, app, packages, channels, groups }) {
     ], "There are no channels.")),
     section("packages", "Packages", null, table(packages, (row) => row.version, [
       ["Version", (row) => h("b", row.version)],
-      [app.signed ? "Signed for" : "File", (row) => app.signed ? offers(row) : row.url + row.name, "long"],
+      [app.signed ? "Signed for" : "File", (row) => app.signed ? offers(row) : [row.url, h("small", row.release_notes)], "long"],
       ["Added", (row) => ago(row.created_at)],
       ["Machines", (row) => h("a", { href: machinesUrl({ app_id: app.id, version: row.version }) },
         number(counts.get(row.version) ?? 0)), "number"],
