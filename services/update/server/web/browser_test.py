@@ -192,6 +192,24 @@ def test_the_policy_form_sends_only_what_was_edited(page):
     assert policy == before | edited
 
 
+def test_create_and_delete_a_group_and_pin_a_channel(page):
+    page.go("", "Recent activity")
+    page.press("New group")
+    page.submit("Created", group="tills", channel="alpha")
+    page.press("Pause the group")
+    page.submit("Paused updates in tills")
+    page.press("Resume the group")
+    page.wait_for_text("#toast", "Resumed")
+    page.press("Delete the group")
+    page.submit("Deleted")
+    page.wait_for_text("h1", "Overview")
+    assert page.count("[data-key=tills]") == 0
+    page.go("releases", "Packages")
+    page.press("Change")
+    page.submit("Saved the channel alpha", version="2.0.0")
+    page.wait_for_text("#channels", "2.0.0 (pinned)")
+
+
 def test_search_and_order_with_the_keyboard(page):
     for number in range(52):
         page.machine(f"n{number:02}")

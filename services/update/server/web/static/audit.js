@@ -2,7 +2,7 @@
 
 import { get, list } from "./api.js";
 import { h } from "./dom.js";
-import { ago, capital, count, moment } from "./format.js";
+import { ago, capital, count, moment, percent } from "./format.js";
 import { PAGE_SIZE, exportLinks, filter, groupFilter, groupUrl, head, machineLink, pager, searchBox,
   table } from "./parts.js";
 
@@ -39,11 +39,12 @@ export const activity = (entries) => table(entries, (entry) => entry.id, [
 
 const group = (entry) => entry.group_id && h("a", { href: groupUrl(entry.app_id, entry.group_id) }, entry.group_id);
 
-function what({ action, target, app_id: appId, details: { rollout, alias } }) {
+function what({ action, target, app_id: appId, details: { rollout, alias, percent: reached } }) {
   const [kind, verb = ""] = action.split(".");
   const name = kind === "rollout" ? ["of ", h("a", { href: `#/rollouts/${rollout}` }, target)]
     : kind === "machine" && appId ? machineLink(appId, target, alias) : h("bdi", target);
-  return [`${capital(kind)} `, name, ": ", h(ALARMS.test(action) ? "span.bad" : "span", verb.replaceAll("-", " "))];
+  const done = verb === "stage" ? `went on to ${percent(reached)}` : verb.replaceAll("-", " ");
+  return [`${capital(kind)} `, name, " ", h(ALARMS.test(action) ? "span.bad" : "span", done)];
 }
 
 function details(values) {

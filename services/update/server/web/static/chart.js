@@ -38,7 +38,7 @@ export function legend(parts) {
   const total = parts.reduce((sum, part) => sum + part.value, 0);
   return h("ul.legend", parts.map((part) => h("li", { "data-key": part.label },
     h(`i.${part.colour}`), part.href ? h("a", { href: part.href }, part.label) : h("span", part.label),
-    " ", h("b", number(part.value)), " ", h("span.soft", share(part.value, total)))));
+    " ", h("b", number(part.value)), " ", h("span.soft", `(${share(part.value, total)})`))));
 }
 
 /** A stacked area chart of points, each {time, counts}, in the order of time. */

@@ -40,7 +40,7 @@ export function view({ url, group, failures, waiting, rollouts, history }, query
     failures.length > 0 && failuresSection(failures, scope, true),
     waiting.length > 0 && section("waiting", "Why machines wait", null,
       table(waiting, (row) => row.reason, [
-        ["Reason", (row) => h("a", { href: machinesUrl({ ...scope, reason: row.reason }) }, sentence(row.text)), "long"],
+        ["Reason", (row) => h("a", { href: machinesUrl({ ...scope, reason: row.reason }) }, sentence(row.text)), "name"],
         ["Machines", (row) => number(row.machines), "number"],
       ])),
     historySection([group], history, scope, query),
@@ -59,6 +59,8 @@ export function view({ url, group, failures, waiting, rollouts, history }, query
       ["Updated", (row) => number(row.succeeded), "number"],
       ["Failed", (row) => number(row.failed), "number"],
     ], "None yet.")),
+    may("admin", group.app_id) && h("section", { id: "delete" },
+      button("Delete the group", () => remove(url, group), "small")),
   ];
 }
 
@@ -71,6 +73,21 @@ function pause(url, group) {
     async submit() {
       await send("POST", `${url}/pause`);
       changed(`Paused updates in ${group.id}.`);
+    },
+  });
+}
+
+function remove(url, group) {
+  ask({
+    title: `Delete the group ${group.id}?`,
+    action: "Delete",
+    danger: true,
+    body: h("p", `This deletes its rollouts, and the timelines of its ${count(group.machines, "machine")}.`
+      + " Machines that still name the group get no updates."),
+    async submit() {
+      await send("DELETE", url);
+      location.replace("#/");
+      changed(`Deleted the group ${group.id}.`);
     },
   });
 }

@@ -28,13 +28,15 @@ function card(lock) {
     : isStale(client) ? badge("Overdue", "bad") : badge("Holds a slot", "busy");
   return h("section.card", { "data-key": lock.name },
     h("div.head",
-      h("div", h("h2", lock.name), h("p", `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`)),
+      h("div", h("h2", lock.name), h("p", may("viewer")
+        ? `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`
+        : `${count(lock.slots, "slot")}; only the machines of your groups are listed`)),
       h("div.actions", may("operator") && [
         !clients.length && button("Delete", () => remove(lock), "small", lock.name),
         button("Set slots", () => resize(lock), "small", `of ${lock.name}`)])),
     clients.length > 0 && table(clients, (client) => client.id, [
       ["Machine", (client) => [client.machine_id ? machineLink(client.app_id, client.machine_id, client.alias)
-        : h("code", client.id), h("small", client.address)], "long"],
+        : h("code", client.id), h("small", client.address)], "name"],
       ["State", state],
       ["For", (client) => duration(now() - client.since)],
       ["Last request", (client) => ago(client.seen)],

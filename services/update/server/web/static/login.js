@@ -30,7 +30,7 @@ export function loginForm({ oidc, expired, done }) {
       h("p", h("a.button.primary", { href: "auth/login", onclick: remember }, "Log in with single sign-on")),
       h("p.soft", "Or use a token:")],
     field("Token", text("token", "", { type: "password", required: true, autocomplete: "current-password" }),
-      "The server prints the first admin token when it first starts."),
+      "The server prints an admin token at its first start."),
     problem,
     h(oidc ? "button" : "button.primary", { type: "submit" }, "Log in"));
 }

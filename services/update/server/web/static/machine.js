@@ -48,7 +48,7 @@ export function view({ machine, events, group }, query) {
         machine.ordered_version ? button("Cancel the order", cancel)
           : button("Update now", () => order(orderUrl, machine, group), "primary")]),
     why(machine) && h(`p.note.${tone}`, { id: "why" }, why(machine),
-      FAILED.includes(machine.state) && machine.reason_text && ` ${sentence(machine.reason_text)}`),
+      machine.state === "failed" && machine.reason_text && ` ${sentence(machine.reason_text)}`),
     machine.ordered_version && h("p.note.busy", { id: "order" }, `An update to ${machine.ordered_version} was ordered `,
       ago(machine.ordered_at), ". Orders take effect at the machine's next check."),
     h("div.columns", { id: "details" },
@@ -72,8 +72,8 @@ function entry(event) {
   const style = FAILED.includes(event.kind) ? ".failed" : event.kind === "complete" ? ".done" : "";
   return h(`li${style}`, { "data-key": event.id },
     h("b", TITLES[event.kind]?.(event) ?? words(event.kind)),
-    event.error && h("p.bad", sentence(`${event.error} (code ${event.error_code})`)),
-    event.detail && event.detail !== event.error && h("p", sentence(event.detail)),
+    event.error && event.kind !== "rolled-back" && h("p.bad", sentence(`${event.error} (code ${event.error_code})`)),
+    event.detail && event.detail !== event.error && event.kind !== "rolled-back" && h("p", sentence(event.detail)),
     h("small", moment(event.time)));
 }
 

@@ -8,8 +8,8 @@ import { FAILED, PAGE_SIZE, STATES, exportLinks, filter, groupFilter, groupUrl, 
 import { countVersions } from "./versions.js";
 
 const ORDERS = [["", "Sort by ID"], ["alias", "Sort by name"], ["version", "Sort by version"],
-  ["state", "Sort by state"], ["-changed_at", "Latest change first"], ["-last_seen", "Latest check first"],
-  ["last_seen", "Oldest check first"]];
+  ["state", "Sort by state"], ["-changed_at", "Last changed"], ["-last_seen", "Last seen"],
+  ["last_seen", "Longest unseen"]];
 
 function filters({ app_id, group_id, search, state, version, reason, error_code, zone }) {
   return { app_id, group_id, search, state, version, reason, error_code, zone };
@@ -48,10 +48,10 @@ export function view({ page, groups }, query) {
     extra.length > 0 && h("p.actions", { id: "extra" }, extra.map(([name, label]) => h("a.button.small",
       { href: here({ [name]: null, offset: null }), title: "Remove this filter" }, `${label}: ${query[name]} ×`))),
     table(page.items, (row) => `${row.app_id} ${row.id}`, [
-      ["Machine", (row) => [machineLink(row.app_id, row.id, row.alias), h("small", row.address)], "long"],
+      ["Machine", (row) => [machineLink(row.app_id, row.id, row.alias), h("small", row.address)], "name"],
+      ["State", (row) => stateBadge(row.state)],
       ["Group", (row) => h("a", { href: groupUrl(row.app_id, row.group_id) }, row.group_id)],
       ["Version", (row) => h("span.clipped", row.version)],
-      ["State", (row) => stateBadge(row.state)],
       ["Why", why, "long"],
       ["Last check", (row) => ago(row.last_seen)],
     ], filtered ? "No machine matches. Machines that are gone appear only with the state Gone." : "No machine has checked in."),

@@ -83,14 +83,13 @@ function card(group, series) {
   const failed = sum(group.states, FAILED);
   const left = rollout?.state === "running" && rollout.progress.seconds_left !== null;
   return h("article.card", { "data-key": group.id },
-    h("div.head", h("div",
-      h("h3", h("a", { href: groupUrl(group.app_id, group.id) }, group.label || group.id)),
-      h("p", `${count(group.machines, "machine")} · channel ${group.channel}`)),
-    rolloutBadge(rollout, group)),
+    h("div.head", h("h3", h("a", { href: groupUrl(group.app_id, group.id) }, group.label || group.id)),
+      rolloutBadge(rollout, group)),
+    h("div.soft", `${count(group.machines, "machine")} · channel ${group.channel}`),
     versionBar(group, series),
     rollout ? h("p", h("b", rollout.version), " · ", sentence(rollout.progress.status),
-      left && ` ${timeLeft(rollout)} left.`,
-      failed > 0 && h("span.bad", ` ${count(failed, "machine")} failed.`)) : h("p.soft", "No rollout yet."));
+      left && ` Time left: ${timeLeft(rollout)}.`) : h("p.soft", "No rollout yet."),
+    failed > 0 && h("p.bad", `${count(failed, "machine")} failed.`));
 }
 
 async function newGroup(app) {

@@ -35,7 +35,7 @@ const SECTIONS = {
     ["max_concurrent", LIMIT, "Machines at once"],
     ["max_per_zone", LIMIT, "At once per zone"],
     ["max_zones", LIMIT, "Zones at once"],
-    ["max_per_period", LIMIT, "Machines per period"],
+    ["max_per_period", LIMIT, "Per period"],
     ["period", SPAN, "Period"],
     ["percent", SHARE, "Highest share (%)"],
     ["max_version", TEXT, "Highest version"],
@@ -48,9 +48,9 @@ const SECTIONS = {
     ["hold_reboots", FLAG, "Download now, and reboot only when this is turned off"],
   ],
   "Checks and failures": [
-    ["interval", OPTIONAL_SPAN, "Check every", "Empty: the machine's own interval"],
-    ["silence_timeout", SPAN, "Silence is a failure after"],
-    ["retry_after", OPTIONAL_SPAN, "Retry an error after", "Empty: only after a reset"],
+    ["interval", OPTIONAL_SPAN, "Check every", "Empty: the machine's default"],
+    ["silence_timeout", SPAN, "Silence timeout", "Longer silence is a failure"],
+    ["retry_after", OPTIONAL_SPAN, "Retry errors after", "Empty: only after a reset"],
   ],
   "New versions": [
     ["require_approval", FLAG, "A second person must approve each rollout"],

@@ -26,14 +26,14 @@ export function view({ apps, app, packages, channels, groups }) {
     section("channels", "Channels", null, table(channels, (row) => row.name, [
       ["Channel", (row) => h("b", row.name)],
       ["Version", (row) => [row.version ?? "none",
-        row.source && h("span.soft", row.pinned ? " (pinned)" : ` (newest in ${row.source})`)]],
+        row.source && row.version && h("span.soft", row.pinned ? " (pinned)" : ` (newest in ${row.source})`)]],
       ["Groups", (row) => groups.filter((group) => group.channel === row.name).map((group, index) =>
         [index > 0 && ", ", h("a", { href: groupUrl(app.id, group.id) }, group.id)])],
       ["", (row) => may("admin", app.id) && button("Change", () => change(app, row, packages), "small", row.name), "end"],
     ], "There are no channels.")),
     section("packages", "Packages", null, table(packages, (row) => row.version, [
       ["Version", (row) => h("b", row.version)],
-      [app.signed ? "Signed for" : "File", (row) => app.signed ? offers(row) : [row.url, h("small", row.release_notes)], "long"],
+      [app.signed ? "Signed for" : "File", (row) => app.signed ? offers(row) : [row.url, h("small", row.release_notes)], "name"],
       ["Added", (row) => ago(row.created_at)],
       ["Machines", (row) => h("a", { href: machinesUrl({ app_id: app.id, version: row.version }) },
         number(counts.get(row.version) ?? 0)), "number"],

@@ -30,9 +30,9 @@ export const rolloutBadge = (rollout, group) =>
   group?.paused ? badge("Group paused", "warn") : rollout && badge(...STATES[rollout.state]);
 
 export function timeLeft({ progress: { seconds_left: left } }) {
-  if (left < 60) return "Under a minute";
+  if (left < 60) return "under 1\u00a0min";
   const step = left > 7200 ? 600 : 60;
-  return `About ${duration(Math.round(left / step) * step)}`;
+  return duration(Math.round(left / step) * step);
 }
 
 export function rolloutCard(rollout, group) {
@@ -65,8 +65,9 @@ function timeFigure(rollout) {
   const left = rollout.progress.seconds_left;
   if (rollout.ended_at) return ["Took", duration(rollout.ended_at - rollout.created_at)];
   if (left === null) return ["Time left", "On hold"];
-  const end = dateTime(now() + left, { weekday: "short", day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" });
-  return ["Time left", capital(timeLeft(rollout).replace("About ", "")), `until about ${end}`];
+  const day = left > 12 * 3600 && { weekday: "short", day: "numeric", month: "short" };
+  const end = dateTime(now() + left, { ...day, hour: "2-digit", minute: "2-digit" });
+  return ["Time left", capital(timeLeft(rollout)), `until about ${end}`];
 }
 
 function progressBar({ total, done }, states) {
@@ -145,10 +146,10 @@ export function failuresSection(failures, scope, current) {
   return section("failures", "Failures by cause", null, table(failures, (row) => `${row.state} ${row.error_code}`, [
     ["Cause", (row) => [h("b", capital(row.cause)),
       row.error_code !== null && h("span.soft", ` · code ${row.error_code}`),
-      row.detail && row.detail !== row.cause && h("small", row.detail)], "long"],
+      row.detail && row.detail !== row.cause && h("small", row.detail)], "name"],
     ["Outcome", (row) => stateBadge(row.state)],
     ["Examples", (row) => row.examples.slice(0, 3).map(({ id, alias }, index) =>
-      [index > 0 && ", ", machineLink(scope.app_id, id, alias || id.slice(0, 12))]), "long"],
+      [index > 0 && ", ", machineLink(scope.app_id, id, alias || id.slice(0, 12))]), "name"],
     ["Machines", machines, "number"],
   ], "No update has failed."));
 }
