@@ -99,7 +99,7 @@ class DirectoryDestination:
     def _entries(self) -> list[dict[str, Any]]:
         with suppress(*_UNREADABLE):
             entries = json.loads((self._directory / LAYOUT_INDEX).read_bytes())["manifests"]
-            return [entry for entry in entries if _sha(entry) and isinstance(_name(entry), str)]
+            return [e for e in entries if _sha(e).isalnum() and isinstance(_name(e), str)]
         return []
 
     def _reachable(self, entries: list[dict[str, Any]]) -> set[str]:
