@@ -21,7 +21,7 @@ from services.lib.oci.reference import DEFAULT_TAG
 _PARTIAL = ".export-partial"
 _HINTS: dict[int | None, str] = {
     errno.ENOSPC: "free some space, or export less with --channel, --since or --updates-only",
-    errno.EFBIG: "FAT32 holds no file of 4 GiB or more; pass --updates-only, or use exFAT or ext4",
+    errno.EFBIG: "FAT32 holds no file of 4 GiB or more; pass --updates-only, or use ext4",
 }
 _UNREADABLE = (OSError, ValueError, KeyError, TypeError, AttributeError)
 
