@@ -76,9 +76,7 @@ def running(repository: Path, directory: Path, listen: str) -> Iterator[UpdateSe
     argv = [sys.executable, "-m", "services.update.server", "--repository", str(repository)]
     argv += ["--data-dir", str(directory / "data"), "--listen", listen]
     with log.open("wb") as output:
-        process = subprocess.Popen(
-            argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
-        )
+        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
     def announced() -> UpdateServer | None:
         text = log.read_text(errors="replace")

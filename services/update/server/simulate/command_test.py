@@ -76,6 +76,7 @@ def test_mistakes_end_the_simulation_with_one_error(world):
         unused.bind(("127.0.0.1", 0))
         for server, flags, message in (
             (url, ("--app-id", "other"), "error-unknownApplication"),
+            (url, ("--group-id", "other"), "has no group other"),
             (url, ("--min-sleep", "2"), "is more than --max-sleep"),
             (f"{url}/elsewhere", (), "the server answered 40"),
             ("updates", (), "not an HTTP or HTTPS URL"),

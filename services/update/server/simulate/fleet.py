@@ -14,6 +14,7 @@ from urllib.parse import quote, urlsplit
 from services.lib import http_client
 from services.lib.errors import StrakeError
 from services.update import omaha
+from services.update.server.model import Reason
 from services.update.server.simulate.machine import Machine
 
 _CONNECTIONS = 32
@@ -153,7 +154,12 @@ class _Client:
         if answer is None or answer.status != omaha.AppStatus.OK:
             status = answer.status if answer else "no answer"
             kind = _TransientError if status == omaha.AppStatus.INTERNAL_ERROR else SimulationError
-            raise kind(f"application {app.app_id}: {status}", "check --app-id and --group-id")
+            raise kind(f"application {app.app_id}: {status}", "check --app-id")
+        reason = answer.update_check.reason if answer.update_check else None
+        if reason is not None and reason.code == Reason.UNKNOWN_GROUP:
+            raise SimulationError(
+                reason.text, "list the groups", command="updateservicectl group list"
+            )
         return answer.update_check
 
     async def _post(self, body: bytes) -> http_client.Response:
