@@ -9,13 +9,15 @@ import pytest
 
 from release.testkit import NOW
 from services.update.agent import status
+from services.update.agent.preview import Preview
 from services.update.agent.status import Operation, Result, State
 from services.update.ctl import __main__ as strakectl
-from services.update.ctl import deployments, local, log, rpm_ostree
+from services.update.ctl import deployments, local, log, preview, rpm_ostree
 from services.update.ctl.local import Releases
 from services.update.history import inventory
 from services.update.history.catalog import Catalog
 from services.update.history.contents import File, Lists
+from services.update.history.hidden import Hidden
 from services.update.history.inventory import LocalRelease, Place
 from services.update.history.store import Store
 from services.update.history.testkit import A, B, C, D, E
@@ -82,6 +84,15 @@ def test_diff(calls, capsys):
         capsys.readouterr().err
     )
     assert strakectl.main(["diff", "nonsense"]) == 1
+
+
+def test_a_dry_run_warns_of_hidden_files():
+    unit = Hidden("/usr/lib/systemd/a.conf", "/etc/systemd/a.conf", "overridden")
+    text = preview.as_text(Preview(D, "newest", packages=(), hidden=(unit,)).as_json())
+    assert text.splitlines()[-2:] == [
+        "warning: your changes in /etc hide these files, which change in 327.0.0:",
+        "  /usr/lib/systemd/a.conf: /etc/systemd/a.conf overrides it",
+    ]
 
 
 def test_status_lists_the_next_boot_first():

@@ -16,8 +16,7 @@ from services.update.history.store import KERNEL, Store
 from services.update.testkit import SmallMachine, small_release
 
 BLOCK = 1 << 16
-WORDS = [random.Random(number).randbytes(7) for number in range(500)]
-TEXT = b"".join(random.Random(1).choices(WORDS, k=25_000))
+TEXT = b"".join(random.Random(number).randbytes(35) * 2 for number in range(2500))
 
 
 def compressed(text, level):
