@@ -98,7 +98,7 @@ class Access:
 
 async def one(conn: AsyncConnection, query: sa.Select[Any], name: str) -> sa.Row[Any]:
     """Return the first row of a query. Raises NotFoundError, which says that `name` is missing."""
-    row = (await conn.execute(query)).first()
+    row: sa.Row[Any] | None = (await conn.execute(query)).first()
     if row is None:
         raise NotFoundError(f"there is no {name}")
     return row

@@ -6,6 +6,7 @@ import hmac
 import io
 import json
 import re
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
 import httpx
@@ -242,12 +243,8 @@ def test_machines_are_found_and_exported_whatever_their_text(admin):
 def test_an_export_has_every_row_once(admin):
     app = admin.new_app("g")
     names = [f"m{number}" for number in range(BATCH_ROWS + 6)]
-    for part in range(0, len(names), 8):
-        apps = "".join(
-            f'<app appid="{app}" track="g" machineid="{name}" version="1.0.0"><updatecheck/></app>'
-            for name in names[part : part + 8]
-        )
-        admin.http.post("/v1/update/", content=f'<request protocol="3.0">{apps}</request>')
+    with ThreadPoolExecutor(64) as pool:
+        list(pool.map(lambda name: admin.omaha(app, "g", name), names))
     exported = admin("GET", "exports/machines", app_id=app, format="json")
     assert sorted(one["id"] for one in exported) == sorted(names)
     assert admin("GET", "exports/events", app_id=app, kind="failed", format="json") == []

@@ -282,7 +282,7 @@ async def _channel_changed(
 
 async def _channels(access: Access, conn: AsyncConnection, app_id: str) -> list[Channel]:
     mine = await access.scoped(conn, groups, app_id, None)
-    followed = set(await conn.scalars(sa.select(groups.c.channel).where(mine)))
+    followed: set[str] = set(await conn.scalars(sa.select(groups.c.channel).where(mine)))
     known = await catalog.load(conn, app_id)
     return [
         Channel(

@@ -128,13 +128,13 @@ async def get_history(access: Authenticated, query: Annotated[Series, Query()]) 
         within = sa.select(sa.func.min(stored)).where(stored.between(int(start), int(end)))
         scope = schema.samples.c.app_id == schema.groups.c.app_id
         scope &= schema.samples.c.group_id == schema.groups.c.id
-        oldest = within.where(scope).scalar_subquery()
+        oldest = within.where(scope).scalar_subquery().label("oldest")
         chosen = sa.select(schema.groups.c.app_id, schema.groups.c.id, oldest).where(mine)
-        found = [row for row in await conn.execute(chosen) if row[2] is not None]
-        length = min(end, access.now) - min((row[2] for row in found), default=end)
+        found = [row for row in await conn.execute(chosen) if row.oldest is not None]
+        length = min(end, access.now) - min((row.oldest for row in found), default=end)
         step = max(query.resolution or length / _POINTS, length / _MAX_POINTS)
-        for app_id, group_id, _ in found:
-            for one in await samples.history(conn, app_id, group_id, start, end, step):
+        for group in found:
+            for one in await samples.history(conn, group.app_id, group.id, start, end, step):
                 versions[one.time].update(one.versions)
                 states[one.time].update(one.states)
     return items([Sample(time=t, versions=versions[t], states=states[t]) for t in sorted(versions)])
@@ -165,18 +165,18 @@ async def count_waiting(access: Authenticated, app_id: AppId, group_id: str) -> 
     """Count a group's machines by the reason for which they wait, most frequent first."""
     async with access.db.read() as conn:
         mine = await access.scoped(conn, tallies, app_id, group_id)
-        number = sa.func.sum(tallies.c.machines)
+        number = sa.func.sum(tallies.c.machines).label("total")
         counts = (
-            sa.select(tallies.c.reason, sa.func.max(tallies.c.state), number)
+            sa.select(tallies.c.reason, sa.func.max(tallies.c.state).label("state"), number)
             .where(mine, PRESENT, tallies.c.reason.not_in(("", Reason.UP_TO_DATE)))
             .group_by(tallies.c.reason)
             .order_by(number.desc(), tallies.c.reason)
         )
         told = sa.select(machines.c.reason_text).filter_by(app_id=app_id, group_id=group_id)
         found = []
-        for reason, state, count in (await conn.execute(counts)).all():
-            text = await conn.scalar(told.filter_by(state=state, reason=reason).limit(1))
-            found.append(Waiting(reason=reason, text=text or "", machines=count))
+        for row in await conn.execute(counts):
+            text = await conn.scalar(told.filter_by(state=row.state, reason=row.reason).limit(1))
+            found.append(Waiting(reason=row.reason, text=text or "", machines=row.total))
     return items(found)
 
 
@@ -219,9 +219,10 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
     """Group the rows of a query with the columns `state`, `error_code`, `id` and `detail`."""
     failed = query.subquery()
     key, number = (failed.c.state, failed.c.error_code), sa.func.count(failed.c.id.distinct())
-    counts = sa.select(*key, number).group_by(*key).order_by(number.desc(), *key)
+    counts = sa.select(*key, number.label("total")).group_by(*key).order_by(number.desc(), *key)
     causes, found = (await conn.execute(counts)).all(), []
-    for state, code, count in causes[:_MAX_CAUSES]:
+    for cause in causes[:_MAX_CAUSES]:
+        state, code = cause.state, cause.error_code
         some = sa.select(failed.c.id, failed.c.detail).where(key[0] == state, key[1] == code)
         details = {row.id: row.detail for row in await conn.execute(some.limit(_EXAMPLES))}
         named = sa.select(machines.c.id, machines.c.alias).filter_by(app_id=app_id)
@@ -233,7 +234,7 @@ async def _by_cause(conn: AsyncConnection, app_id: str, query: sa.Select[Any]) -
             error_code=code,
             cause=_cause(state, code),
             detail=next(filter(None, details.values()), ""),
-            machines=count,
+            machines=cause.total,
             examples=[Example(id=name, alias=aliases.get(name, "")) for name in details],
         )
         found.append(failure)

@@ -102,11 +102,11 @@ def _of_group(group: groups.Group) -> Iterator[_Reading]:
 async def _of_waiting(access: Access, conn: AsyncConnection) -> list[_Reading]:
     key = tallies.c.app_id, tallies.c.group_id, tallies.c.reason
     waiting = tallies.c.reason.not_in(("", model.Reason.UP_TO_DATE))
-    query = sa.select(*key, sa.func.sum(tallies.c.machines)).group_by(*key)
+    query = sa.select(*key, sa.func.sum(tallies.c.machines).label("total")).group_by(*key)
     found = await conn.execute(query.where(access.visible(tallies), PRESENT, waiting))
     return [
-        ("machines_waiting", {"app": app, "group": group, "reason": reason}, count)
-        for app, group, reason, count in found
+        ("machines_waiting", {"app": r.app_id, "group": r.group_id, "reason": r.reason}, r.total)
+        for r in found
     ]
 
 
@@ -124,10 +124,10 @@ async def _of_locks(access: Access, conn: AsyncConnection) -> list[_Reading]:
 
 
 async def _of_server(conn: AsyncConnection) -> list[_Reading]:
-    problems = await conn.scalars(sa.select(applications.c.problem).filter_by(signed=True))
+    signed = await conn.execute(applications.select().filter_by(signed=True))
     pending = await conn.execute(sa.select(sa.func.count()).select_from(deliveries))
     return [
-        *(("repository_usable", {}, not problem) for problem in problems),
+        *(("repository_usable", {}, not app.problem) for app in signed),
         ("webhook_deliveries_pending", {}, pending.scalar_one()),
     ]
 

@@ -103,7 +103,7 @@ async def add(
 ) -> sa.Row[Any]:
     """Insert a row and return it. Raises ConflictError, which says that `name` exists."""
     statement = insert(conn, table).values(dict(values)).on_conflict_do_nothing().returning(table)
-    row = (await conn.execute(statement)).first()
+    row: sa.Row[Any] | None = (await conn.execute(statement)).first()
     if row is None:
         raise ConflictError(f"the {name} exists already")
     return row
