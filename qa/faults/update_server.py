@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import random
 import re
 import subprocess
@@ -156,9 +157,13 @@ async def _run(
     kills: Counter[str] = Counter()
     try:
         deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline:
+        victims = ["a server", "the database", "everything"] if cluster else ["a server"]
+        rng.shuffle(victims)
+        for victim in itertools.cycle(victims):
+            if victim in kills and time.monotonic() > deadline:
+                break
             await _wait_for_events(acknowledged, load, rng.randrange(200, 1000))
-            victim = await _kill(replicas, cluster, rng)
+            await _kill(victim, replicas, cluster, rng)
             kills[victim] += 1
             say(f"killed and restarted {victim}; {len(acknowledged)} events so far")
         await _wait_for_events(acknowledged, load, 200)
@@ -210,8 +215,9 @@ async def _wait_for_events(
         await asyncio.sleep(0.01)
 
 
-async def _kill(replicas: Sequence[_Replica], cluster: Postgres | None, rng: random.Random) -> str:
-    victim = rng.choice(["a server", "the database", "everything"]) if cluster else "a server"
+async def _kill(
+    victim: str, replicas: Sequence[_Replica], cluster: Postgres | None, rng: random.Random
+) -> None:
     servers = {"a server": [rng.choice(replicas)], "everything": replicas}.get(victim, [])
     for server in servers:
         server.kill()
@@ -220,7 +226,6 @@ async def _kill(replicas: Sequence[_Replica], cluster: Postgres | None, rng: ran
         await asyncio.sleep(rng.random())
         cluster.start()
     await asyncio.gather(*(server.start() for server in servers))
-    return victim
 
 
 async def _read_timeline(location: str | Path) -> tuple[Counter[str], int]:

@@ -26,14 +26,14 @@ from services.update.server.store.database import FILE_NAME, Database
 
 _BACKLOG = 4096
 _MAX_HEAD = 64 * 1024
-_HEAD_TIMEOUT = 90
+_REQUEST_TIMEOUT = 90
 _KEEP_ALIVE = 75
 """Longer than the minute for which load balancers commonly reuse an idle connection."""
 _SHUTDOWN_TIMEOUT = 5
 
 
 class _Protocol(HttpToolsProtocol):
-    """Adds what uvicorn lacks: limits on the size of a request's head, and on the wait for it."""
+    """Adds what uvicorn lacks: limits on the size of a head, and on the wait for a request."""
 
     _head_bytes = 0
     _in_body = False
@@ -42,7 +42,7 @@ class _Protocol(HttpToolsProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._idle_since = self.loop.time()
-        self._timer = self.loop.call_later(_HEAD_TIMEOUT, self._close_if_idle)
+        self._timer = self.loop.call_later(_REQUEST_TIMEOUT, self._close_if_idle)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
@@ -57,11 +57,13 @@ class _Protocol(HttpToolsProtocol):
             self.send_400_response("The request's head is too large.")
 
     def on_headers_complete(self) -> None:
-        self._idle_since, self._in_body = None, True
+        self._in_body = True
         super().on_headers_complete()
 
     def on_message_complete(self) -> None:
         self._head_bytes, self._in_body = 0, False
+        if not self.cycle.response_complete:
+            self._idle_since = None
         super().on_message_complete()
 
     def on_response_complete(self) -> None:
@@ -70,10 +72,10 @@ class _Protocol(HttpToolsProtocol):
 
     def _close_if_idle(self) -> None:
         idle = 0 if self._idle_since is None else self.loop.time() - self._idle_since
-        if idle > _HEAD_TIMEOUT - 1:
+        if idle > _REQUEST_TIMEOUT - 1:
             self.transport.close()
         else:
-            self._timer = self.loop.call_later(_HEAD_TIMEOUT - idle, self._close_if_idle)
+            self._timer = self.loop.call_later(_REQUEST_TIMEOUT - idle, self._close_if_idle)
 
 
 class _HttpServer(uvicorn.Server):

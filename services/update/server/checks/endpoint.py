@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -20,7 +19,6 @@ from services.update.server.errors import UnavailableError
 Credentials = Callable[[str | None, str, str], Awaitable[bool]]
 """Returns whether an Authorization header is valid for an application and a group."""
 
-_BODY_TIMEOUT = 30
 _XML = [(b"content-type", omaha.CONTENT_TYPE.encode())]
 
 
@@ -119,17 +117,11 @@ class OmahaEndpoint:
 
 async def _read_body(headers: Mapping[bytes, bytes], receive: Receive) -> bytes:
     body, size = b"", int(headers.get(b"content-length", 0))
-    try:
-        async with asyncio.timeout(_BODY_TIMEOUT):
-            while max(size, len(body)) <= omaha.MAX_BODY_BYTES:
-                message = await receive()
-                body += message.get("body", b"")
-                if not message.get("more_body") and len(body) <= omaha.MAX_BODY_BYTES:
-                    return body
-    except TimeoutError as error:
-        raise _HttpError(
-            HTTPStatus.REQUEST_TIMEOUT, "the body did not arrive in time", connection="close"
-        ) from error
+    while max(size, len(body)) <= omaha.MAX_BODY_BYTES:
+        message = await receive()
+        body += message.get("body", b"")
+        if not message.get("more_body") and len(body) <= omaha.MAX_BODY_BYTES:
+            return body
     raise _HttpError(
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         f"the request is larger than {omaha.MAX_BODY_BYTES // 1024} KiB",

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+import operator
+from dataclasses import dataclass, fields
+from typing import Any
 
 
 class State(enum.StrEnum):
@@ -162,6 +164,13 @@ class Machine:
     ordered_version: str | None = None
     ordered_at: float | None = None
     interval: int | None = None
+
+    def values(self) -> tuple[Any, ...]:
+        """Return the fields in their order. `Machine(*values)` is the quickest way to a copy."""
+        return _machine_values(self)
+
+
+_machine_values = operator.attrgetter(*(field.name for field in fields(Machine)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from dataclasses import dataclass, field, replace
 
 from services.update.omaha import ErrorCode, error_name
@@ -96,7 +95,7 @@ def handle(state: GroupState, known: Machine | None, report: Report, now: float)
 
 def fall_silent(state: GroupState, known: Machine, now: float) -> Change:
     """Count a machine that was not heard from during its update as a failure."""
-    change = Change(copy.copy(known), now)
+    change = Change(Machine(*known.values()), now)
     text = f"no contact for {span(state.group.policy.silence_timeout)} in the state {known.state}"
     change.machine.error_code, change.machine.error_text = None, text
     change.failures.append(change.log(Event(EventKind.SILENT, target=known.target, detail=text)))
@@ -113,7 +112,7 @@ def _arrive(known: Machine | None, report: Report, now: float) -> Change:
         change = Change(new, now)
         change.log(Event(EventKind.REGISTERED))
     else:
-        change = Change(copy.copy(known), now)
+        change = Change(Machine(*known.values()), now)
     machine = change.machine
     if machine.group_id != report.group_id:
         # An order was given with the rights of the old group.

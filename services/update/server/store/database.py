@@ -5,10 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-import json
 import os
 import urllib.parse
-from collections.abc import AsyncIterator, Collection, Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -95,16 +94,6 @@ def insert(conn: AsyncConnection, table: sa.Table) -> postgresql.Insert | sqlite
     return sqlite.insert(table) if conn.dialect.name == "sqlite" else postgresql.insert(table)
 
 
-def among(
-    conn: AsyncConnection, column: sa.ColumnElement[str], values: Collection[str]
-) -> sa.ColumnElement[bool]:
-    """Return `column IN values` with one parameter, so that the statement is prepared only once."""
-    if conn.dialect.name == "sqlite":
-        listed = sa.func.json_each(json.dumps(list(values))).table_valued("value")
-        return column.in_(sa.select(listed.c.value))
-    return column == sa.any_(sa.literal(list(values), postgresql.ARRAY(sa.Text)))
-
-
 def sha256(conn: AsyncConnection, text: sa.ColumnElement[str]) -> sa.ColumnElement[bytes]:
     """Return an expression for the SHA-256 of `text` in UTF-8."""
     data = text if conn.dialect.name == "sqlite" else sa.func.convert_to(text, "UTF8")
@@ -163,7 +152,13 @@ def _is_transient(error: BaseException) -> bool:
         error = error.orig or error
     if str(getattr(error, "sqlstate", "")).startswith(_TRANSIENT_CLASSES):
         return True
-    return isinstance(error, OSError | sa.exc.TimeoutError | asyncpg.InternalClientError)
+    return isinstance(error, OSError | sa.exc.TimeoutError) or _is_lost_connection(error)
+
+
+def _is_lost_connection(error: BaseException) -> bool:
+    # asyncpg's error for an argument of the wrong type is an InterfaceError and a ValueError.
+    of_driver = isinstance(error, asyncpg.InterfaceError | asyncpg.InternalClientError)
+    return of_driver and not isinstance(error, ValueError)
 
 
 def _cause(error: BaseException) -> str:

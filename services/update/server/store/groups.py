@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
+from collections.abc import Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -13,6 +15,7 @@ from services.update.server.model import BUSY, Group
 from services.update.server.policy.limits import Usage
 from services.update.server.store import rows
 from services.update.server.store.database import insert
+from services.update.server.store.prepared import Prepared
 from services.update.server.store.schema import applications, grants, groups, tallies
 
 _APP, _GROUP = sa.bindparam("app", type_=sa.Text), sa.bindparam("group", type_=sa.Text)
@@ -21,37 +24,32 @@ WITH_REVISION = sa.select(groups, applications.c.revision).join(applications)
 """All groups, each with the revision of its application's catalog."""
 
 # FOR NO KEY UPDATE leaves other transactions free to add rows that refer to the group.
-_LOCK = WITH_REVISION.where(groups.c.app_id == _APP, groups.c.id == _GROUP).with_for_update(
-    key_share=True, of=groups
-)
-_BUSY = sa.select(tallies.c.zone, tallies.c.machines).where(
-    tallies.c.app_id == _APP,
-    tallies.c.group_id == _GROUP,
-    sa.or_(*(tallies.c.state == state.value for state in sorted(BUSY))),
-)
-
-
-def _totals_at(time: sa.ColumnElement[Any]) -> Any:
-    return (
-        sa.select(grants.c.time, grants.c.downloads, grants.c.reboots)
-        .where(grants.c.app_id == _APP, grants.c.group_id == _GROUP, grants.c.time <= time)
-        .order_by(grants.c.time.desc())
-        .limit(1)
+_LOCK = Prepared(
+    lambda _: WITH_REVISION.where(groups.c.app_id == _APP, groups.c.id == _GROUP).with_for_update(
+        key_share=True, of=groups
     )
-
-
-_NEVER = 1e18
-_LATEST = _totals_at(sa.literal(_NEVER))
-_LATEST_AND_EARLIER = sa.union_all(
-    sa.select(_LATEST.subquery()),
-    sa.select(_totals_at(sa.bindparam("start", type_=sa.Double)).subquery()),
+)
+_COLUMNS = groups.columns.keys()
+_BUSY = Prepared(
+    lambda _: sa.select(tallies.c.zone, tallies.c.machines).where(
+        tallies.c.app_id == _APP,
+        tallies.c.group_id == _GROUP,
+        sa.or_(*(tallies.c.state == state.value for state in sorted(BUSY))),
+    )
+)
+_TOTALS = Prepared(
+    lambda _: sa.select(grants.c.time, grants.c.downloads, grants.c.reboots)
+    .where(grants.c.app_id == _APP, grants.c.group_id == _GROUP)
+    .where(grants.c.time <= sa.bindparam("at"))
+    .order_by(grants.c.time.desc())
+    .limit(1)
 )
 
 
 async def try_lock(conn: AsyncConnection, app_id: str, group_id: str) -> tuple[Group, str] | None:
     """Lock a group until the transaction ends, and return it with its catalog's revision."""
-    row = (await conn.execute(_LOCK, {"app": app_id, "group": group_id})).first()
-    return None if row is None else (rows.load(Group, row), row.revision)
+    found = await _LOCK.rows(conn, app=app_id, group=group_id)
+    return (rows.from_values(Group, _COLUMNS, found[0]), found[0][-1]) if found else None
 
 
 async def lock(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
@@ -73,27 +71,23 @@ async def get(conn: AsyncConnection, app_id: str, group_id: str) -> Group:
 
 async def usage(conn: AsyncConnection, group: Group, now: float) -> Usage:
     """Return what a locked group uses of the limits that it has."""
-    policy, key = group.policy, {"app": group.app_id, "group": group.id}
+    policy = group.policy
     busy: Counter[str] = Counter()
     if policy.max_concurrent or policy.max_per_zone or policy.max_zones:
-        for row in await conn.execute(_BUSY, key):
-            busy[row.zone] += row.machines
+        for zone, machines in await _BUSY.rows(conn, app=group.app_id, group=group.id):
+            busy[zone] += machines
     if not policy.max_per_period:
         return Usage(busy)
-    found = await conn.execute(_LATEST_AND_EARLIER, {**key, "start": now - policy.period})
-    zero = (0.0, 0, 0)
-    totals = sorted(((row.time, row.downloads, row.reboots) for row in found), reverse=True)
-    latest, earlier, *_ = *totals, zero, zero
-    return Usage(busy, latest[1] - earlier[1], latest[2] - earlier[2])
+    _, downloads, reboots = await _totals(conn, group, math.inf)
+    _, old_downloads, old_reboots = await _totals(conn, group, now - policy.period)
+    return Usage(busy, downloads - old_downloads, reboots - old_reboots)
 
 
 async def add_grants(
     conn: AsyncConnection, group: Group, downloads: int, reboots: int, now: float
 ) -> None:
     """Add to the running totals of a locked group."""
-    found = await conn.execute(_LATEST, {"app": group.app_id, "group": group.id})
-    latest: Any = found.first() or (now, 0, 0)
-    time, total_downloads, total_reboots = latest
+    time, total_downloads, total_reboots = await _totals(conn, group, math.inf)
     totals = {"downloads": total_downloads + downloads, "reboots": total_reboots + reboots}
     # The totals must grow with the time, even if another replica's clock is ahead.
     await conn.execute(
@@ -101,3 +95,9 @@ async def add_grants(
         .values(app_id=group.app_id, group_id=group.id, time=max(time, now), **totals)
         .on_conflict_do_update(index_elements=grants.primary_key, set_=totals)
     )
+
+
+async def _totals(conn: AsyncConnection, group: Group, at: float) -> Sequence[Any]:
+    """Return the time, the downloads and the reboots of the last totals up to `at`."""
+    found = await _TOTALS.rows(conn, app=group.app_id, group=group.id, at=at)
+    return found[0] if found else (0.0, 0, 0)

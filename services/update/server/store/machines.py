@@ -16,29 +16,67 @@ from services.update.locksmith.fleet_lock import node_id
 from services.update.server.model import BUSY, Event, Machine, State
 from services.update.server.policy import shares
 from services.update.server.policy.progress import Count
-from services.update.server.store.database import among, insert, sha256
+from services.update.server.store.database import insert, sha256
+from services.update.server.store.prepared import Prepared, one_of
 from services.update.server.store.schema import events, machines, tallies
 
 _FIELDS = tuple(field.name for field in dataclasses.fields(Machine))
-_values = operator.attrgetter(*_FIELDS)
+_CHANGING = tuple(name for name in _FIELDS if name not in ("app_id", "id"))
 _without_time = operator.attrgetter(*(name for name in _FIELDS if name != "last_seen"))
 _EVENT_FIELDS = tuple(field.name for field in dataclasses.fields(Event))
 _event_values = operator.attrgetter(*_EVENT_FIELDS)
 _TALLY_FIELDS = tuple(tallies.columns.keys())
 _MACHINE_ID = re.compile(r"[0-9a-f]{32}")
 
-_SELECT = sa.select(*(machines.c[name] for name in _FIELDS))
-_UPDATE = machines.update().where(
-    machines.c.app_id == sa.bindparam("old_app_id"), machines.c.id == sa.bindparam("old_id")
-)
-
 _Tally = tuple[str, str, str, str, str, str]
+
+
+def _parameters(names: Iterable[str]) -> dict[str, Any]:
+    return {name: sa.bindparam(name) for name in names}
+
+
+def _listed(conn: AsyncConnection, column: sa.Column[Any]) -> sa.ColumnElement[bool]:
+    """Return the condition that a row is about one of the machines `ids` of `app`."""
+    return (column.table.c.app_id == sa.bindparam("app")) & one_of(conn, column, "ids")
+
+
+def _add_to_tally(conn: AsyncConnection) -> sa.Executable:
+    add = insert(conn, tallies).values(_parameters(_TALLY_FIELDS))
+    total = {"machines": tallies.c.machines + add.excluded.machines}
+    return add.on_conflict_do_update(index_elements=tallies.primary_key, set_=total)
+
+
+_SELECT = sa.select(*(machines.c[name] for name in _FIELDS))
+_LOCK = Prepared(
+    lambda conn: _SELECT.where(_listed(conn, machines.c.id))
+    .order_by(machines.c.id)
+    .with_for_update()
+)
+_SEEN = Prepared(
+    lambda conn: machines.update()
+    .where(_listed(conn, machines.c.id))
+    .values(last_seen=sa.bindparam("time"))
+)
+_UPDATE = Prepared(
+    lambda _: machines.update()
+    .where(machines.c.app_id == sa.bindparam("app"), machines.c.id == sa.bindparam("machine"))
+    .values(_parameters(_CHANGING))
+)
+_INSERT = Prepared(lambda _: machines.insert().values(_parameters([*_FIELDS, "lock_id"])))
+_DELETE = Prepared(lambda conn: machines.delete().where(_listed(conn, machines.c.id)))
+_ADD_TO_TALLY = Prepared(_add_to_tally)
+_ADD_EVENT = Prepared(lambda _: events.insert().inline().values(_parameters(_EVENT_FIELDS)))
+_DELETE_EVENTS = Prepared(lambda conn: events.delete().where(_listed(conn, events.c.machine_id)))
+_STORED_EVENTS = Prepared(
+    lambda conn: sa.select(events.c.machine_id, events.c.event_id).where(
+        _listed(conn, events.c.machine_id), one_of(conn, events.c.event_id, "event_ids")
+    )
+)
 
 
 async def lock(conn: AsyncConnection, app_id: str, ids: Collection[str]) -> dict[str, Machine]:
     """Lock the machines that exist among `ids`, and return them by ID."""
-    query = _SELECT.where(machines.c.app_id == app_id, among(conn, machines.c.id, ids))
-    found = await conn.execute(query.order_by(machines.c.id).with_for_update())
+    found = await _LOCK.rows(conn, app=app_id, ids=list(ids))
     return {machine.id: machine for machine in map(_machine, found)}
 
 
@@ -65,33 +103,26 @@ async def save(conn: AsyncConnection, changes: Iterable[tuple[Machine | None, Ma
         if old and _without_time(old) == _without_time(new):
             seen.setdefault((new.app_id, new.last_seen), []).append(new.id)
             continue
-        row = dict(zip(_FIELDS, _values(new), strict=True))
+        row = dict(zip(_FIELDS, new.values(), strict=True))
         difference[_tally(new)] += 1
         if old:
             difference[_tally(old)] -= 1
-            row["old_app_id"], row["old_id"] = row.pop("app_id"), row.pop("id")
+            row["app"], row["machine"] = row.pop("app_id"), row.pop("id")
             updated.append(row)
         else:
             row["lock_id"] = node_id(new.id) if _MACHINE_ID.fullmatch(new.id) else new.id
             added.append(row)
     for (app_id, time), ids in seen.items():
-        await conn.execute(
-            machines.update()
-            .where(machines.c.app_id == app_id, among(conn, machines.c.id, ids))
-            .values(last_seen=time)
-        )
-    if updated:
-        await conn.execute(_UPDATE, updated)
-    if added:
-        await conn.execute(machines.insert(), added)
+        await _SEEN.rows(conn, app=app_id, ids=ids, time=time)
+    await _UPDATE.run_many(conn, updated)
+    await _INSERT.run_many(conn, added)
     await _add_to_tallies(conn, difference)
 
 
 async def delete(conn: AsyncConnection, app_id: str, locked: Sequence[Machine]) -> None:
     """Delete machines of one application, with their timelines."""
-    ids = [machine.id for machine in locked]
-    for table, column in ((events, events.c.machine_id), (machines, machines.c.id)):
-        await conn.execute(table.delete().where(table.c.app_id == app_id, among(conn, column, ids)))
+    for statement in (_DELETE_EVENTS, _DELETE):
+        await statement.rows(conn, app=app_id, ids=[machine.id for machine in locked])
     difference: Counter[_Tally] = Counter()
     difference.subtract(map(_tally, locked))
     await _add_to_tallies(conn, difference)
@@ -100,8 +131,7 @@ async def delete(conn: AsyncConnection, app_id: str, locked: Sequence[Machine]) 
 async def add_events(conn: AsyncConnection, entries: Iterable[Event]) -> None:
     """Append entries to their machines' timelines."""
     values = [dict(zip(_EVENT_FIELDS, _event_values(each), strict=True)) for each in entries]
-    if values:
-        await conn.execute(events.insert(), values)
+    await _ADD_EVENT.run_many(conn, values)
 
 
 async def stored_events(
@@ -110,12 +140,9 @@ async def stored_events(
     """Return those pairs of a machine's ID and an event's ID that are stored already."""
     if not sent:
         return set()
-    query = sa.select(events.c.machine_id, events.c.event_id).where(
-        events.c.app_id == app_id,
-        among(conn, events.c.machine_id, {pair[0] for pair in sent}),
-        among(conn, events.c.event_id, {pair[1] for pair in sent}),
-    )
-    return {(row.machine_id, row.event_id) for row in await conn.execute(query)}
+    ids, event_ids = map(list, zip(*sent, strict=True))
+    found = await _STORED_EVENTS.rows(conn, app=app_id, ids=ids, event_ids=event_ids)
+    return {(row[0], row[1]) for row in found}
 
 
 async def counts(conn: AsyncConnection, app_id: str, group_id: str) -> list[Count]:
@@ -160,9 +187,4 @@ async def _add_to_tallies(conn: AsyncConnection, difference: Counter[_Tally]) ->
         for key, number in sorted(difference.items())
         if number
     ]
-    if values:
-        add = insert(conn, tallies)
-        total = {"machines": tallies.c.machines + add.excluded.machines}
-        await conn.execute(
-            add.on_conflict_do_update(index_elements=tallies.primary_key, set_=total), values
-        )
+    await _ADD_TO_TALLY.run_many(conn, values)

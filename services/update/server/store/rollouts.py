@@ -14,19 +14,20 @@ from services.update.server.policy import progress as progress_rules
 from services.update.server.policy import rollouts as rules
 from services.update.server.policy.decision import GroupState
 from services.update.server.store import audit, catalog, groups, machines, rows, schema
+from services.update.server.store.prepared import Prepared
 
 _table = schema.rollouts
-_GET = sa.select(_table).where(_table.c.id == sa.bindparam("rollout_id"))
+_COLUMNS = _table.columns.keys()
+_GET = Prepared(lambda _: sa.select(_table).where(_table.c.id == sa.bindparam("rollout_id")))
 _UPDATE = _table.update().where(_table.c.id == sa.bindparam("rollout_id"))
 
 
 async def get(conn: AsyncConnection, rollout_id: int) -> Rollout:
     """Return a rollout. Raises NotFoundError."""
-    valid = 0 <= rollout_id < 1 << 63
-    row = (await conn.execute(_GET, {"rollout_id": rollout_id})).first() if valid else None
-    if row is None:
+    found = await _GET.rows(conn, rollout_id=rollout_id) if 0 <= rollout_id < 1 << 63 else []
+    if not found:
         raise NotFoundError(f"there is no rollout {rollout_id}")
-    return rows.load(Rollout, row)
+    return rows.from_values(Rollout, _COLUMNS, found[0])
 
 
 async def current(conn: AsyncConnection, group: Group) -> Rollout | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, TypeVar
 
 import pydantic
@@ -21,7 +22,12 @@ def _adapter(kind: type) -> pydantic.TypeAdapter[Any]:
 
 def load(kind: type[_Record], row: sa.Row[Any]) -> _Record:
     """Return the record in a row. Columns that the record does not have are ignored."""
-    record: _Record = _adapter(kind).validate_python(row._asdict())
+    return from_values(kind, row._fields, row)
+
+
+def from_values(kind: type[_Record], columns: Iterable[str], values: Iterable[Any]) -> _Record:
+    """Return the record in a row that does not know the names of its columns."""
+    record: _Record = _adapter(kind).validate_python(dict(zip(columns, values, strict=False)))
     return record
 
 
