@@ -11,11 +11,16 @@ from services.etcmerge.snapshot import Snapshot
 from services.lib import ca_store
 
 LETTERS = {"added": "A", "deleted": "D", "modified": "M", "conflict": "C"}
+_FROM_USR = "/etc/selinux"
+"""A read-only mount, whose files are neither in the image's /etc nor the administrator's."""
 
 
 def paths(machine: Machine) -> Iterator[str]:
     """Yield the path of everything in /etc. Symlinks are not followed."""
     for parent, directories, names in os.walk(machine.path("/etc")):
+        if parent == str(machine.path(_FROM_USR)):
+            directories.clear()
+            continue
         for name in (*directories, *names):
             yield f"/{os.path.relpath(os.path.join(parent, name), machine.root)}"
 

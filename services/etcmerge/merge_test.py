@@ -103,6 +103,7 @@ def conflicted(machine):
 
 def test_diff(conflicted, capsys):
     conflicted.write("/etc/own", b"")
+    conflicted.write("/etc/selinux/minimal/seusers", b"")
     conflicted.path("/etc/gshadow").unlink()
     assert ctl.main(["diff"], conflicted) == 0
     assert (
