@@ -16,7 +16,15 @@ from services.update.history.store import KERNEL, Store
 from services.update.testkit import SmallMachine, small_release
 
 BLOCK = 1 << 16
-TEXT = b"".join(random.Random(number).randbytes(35) * 2 for number in range(2500))
+
+
+def paragraph(seed):
+    """Return text whose words occur nowhere else."""
+    rng = random.Random(seed)
+    return b"".join(rng.choices([rng.randbytes(7) for _ in range(40)], k=250))
+
+
+TEXT = b"".join(map(paragraph, range(100)))
 
 
 def compressed(text, level):
