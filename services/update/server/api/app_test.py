@@ -306,7 +306,8 @@ def test_objects_in_use_are_not_deleted(admin):
 
 
 def test_the_signed_application_offers_only_signed_releases(admin):
-    assert [one["version"] for one in admin.items("apps/os/packages")] == ["2.0.0", "1.0.0"]
+    packages = admin.as_user("alpha-team", "viewer:alpha").items("apps/os/packages")
+    assert [(one["version"], one["url"]) for one in packages] == [("2.0.0", ""), ("1.0.0", "")]
     admin.refused(
         409, "POST", "apps/os/packages", {"version": "3.0.0", "url": "http://127.0.0.1/x"}
     )

@@ -193,7 +193,8 @@ async def delete_package(access: Authenticated, app_id: AppId, version: str) -> 
 
 
 def _package(row: sa.Row[Any]) -> Package:
-    return Package(**row._asdict() | {"url": row.url and row.url + row.name})
+    # A signed package's path differs by channel, and names one that the caller may not see.
+    return Package(**row._asdict() | {"url": "" if row.offers else row.url + row.name})
 
 
 @router.get("/apps/{app_id}/channels")
