@@ -89,7 +89,7 @@ class _Replica:
     async def start(self) -> None:
         with self.log.open("ab") as log:
             offset = log.tell()
-            self._process = subprocess.Popen(  # noqa: ASYNC220 - it returns at once
+            self._process = subprocess.Popen(  # - it returns at once
                 self._command, stdout=log, stderr=log, cwd=repo_root()
             )
         deadline = time.monotonic() + _TIMEOUT_S

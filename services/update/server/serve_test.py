@@ -1,5 +1,6 @@
 """The real program, over HTTP."""
 
+import base64
 import hashlib
 import socket
 from xml.etree import ElementTree
@@ -76,6 +77,7 @@ def test_a_foreign_client_gets_a_package_that_it_can_download(http):
         int(package.get("size")),
         package.get("hash_sha256"),
     )
+    assert base64.b64decode(package.get("hash")) == hashlib.new("sha1", data).digest()
 
 
 def test_unknown_applications_groups_and_machines_get_valid_responses(http):

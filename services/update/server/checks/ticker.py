@@ -9,18 +9,22 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass, replace
 
+import sqlalchemy as sa
+
 from services.update.server.checks.transaction import lock_group, save_group, save_timelines
 from services.update.server.context import Server
 from services.update.server.errors import UnavailableError
 from services.update.server.model import Group, Rollout, RolloutState, State
 from services.update.server.policy import lifecycle, progress
 from services.update.server.policy import rollouts as rules
-from services.update.server.store import groups, machines, rollouts, rows, samples
+from services.update.server.store import groups, machines, rollouts, rows, samples, schema
 from services.update.server.store.catalog import Catalogs
 
 _COUNTED = (RolloutState.PENDING, RolloutState.RUNNING, RolloutState.PAUSED, RolloutState.STOPPED)
 _CENSUS_SHARE = 0.03
 """The share of its time that the database may spend on counting one stage's machines."""
+_SMALL_GROUP = 20_000
+_SMALL_TABLE = 150
 _MAX_SILENT = 500
 _SILENCE_INTERVAL = 10
 
@@ -41,6 +45,7 @@ class Ticker:
         self._censuses: dict[int, _Census] = {}
         self._silence_checked: dict[tuple[str, str], float] = {}
         self._sampled = 0.0
+        self._analyzed = 0
         self.listening_since = self._clock()
         """The end of this replica's last outage. No machine is to blame for silence before it."""
         self._ticked = self.listening_since
@@ -54,6 +59,7 @@ class Ticker:
                 found = (await conn.execute(groups.WITH_REVISION)).all()
             for row in found:
                 await self._tick_group(rows.load(Group, row), row.revision)
+            await self._analyze()
             current = {row.rollout_id for row in found}
             self._censuses = {key: each for key, each in self._censuses.items() if key in current}
             await self._sample()
@@ -112,7 +118,7 @@ class Ticker:
             )
         census, cost = progress.census(rollout, counts), time.monotonic() - started
         # The count of a small group is cheap, however long a busy host takes over it.
-        small = census.members * 100 / rollout.percent < 20_000 and cost < 1
+        small = census.members * 100 / rollout.percent < _SMALL_GROUP and cost < 1
         due = started if small or rollout.percent >= 100 else started + cost / _CENSUS_SHARE
         self._censuses[rollout.id] = _Census(rollout.percent, census, due)
         return census
@@ -127,6 +133,16 @@ class Ticker:
             return None
         self._silence_checked[key] = now
         return now - timeout
+
+    async def _analyze(self) -> None:
+        """Renew PostgreSQL's plans as the fleet grows. Autovacuum can be a minute late."""
+        if self._db.engine.dialect.name != "postgresql":
+            return
+        async with self._db.write() as conn:
+            total = await conn.scalar(sa.select(sa.func.sum(schema.tallies.c.machines))) or 0
+            if total > 2 * self._analyzed + _SMALL_TABLE:
+                await conn.execute(sa.text("ANALYZE (SKIP_LOCKED) machines, events"))
+                self._analyzed = total
 
     async def _sample(self) -> None:
         now = self._clock()

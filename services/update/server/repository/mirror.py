@@ -67,10 +67,18 @@ class Mirror:
                     raise
                 await self._report(error)
             else:
+                contents = await asyncio.to_thread(
+                    reader.with_sha1, self._location, contents, await self._stored_packages()
+                )
                 async with self._server.db.write() as conn:
                     await _store(conn, contents, now)
                 self._warn("; ".join(contents.left_out))
             self._read_at, self._timestamp = now, timestamp
+
+    async def _stored_packages(self) -> dict[str, Package]:
+        async with self._server.db.read() as conn:
+            found = await conn.execute(sa.select(packages).where(packages.c.app_id == OS_APP_ID))
+            return {row.version: rows.load(Package, row) for row in found}
 
     def _local_timestamp(self) -> bytes:
         try:

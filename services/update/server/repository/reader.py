@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import datetime
 import hashlib
+import io
+import os
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from tuf.api.exceptions import DownloadError
 
 from services.lib import trust
+from services.lib.trust.fetch import open_file
 from services.update.server.errors import InvalidError
-from services.update.server.model import OS_APP_ID, Offer, Package
+from services.update.server.model import OS_APP_ID, Offer, Package, version_key
+
+_HASHED_RELEASES = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +62,32 @@ def read(location: str, root_file: Path | None, cache: Path, now: float) -> Cont
                 left_out.append(f"channel {name} is left out: {error.message}")
         names = tuple(channel.name for channel in channels)
         return Contents(digest, session.snapshot.version, names, _packages(channels), left_out)
+
+
+def with_sha1(location: str, contents: Contents, known: Mapping[str, Package]) -> Contents:
+    """Add the SHA-1 that foreign Omaha clients verify, and that TUF does not list.
+
+    It is computed once, for the newest releases of each channel in a local repository.
+    """
+    packages = dict(contents.packages)
+    newest: set[str] = set()
+    for channel in () if is_url(location) else contents.channels:
+        listed = [version for version, each in packages.items() if channel in each.offers]
+        newest.update(sorted(listed, key=version_key)[-_HASHED_RELEASES:])
+    for version, package in contents.packages.items():
+        old = known.get(version)
+        if old and old.sha1 and old.sha256 == package.sha256:
+            packages[version] = replace(package, sha1=old.sha1)
+        elif version in newest and package.name:
+            # A mirror may get the file later than the metadata.
+            with (
+                contextlib.suppress(OSError),
+                open_file(Path(location, package.url, package.name)) as file,
+            ):
+                if os.fstat(file.fileno()).st_size == package.size:
+                    digest = hashlib.file_digest(io.BufferedReader(file), "sha1").digest()
+                    packages[version] = replace(package, sha1=base64.b64encode(digest).decode())
+    return replace(contents, packages=packages)
 
 
 def _first_root(source: trust.Source, location: str) -> bytes:

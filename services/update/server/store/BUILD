@@ -10,5 +10,3 @@ python_sources(
         }
     },
 )
-
-python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])

@@ -34,7 +34,9 @@ class Prepared:
             records: list[Any] = await driver.fetch(sql, *(values[name] for name in names))
             return records
         if conn.dialect.name == "sqlite":
-            parameters = {k: json.dumps(v) if type(v) is list else v for k, v in parameters.items()}
+            parameters = {
+                k: json.dumps(v) if isinstance(v, list) else v for k, v in parameters.items()
+            }
         result = await conn.execute(self._statement(conn), parameters)
         return result.all() if result.returns_rows else []
 

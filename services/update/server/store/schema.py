@@ -120,7 +120,8 @@ rollouts = sa.Table(
     sqlite_autoincrement=True,
 )
 
-# `last_seen` has no index, so that recording a check changes no index.
+# `last_seen` has no index, so that recording a check changes no index. The group's index does not
+# start with `app_id`, so that a planner without statistics cannot use it to find a machine.
 machines = sa.Table(
     "machines",
     metadata,
@@ -139,7 +140,7 @@ machines = sa.Table(
     *_optional(sa.BigInteger, "error_code"),
     *_optional(sa.Integer, "interval"),
     _of_group(),
-    sa.Index(None, "app_id", "group_id", "state"),
+    sa.Index(None, "group_id", "app_id", "state"),
     sa.Index(None, "lock_id"),
 )
 
@@ -153,7 +154,7 @@ events = sa.Table(
     *_optional(sa.BigInteger, "event_type", "event_result", "error_code"),
     _of_group(),
     sa.Index(None, "app_id", "machine_id", "id"),
-    sa.Index(None, "app_id", "group_id", "kind", "time"),
+    sa.Index(None, "group_id", "app_id", "kind", "time"),
 )
 
 # The number of machines with each combination of values. `zone` is empty unless they are updating.

@@ -182,15 +182,15 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("id", name=op.f("pk_events")),
     )
     op.create_index(
-        op.f("ix_events_app_id_group_id_kind_time"),
-        "events",
-        ["app_id", "group_id", "kind", "time"],
-        unique=False,
-    )
-    op.create_index(
         op.f("ix_events_app_id_machine_id_id"),
         "events",
         ["app_id", "machine_id", "id"],
+        unique=False,
+    )
+    op.create_index(
+        op.f("ix_events_group_id_app_id_kind_time"),
+        "events",
+        ["group_id", "app_id", "kind", "time"],
         unique=False,
     )
     op.create_table(
@@ -245,9 +245,9 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("app_id", "id", name=op.f("pk_machines")),
     )
     op.create_index(
-        op.f("ix_machines_app_id_group_id_state"),
+        op.f("ix_machines_group_id_app_id_state"),
         "machines",
-        ["app_id", "group_id", "state"],
+        ["group_id", "app_id", "state"],
         unique=False,
     )
     op.create_index(op.f("ix_machines_lock_id"), "machines", ["lock_id"], unique=False)
