@@ -116,11 +116,7 @@ function actions(rollout) {
     title: `Go on to ${percent(next.percent)} of machines?`, action: "Next stage",
     body: h("p", `${number(rollout.updated)} of ${count(rollout.members, "machine")} in this stage run`
       + ` ${version}, and the plan asks for ${number(rollout.progress.needed)}. Any remaining soak is skipped.`),
-    async submit() {
-      // The stage may have ended by itself while the dialog was open.
-      if ((await get(`/rollouts/${rollout.id}`)).stage === rollout.stage) return run("advance", "Advanced");
-      changed("The rollout has already gone on to the next stage.");
-    },
+    submit: () => run("advance", "Advanced", { stage: rollout.stage }),
   });
   const cancel = () => ask({
     title: `Cancel the rollout of ${version}?`, action: "Cancel the rollout", danger: true,
