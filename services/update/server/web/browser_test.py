@@ -124,8 +124,9 @@ def page(site, request):
     opened = Page(site, request.node.name.replace("_", "-")[5:35])
     opened.log_in(site.server.token)
     yield opened
-    refused = ("status of 400", "status of 401", "status of 403", "cdn.jsdelivr.net", "favicon")
-    assert [error for error in opened.errors if not any(each in error for each in refused)] == []
+    # Tests provoke refusals. The mock provider's page links to files that the browser cannot load.
+    expected = ("status of 400", "status of 401", "status of 403", "cdn.jsdelivr.net", "favicon")
+    assert [error for error in opened.errors if not any(each in error for each in expected)] == []
 
 
 def test_start_pause_and_resume_a_rollout(page):

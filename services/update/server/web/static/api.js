@@ -19,8 +19,13 @@ export const path = (texts, ...values) => String.raw(texts, ...values.map(encode
 
 /** Append the parameters that have a value to a URL. */
 export function withQuery(url, parameters = {}) {
-  const query = String(new URLSearchParams(Object.entries(parameters).filter(
-    ([, value]) => value !== undefined && value !== null && value !== "")));
+  const query = String(
+    new URLSearchParams(
+      Object.entries(parameters).filter(
+        ([, value]) => value !== undefined && value !== null && value !== "",
+      ),
+    ),
+  );
   return query ? `${url}?${query}` : url;
 }
 
@@ -30,7 +35,11 @@ export const apiUrl = (url, parameters) => withQuery(`api/v1${url}`, parameters)
 export async function send(method, url, body, headers = {}) {
   // A browser resolves these segments, so the request would reach another object.
   if (/\/\.\.?(\/|$)/.test(url.split("?")[0])) {
-    throw new ApiError(400, 'a browser cannot address the names "." and ".."', "use updateservicectl");
+    throw new ApiError(
+      400,
+      'a browser cannot address the names "." and ".."',
+      "use updateservicectl",
+    );
   }
   let response, text;
   try {
@@ -46,7 +55,8 @@ export async function send(method, url, body, headers = {}) {
     throw new ApiError(0, "the server does not respond");
   }
   if (response.headers.has("Date")) setServerTime(Date.parse(response.headers.get("Date")));
-  const json = response.headers.get("Content-Type")?.includes("json") && text ? JSON.parse(text) : null;
+  const json =
+    response.headers.get("Content-Type")?.includes("json") && text ? JSON.parse(text) : null;
   if (response.ok && (json || response.status === 204)) return json;
   const message = json?.message ?? `unexpected response from the server (HTTP ${response.status})`;
   throw new ApiError(response.status, message, json?.hint);
@@ -57,6 +67,10 @@ export const list = async (url, parameters) => (await get(url, parameters)).item
 
 /** Whether the user has a role in a group, in an application, or on the whole server. */
 export function may(role, appId = null, groupId = null) {
-  return session.identity.grants.some((grant) => ROLES.indexOf(grant.role) >= ROLES.indexOf(role)
-    && [null, appId].includes(grant.app_id) && [null, groupId].includes(grant.group_id));
+  return session.identity.grants.some(
+    (grant) =>
+      ROLES.indexOf(grant.role) >= ROLES.indexOf(role) &&
+      [null, appId].includes(grant.app_id) &&
+      [null, groupId].includes(grant.group_id),
+  );
 }

@@ -21,23 +21,48 @@ import * as tokens from "./tokens.js";
 
 const REFRESH_MS = 3000;
 /** The pages by their first segment and their number of further segments. */
-const PAGES = new Map(Object.entries({
-  "/0": overview, "groups/2": group, "rollouts/1": rollout, "machines/0": machines,
-  "machines/2": machine, "releases/0": releases, "locks/0": locks, "audit/0": audit,
-  "tokens/0": tokens,
-}));
-const SECTIONS = [["", "Overview"], ["machines", "Machines"], ["releases", "Releases"],
-  ["locks", "Locks"], ["audit", "Audit"], ["tokens", "Tokens"]];
-const NOT_FOUND = { load() { throw Object.assign(new Error("there is no such page"), { status: 404 }); } };
+const PAGES = new Map(
+  Object.entries({
+    "/0": overview,
+    "groups/2": group,
+    "rollouts/1": rollout,
+    "machines/0": machines,
+    "machines/2": machine,
+    "releases/0": releases,
+    "locks/0": locks,
+    "audit/0": audit,
+    "tokens/0": tokens,
+  }),
+);
+const SECTIONS = [
+  ["", "Overview"],
+  ["machines", "Machines"],
+  ["releases", "Releases"],
+  ["locks", "Locks"],
+  ["audit", "Audit"],
+  ["tokens", "Tokens"],
+];
+const NOT_FOUND = {
+  load() {
+    throw Object.assign(new Error("there is no such page"), { status: 404 });
+  },
+};
 
 const $ = (selector) => document.querySelector(selector);
 const product = document.title;
-let timer, latest = 0, shown = null, loadedAt = 0;
+let timer,
+  latest = 0,
+  shown = null,
+  loadedAt = 0;
 
 async function refresh() {
   clearTimeout(timer);
-  const request = ++latest, started = performance.now();
-  const { segments: [name, ...rest], query } = route();
+  const request = ++latest,
+    started = performance.now();
+  const {
+    segments: [name, ...rest],
+    query,
+  } = route();
   const key = JSON.stringify([name, rest]);
   const page = PAGES.get(`${name}/${rest.length}`) ?? NOT_FOUND;
   try {
@@ -54,8 +79,11 @@ async function refresh() {
       $("#stale").textContent = `${explain(error)} This is the state of ${dateTime(loadedAt)}.`;
       $("#stale").hidden = false;
     } else {
-      show(`error ${key}`, name, [head("This page cannot be shown"),
-        h("p.note.bad", explain(error)), h("a", { href: "#/" }, "Go to the overview")]);
+      show(`error ${key}`, name, [
+        head("This page cannot be shown"),
+        h("p.note.bad", explain(error)),
+        h("a", { href: "#/" }, "Go to the overview"),
+      ]);
     }
   }
   // A slow server is asked less often.
@@ -64,7 +92,8 @@ async function refresh() {
 }
 
 function show(key, section, content) {
-  const main = $("main"), moved = key !== shown;
+  const main = $("main"),
+    moved = key !== shown;
   if (moved) main.replaceChildren();
   render(main, content);
   showHeader(SECTIONS.some(([name]) => name === section) ? section : "");
@@ -80,11 +109,19 @@ function show(key, section, content) {
 function showHeader(section) {
   const { identity } = session;
   const sections = identity ? SECTIONS.filter(([name]) => name !== "tokens" || may("admin")) : [];
-  render($("header nav"), sections.map(([name, label]) =>
-    h("a", { href: `#/${name}`, "aria-current": name === section && "page" }, label)));
-  render($("#account"), identity && [
-    h("span.soft", { title: identity.roles.join(", ") }, identity.user),
-    button("Log out", logOut, "small")]);
+  render(
+    $("header nav"),
+    sections.map(([name, label]) =>
+      h("a", { href: `#/${name}`, "aria-current": name === section && "page" }, label),
+    ),
+  );
+  render(
+    $("#account"),
+    identity && [
+      h("span.soft", { title: identity.roles.join(", ") }, identity.user),
+      button("Log out", logOut, "small"),
+    ],
+  );
 }
 
 async function showLogin() {

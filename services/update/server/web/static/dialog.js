@@ -31,18 +31,30 @@ export function ask({ title, body, action, danger = false, wide = false, cancel 
     confirm.ariaDisabled = null;
   };
   const heading = `field-${++fields}`;
-  const dialog = h(wide ? "dialog.wide" : "dialog", { "aria-labelledby": heading },
-    h("form", { onsubmit }, h("h2", { id: heading }, title), body, problem,
-      h("div.actions",
+  const dialog = h(
+    wide ? "dialog.wide" : "dialog",
+    { "aria-labelledby": heading },
+    h(
+      "form",
+      { onsubmit },
+      h("h2", { id: heading }, title),
+      body,
+      problem,
+      h(
+        "div.actions",
         cancel && h("button", { type: "button", onclick: () => dialog.close() }, "Close"),
-        confirm)));
+        confirm,
+      ),
+    ),
+  );
   dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();
   return dialog.firstChild.elements;
 }
 
-export const explain = (error) => [error.message, error.hint].filter(Boolean).map(sentence).join(" ");
+export const explain = (error) =>
+  [error.message, error.hint].filter(Boolean).map(sentence).join(" ");
 
 /** A labelled control with an optional line of help. */
 export function field(label, control, help) {
@@ -60,19 +72,29 @@ export const numeric = (name, value, more = {}) =>
 /** A field for a duration. Read it with `secondsOf`. */
 export function timespan(name, value, more = {}) {
   const shown = value === null || value === undefined ? "" : duration(value, 4);
-  const oninput = ({ target }) => target.setCustomValidity(
-    target.value.trim() && Number.isNaN(parseDuration(target.value))
-      ? "Enter a duration such as 30 min, 2 h or 1 d." : "");
+  const oninput = ({ target }) =>
+    target.setCustomValidity(
+      target.value.trim() && Number.isNaN(parseDuration(target.value))
+        ? "Enter a duration such as 30 min, 2 h or 1 d."
+        : "",
+    );
   return text(name, shown.replaceAll("\u00a0", " "), { oninput, ...more });
 }
 
-export const secondsOf = (input) => input.value.trim() ? parseDuration(input.value) : null;
-export const numberOf = (input) => input.value === "" ? null : Number(input.value);
+export const secondsOf = (input) => (input.value.trim() ? parseDuration(input.value) : null);
+export const numberOf = (input) => (input.value === "" ? null : Number(input.value));
 
 /** A list of [value, label] pairs to choose from. */
-export const select = (name, options, chosen, more = {}) => h("select", { name, ...more },
-  options.map(([value, label]) => h("option", { value, selected: value === chosen }, label)));
+export const select = (name, options, chosen, more = {}) =>
+  h(
+    "select",
+    { name, ...more },
+    options.map(([value, label]) => h("option", { value, selected: value === chosen }, label)),
+  );
 
-export const checkbox = (name, label, checked, help) => h("div.field.check",
-  h("label", h("input", { type: "checkbox", name, checked }), h("span", label)),
-  help && h("small", help));
+export const checkbox = (name, label, checked, help) =>
+  h(
+    "div.field.check",
+    h("label", h("input", { type: "checkbox", name, checked }), h("span", label)),
+    help && h("small", help),
+  );

@@ -1,8 +1,16 @@
 // Building and updating the document. Strings become text nodes and are never parsed as markup.
 
 const SVG = new Set(["svg", "path", "line"]);
-const HANDLERS = ["onclick", "oninput", "onchange", "onsubmit", "onkeydown", "onpointermove",
-  "onpointerleave", "onblur"];
+const HANDLERS = [
+  "onclick",
+  "oninput",
+  "onchange",
+  "onsubmit",
+  "onkeydown",
+  "onpointermove",
+  "onpointerleave",
+  "onblur",
+];
 
 const present = (value) => value !== null && value !== undefined && value !== false;
 const nodes = (children) => children.flat(Infinity).filter((each) => present(each) && each !== "");
@@ -11,7 +19,8 @@ const nodes = (children) => children.flat(Infinity).filter((each) => present(eac
 export function h(selector, ...children) {
   const [tag, ...classes] = selector.split(".");
   const node = SVG.has(tag)
-    ? document.createElementNS("http://www.w3.org/2000/svg", tag) : document.createElement(tag);
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag);
   node.classList.add(...classes);
   const attributes = children[0]?.constructor === Object ? children.shift() : {};
   for (const [name, value] of Object.entries(attributes)) {
@@ -66,7 +75,8 @@ export function patch(old, node) {
   for (const name of new Set([...old.getAttributeNames(), ...node.getAttributeNames()])) {
     const value = node.getAttribute(name);
     if (name === "open" || old.getAttribute(name) === value) continue;
-    if (name === "style") old.style.cssText = node.style.cssText;  // The CSP forbids the attribute.
+    if (name === "style")
+      old.style.cssText = node.style.cssText; // The CSP forbids the attribute.
     else if (value === null) old.removeAttribute(name);
     else old.setAttribute(name, value);
   }

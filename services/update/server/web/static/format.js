@@ -2,7 +2,12 @@
 
 import { h } from "./dom.js";
 
-const UNITS = [["d", 86400], ["h", 3600], ["min", 60], ["s", 1]];
+const UNITS = [
+  ["d", 86400],
+  ["h", 3600],
+  ["min", 60],
+  ["s", 1],
+];
 
 let clockOffset = 0;
 
@@ -13,7 +18,7 @@ export function setServerTime(milliseconds) {
 }
 
 export const now = () => (Date.now() + clockOffset) / 1000;
-export const seconds = (time) => typeof time === "number" ? time : Date.parse(time) / 1000;
+export const seconds = (time) => (typeof time === "number" ? time : Date.parse(time) / 1000);
 export const number = (value) => value.toLocaleString("en").replaceAll(",", "\u202f");
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 export const percent = (value) => `${+value.toFixed(2)}\u00a0%`;
@@ -25,7 +30,7 @@ export const sentence = (text) => capital(text) + (/[.!?]$/.test(text) ? "" : ".
 export function share(part, whole) {
   if (!whole || !part) return percent(0);
   if (part === whole) return percent(100);
-  const value = 100 * part / whole;
+  const value = (100 * part) / whole;
   if (value < 0.1) return `<\u00a0${percent(0.1)}`;
   return percent(value < 10 || value > 99 ? Math.floor(value * 10) / 10 : Math.round(value));
 }
@@ -35,11 +40,13 @@ export function duration(total, most = 2) {
   let rest = Math.max(0, Math.round(total));
   const first = UNITS.findIndex(([, size]) => rest >= size);
   if (first < 0) return "0\u00a0s";
-  return UNITS.slice(first, first + most).flatMap(([unit, size]) => {
-    const amount = Math.floor(rest / size);
-    rest -= amount * size;
-    return amount ? [`${amount}\u00a0${unit}`] : [];
-  }).join(" ");
+  return UNITS.slice(first, first + most)
+    .flatMap(([unit, size]) => {
+      const amount = Math.floor(rest / size);
+      rest -= amount * size;
+      return amount ? [`${amount}\u00a0${unit}`] : [];
+    })
+    .join(" ");
 }
 
 /** The seconds in a text such as "1h30m" or "2 d", or NaN. */
@@ -47,8 +54,10 @@ export function parseDuration(text) {
   const compact = text.toLowerCase().replaceAll(/\s/g, "").replaceAll("min", "m");
   if (compact === "0") return 0;
   if (!/^(\d+(\.\d+)?[dhms])+$/.test(compact)) return NaN;
-  return [...compact.matchAll(/([\d.]+)(.)/g)].reduce((sum, [, amount, unit]) =>
-    sum + amount * UNITS.find(([name]) => name[0] === unit)[1], 0);
+  return [...compact.matchAll(/([\d.]+)(.)/g)].reduce(
+    (sum, [, amount, unit]) => sum + amount * UNITS.find(([name]) => name[0] === unit)[1],
+    0,
+  );
 }
 
 export function dateTime(time, parts = { dateStyle: "medium", timeStyle: "medium" }) {

@@ -12,37 +12,90 @@ export const isStale = (holder) => now() - holder.since > STALE_S;
 export const load = () => list("/locks");
 
 export const view = (locks) => [
-  head("Reboot locks", "A slot never expires, so a machine that does not come back stops its group.",
-    may("operator") && button("New lock group", () => resize())),
+  head(
+    "Reboot locks",
+    "A slot never expires, so a machine that does not come back stops its group.",
+    may("operator") && button("New lock group", () => resize()),
+  ),
   locks.map(card),
-  !locks.length && h("section.card", h("h2", "No machine has asked for a slot"),
-    h("p", "Put these lines in a machine's ", h("code", "update.conf"), ", or use the URL as Zincati's ",
-      h("code", "base_url"), "."),
-    h("pre", `REBOOT_STRATEGY=fleet-lock\nFLEET_LOCK_URL=${new URL(".", location.href)}`)),
+  !locks.length &&
+    h(
+      "section.card",
+      h("h2", "No machine has asked for a slot"),
+      h(
+        "p",
+        "Put these lines in a machine's ",
+        h("code", "update.conf"),
+        ", or use the URL as Zincati's ",
+        h("code", "base_url"),
+        ".",
+      ),
+      h("pre", `REBOOT_STRATEGY=fleet-lock\nFLEET_LOCK_URL=${new URL(".", location.href)}`),
+    ),
 ];
 
 function card(lock) {
   const clients = [...lock.holders, ...lock.waiting];
   const holds = (client) => lock.holders.includes(client);
-  const state = (client) => !holds(client) ? badge("Waits", "soft")
-    : isStale(client) ? badge("Overdue", "bad") : badge("Holds a slot", "busy");
-  return h("section.card", { "data-key": lock.name },
-    h("div.head",
-      h("div", h("h2", lock.name), h("p", may("viewer")
-        ? `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`
-        : `${count(lock.slots, "slot")}; only the machines of your groups are listed`)),
-      h("div.actions", may("operator") && [
-        !clients.length && button("Delete", () => remove(lock), "small", lock.name),
-        button("Set slots", () => resize(lock), "small", `of ${lock.name}`)])),
-    clients.length > 0 && table(clients, (client) => client.id, [
-      ["Machine", (client) => [client.machine_id ? machineLink(client.app_id, client.machine_id, client.alias)
-        : h("code", client.id), h("small", client.address)], "name"],
-      ["State", state],
-      ["For", (client) => duration(now() - client.since)],
-      ["Last request", (client) => ago(client.seen)],
-      ["", (client) => holds(client) && may("operator", client.app_id, client.group_id)
-        && button("Release", () => release(lock, client), "small", `the slot of ${client.alias || client.id}`), "end"],
-    ]));
+  const state = (client) =>
+    !holds(client)
+      ? badge("Waits", "soft")
+      : isStale(client)
+        ? badge("Overdue", "bad")
+        : badge("Holds a slot", "busy");
+  return h(
+    "section.card",
+    { "data-key": lock.name },
+    h(
+      "div.head",
+      h(
+        "div",
+        h("h2", lock.name),
+        h(
+          "p",
+          may("viewer")
+            ? `${number(lock.holders.length)} of ${count(lock.slots, "slot")} in use`
+            : `${count(lock.slots, "slot")}; only the machines of your groups are listed`,
+        ),
+      ),
+      h(
+        "div.actions",
+        may("operator") && [
+          !clients.length && button("Delete", () => remove(lock), "small", lock.name),
+          button("Set slots", () => resize(lock), "small", `of ${lock.name}`),
+        ],
+      ),
+    ),
+    clients.length > 0 &&
+      table(clients, (client) => client.id, [
+        [
+          "Machine",
+          (client) => [
+            client.machine_id
+              ? machineLink(client.app_id, client.machine_id, client.alias)
+              : h("code", client.id),
+            h("small", client.address),
+          ],
+          "name",
+        ],
+        ["State", state],
+        ["For", (client) => duration(now() - client.since)],
+        ["Last request", (client) => ago(client.seen)],
+        [
+          "",
+          (client) =>
+            holds(client) &&
+            may("operator", client.app_id, client.group_id) &&
+            button(
+              "Release",
+              () => release(lock, client),
+              "small",
+              `the slot of ${client.alias || client.id}`,
+            ),
+          "end",
+        ],
+      ]),
+  );
 }
 
 function release(lock, client) {
@@ -50,7 +103,10 @@ function release(lock, client) {
     title: `Release the slot of ${client.alias || client.id}?`,
     action: "Release",
     danger: true,
-    body: h("p", `Another machine of ${lock.name} can then reboot, even if this one is still down.`),
+    body: h(
+      "p",
+      `Another machine of ${lock.name} can then reboot, even if this one is still down.`,
+    ),
     async submit() {
       await send("DELETE", path`/locks/${lock.name}/holders/${client.id}`);
       changed("Released the slot.");
@@ -63,9 +119,13 @@ function resize(lock) {
     title: lock ? `Slots of ${lock.name}` : "New lock group",
     action: "Save",
     body: [
-      !lock && field("Name", text("group", "", { required: true }), "Letters, digits, dots and hyphens"),
-      field("Slots", numeric("slots", lock?.slots ?? 1, { required: true }),
-        "This many machines can reboot at once. With 0, none can."),
+      !lock &&
+        field("Name", text("group", "", { required: true }), "Letters, digits, dots and hyphens"),
+      field(
+        "Slots",
+        numeric("slots", lock?.slots ?? 1, { required: true }),
+        "This many machines can reboot at once. With 0, none can.",
+      ),
     ],
     async submit(form) {
       const name = lock?.name ?? form.group.value.trim();

@@ -5,8 +5,21 @@ import { ask, field, secondsOf, select, text, timespan } from "./dialog.js";
 import { h } from "./dom.js";
 import { ago, duration, moment, sentence, words } from "./format.js";
 import { why } from "./machines.js";
-import { FAILED, PAGE_SIZE, STATES, button, changed, exportLinks, facts, groupUrl, head, machinesUrl, pager,
-  section, stateBadge } from "./parts.js";
+import {
+  FAILED,
+  PAGE_SIZE,
+  STATES,
+  button,
+  changed,
+  exportLinks,
+  facts,
+  groupUrl,
+  head,
+  machinesUrl,
+  pager,
+  section,
+  stateBadge,
+} from "./parts.js";
 import { usableVersions } from "./plan.js";
 
 const TITLES = {
@@ -19,21 +32,24 @@ const TITLES = {
   deferred: () => "Deferred by the machine",
   declined: () => "Declined by the machine",
   complete: ({ target, version }) => `Updated to ${target || version}`,
-  failed: ({ target }) => target ? `Update to ${target} failed` : "Failed",
-  "rolled-back": ({ target }) => target ? `Rolled back from ${target}` : "Rolled back",
+  failed: ({ target }) => (target ? `Update to ${target} failed` : "Failed"),
+  "rolled-back": ({ target }) => (target ? `Rolled back from ${target}` : "Rolled back"),
   silent: () => "Fell silent during the update",
   other: (event) => `Event ${event.event_type}, result ${event.event_result}`,
 };
 
 export async function load(query, appId, id) {
-  const [machine, events] = await Promise.all([get(path`/apps/${appId}/machines/${id}`),
-    get("/events", { app_id: appId, machine_id: id, offset: query.offset, limit: PAGE_SIZE })]);
+  const [machine, events] = await Promise.all([
+    get(path`/apps/${appId}/machines/${id}`),
+    get("/events", { app_id: appId, machine_id: id, offset: query.offset, limit: PAGE_SIZE }),
+  ]);
   return { machine, events, group: await get(path`/apps/${appId}/groups/${machine.group_id}`) };
 }
 
 export function view({ machine, events, group }, query) {
   const { app_id: appId, id } = machine;
-  const url = path`/apps/${appId}/machines/${id}`, orderUrl = path`/apps/${appId}/orders/${id}`;
+  const url = path`/apps/${appId}/machines/${id}`,
+    orderUrl = path`/apps/${appId}/orders/${id}`;
   const interval = machine.interval ?? group.policy.interval;
   const cancel = async () => {
     await send("DELETE", orderUrl);
@@ -41,40 +57,88 @@ export function view({ machine, events, group }, query) {
   };
   const tone = STATES[machine.state]?.[1] ?? "soft";
   return [
-    head([h("bdi", machine.alias || id), " ", stateBadge(machine.state)],
-      ["Runs ", h("bdi", machine.version || "an unknown version"), " · last check ", ago(machine.last_seen)],
+    head(
+      [h("bdi", machine.alias || id), " ", stateBadge(machine.state)],
+      [
+        "Runs ",
+        h("bdi", machine.version || "an unknown version"),
+        " · last check ",
+        ago(machine.last_seen),
+      ],
       may("operator", appId, group.id) && [
-        button("Forget", () => forget(url, machine)), button("Settings", () => settings(url, machine)),
-        machine.ordered_version ? button("Cancel the order", cancel)
-          : button("Update now", () => order(orderUrl, machine, group), "primary")]),
-    why(machine) && h(`p.note.${tone}`, { id: "why" }, why(machine),
-      machine.state === "failed" && machine.reason_text && ` ${sentence(machine.reason_text)}`),
-    machine.ordered_version && h("p.note.busy", { id: "order" }, `An update to ${machine.ordered_version} was ordered `,
-      ago(machine.ordered_at), ". Orders take effect at the machine's next check."),
-    h("div.columns", { id: "details" },
-      section("facts", "Details", null, facts([
-        ["ID", h("code", id)],
-        ["Group", h("a", { href: groupUrl(appId, group.id) }, group.id)],
-        ["Address", machine.address],
-        ["Zone", machine.zone && [h("a", { href: machinesUrl({ zone: machine.zone }) }, machine.zone),
-          machine.assigned_zone && " (assigned)"]],
-        ["OEM", machine.oem], ["Board", machine.board],
-        ["Checks", interval && `Every ${duration(interval)}`],
-        ["In this state since", moment(machine.changed_at)],
-        ["First seen", moment(machine.first_seen)],
-      ])),
-      section("timeline", "Timeline", exportLinks("events", { app_id: appId, machine_id: id }),
-        h("ol.timeline", events.items.map(entry)), pager(events.total, query))),
+        button("Forget", () => forget(url, machine)),
+        button("Settings", () => settings(url, machine)),
+        machine.ordered_version
+          ? button("Cancel the order", cancel)
+          : button("Update now", () => order(orderUrl, machine, group), "primary"),
+      ],
+    ),
+    why(machine) &&
+      h(
+        `p.note.${tone}`,
+        { id: "why" },
+        why(machine),
+        machine.state === "failed" && machine.reason_text && ` ${sentence(machine.reason_text)}`,
+      ),
+    machine.ordered_version &&
+      h(
+        "p.note.busy",
+        { id: "order" },
+        `An update to ${machine.ordered_version} was ordered `,
+        ago(machine.ordered_at),
+        ". Orders take effect at the machine's next check.",
+      ),
+    h(
+      "div.columns",
+      { id: "details" },
+      section(
+        "facts",
+        "Details",
+        null,
+        facts([
+          ["ID", h("code", id)],
+          ["Group", h("a", { href: groupUrl(appId, group.id) }, group.id)],
+          ["Address", machine.address],
+          [
+            "Zone",
+            machine.zone && [
+              h("a", { href: machinesUrl({ zone: machine.zone }) }, machine.zone),
+              machine.assigned_zone && " (assigned)",
+            ],
+          ],
+          ["OEM", machine.oem],
+          ["Board", machine.board],
+          ["Checks", interval && `Every ${duration(interval)}`],
+          ["In this state since", moment(machine.changed_at)],
+          ["First seen", moment(machine.first_seen)],
+        ]),
+      ),
+      section(
+        "timeline",
+        "Timeline",
+        exportLinks("events", { app_id: appId, machine_id: id }),
+        h("ol.timeline", events.items.map(entry)),
+        pager(events.total, query),
+      ),
+    ),
   ];
 }
 
 function entry(event) {
   const style = FAILED.includes(event.kind) ? ".failed" : event.kind === "complete" ? ".done" : "";
-  return h(`li${style}`, { "data-key": event.id },
+  return h(
+    `li${style}`,
+    { "data-key": event.id },
     h("b", TITLES[event.kind]?.(event) ?? words(event.kind)),
-    event.error && event.kind !== "rolled-back" && h("p.bad", sentence(`${event.error} (code ${event.error_code})`)),
-    event.detail && event.detail !== event.error && event.kind !== "rolled-back" && h("p", sentence(event.detail)),
-    h("small", moment(event.time)));
+    event.error &&
+      event.kind !== "rolled-back" &&
+      h("p.bad", sentence(`${event.error} (code ${event.error_code})`)),
+    event.detail &&
+      event.detail !== event.error &&
+      event.kind !== "rolled-back" &&
+      h("p", sentence(event.detail)),
+    h("small", moment(event.time)),
+  );
 }
 
 async function order(url, machine, group) {
@@ -83,9 +147,15 @@ async function order(url, machine, group) {
     title: `Update ${machine.alias || machine.id} now`,
     action: "Order the update",
     body: [
-      field("Version", select("version", versions, group.rollout?.version, { required: true }),
-        !versions.length && `The channel ${group.channel} has no other release.`),
-      h("p", "The machine gets it at its next check, whatever the stages, limits and time windows say."),
+      field(
+        "Version",
+        select("version", versions, group.rollout?.version, { required: true }),
+        !versions.length && `The channel ${group.channel} has no other release.`,
+      ),
+      h(
+        "p",
+        "The machine gets it at its next check, whatever the stages, limits and time windows say.",
+      ),
     ],
     async submit(form) {
       await send("PUT", url, { version: form.version.value });
@@ -100,10 +170,17 @@ function settings(url, machine) {
     action: "Save",
     body: [
       field("Check every", timespan("interval", machine.interval), "Empty: the group's interval"),
-      field("Zone", text("zone", machine.assigned_zone), "Empty: the zone that the machine reports"),
+      field(
+        "Zone",
+        text("zone", machine.assigned_zone),
+        "Empty: the zone that the machine reports",
+      ),
     ],
     async submit(form) {
-      await send("PATCH", url, { interval: secondsOf(form.interval), zone: form.zone.value.trim() || null });
+      await send("PATCH", url, {
+        interval: secondsOf(form.interval),
+        zone: form.zone.value.trim() || null,
+      });
       changed("Saved. The machine learns of it at its next check.");
     },
   });

@@ -3,13 +3,33 @@
 import { get, list } from "./api.js";
 import { h } from "./dom.js";
 import { ago, count, newestFirst, sentence, words } from "./format.js";
-import { FAILED, PAGE_SIZE, STATES, exportLinks, filter, groupFilter, groupUrl, head, here, machineLink,
-  pager, searchBox, stateBadge, table } from "./parts.js";
+import {
+  FAILED,
+  PAGE_SIZE,
+  STATES,
+  exportLinks,
+  filter,
+  groupFilter,
+  groupUrl,
+  head,
+  here,
+  machineLink,
+  pager,
+  searchBox,
+  stateBadge,
+  table,
+} from "./parts.js";
 import { countVersions } from "./versions.js";
 
-const ORDERS = [["", "Sort by ID"], ["alias", "Sort by name"], ["version", "Sort by version"],
-  ["state", "Sort by state"], ["-changed_at", "Last changed"], ["-last_seen", "Last seen"],
-  ["last_seen", "Longest unseen"]];
+const ORDERS = [
+  ["", "Sort by ID"],
+  ["alias", "Sort by name"],
+  ["version", "Sort by version"],
+  ["state", "Sort by state"],
+  ["-changed_at", "Last changed"],
+  ["-last_seen", "Last seen"],
+  ["last_seen", "Longest unseen"],
+];
 
 function filters({ app_id, group_id, search, state, version, reason, error_code, zone }) {
   return { app_id, group_id, search, state, version, reason, error_code, zone };
@@ -17,15 +37,23 @@ function filters({ app_id, group_id, search, state, version, reason, error_code,
 
 export async function load(query) {
   const [page, groups] = await Promise.all([
-    get("/machines", { ...filters(query), sort: query.sort, offset: query.offset, limit: PAGE_SIZE }),
-    list("/groups")]);
+    get("/machines", {
+      ...filters(query),
+      sort: query.sort,
+      offset: query.offset,
+      limit: PAGE_SIZE,
+    }),
+    list("/groups"),
+  ]);
   return { page, groups };
 }
 
 /** Why a machine failed or waits, or what it is doing. */
 export function why(machine) {
   if (FAILED.includes(machine.state)) {
-    return sentence(machine.error_text || machine.error || machine.reason_text || words(machine.state));
+    return sentence(
+      machine.error_text || machine.error || machine.reason_text || words(machine.state),
+    );
   }
   if (machine.reason_text) return sentence(machine.reason_text);
   return STATES[machine.state]?.[1] === "busy" ? `Updating to ${machine.target}.` : "";
@@ -33,28 +61,68 @@ export function why(machine) {
 
 export function view({ page, groups }, query) {
   const versions = [...countVersions(groups).keys()].filter(Boolean).sort(newestFirst);
-  const extra = [["reason", "Reason"], ["error_code", "Error code"], ["zone", "Zone"]]
-    .filter(([name]) => query[name]);
+  const extra = [
+    ["reason", "Reason"],
+    ["error_code", "Error code"],
+    ["zone", "Zone"],
+  ].filter(([name]) => query[name]);
   const filtered = Object.values(filters(query)).some(Boolean);
   return [
-    head("Machines", h("span", { role: "status" }, count(page.total, filtered ? "matching machine" : "machine")),
-      exportLinks("machines", filters(query))),
-    h("div.filters", { id: "filters", role: "search" },
+    head(
+      "Machines",
+      h("span", { role: "status" }, count(page.total, filtered ? "matching machine" : "machine")),
+      exportLinks("machines", filters(query)),
+    ),
+    h(
+      "div.filters",
+      { id: "filters", role: "search" },
       searchBox("search", "Search by name, ID or address", query),
       groupFilter(groups, query),
-      filter("state", "State", [["", "All states"], ...Object.entries(STATES).map(([state, [label]]) => [state, label])], query.state),
-      filter("version", "Version", [["", "All versions"], ...versions.map((each) => [each, each])], query.version),
-      filter("sort", "Order", ORDERS, query.sort)),
-    extra.length > 0 && h("p.actions", { id: "extra" }, extra.map(([name, label]) => h("a.button.small",
-      { href: here({ [name]: null, offset: null }), title: "Remove this filter" }, `${label}: ${query[name]} ×`))),
-    table(page.items, (row) => `${row.app_id} ${row.id}`, [
-      ["Machine", (row) => [machineLink(row.app_id, row.id, row.alias), h("small", row.address)], "name"],
-      ["State", (row) => stateBadge(row.state)],
-      ["Group", (row) => h("a", { href: groupUrl(row.app_id, row.group_id) }, row.group_id)],
-      ["Version", (row) => h("span.clipped", row.version)],
-      ["Why", why, "long"],
-      ["Last check", (row) => ago(row.last_seen)],
-    ], filtered ? "No machine matches. Machines that are gone appear only with the state Gone." : "No machine has checked in."),
+      filter(
+        "state",
+        "State",
+        [["", "All states"], ...Object.entries(STATES).map(([state, [label]]) => [state, label])],
+        query.state,
+      ),
+      filter(
+        "version",
+        "Version",
+        [["", "All versions"], ...versions.map((each) => [each, each])],
+        query.version,
+      ),
+      filter("sort", "Order", ORDERS, query.sort),
+    ),
+    extra.length > 0 &&
+      h(
+        "p.actions",
+        { id: "extra" },
+        extra.map(([name, label]) =>
+          h(
+            "a.button.small",
+            { href: here({ [name]: null, offset: null }), title: "Remove this filter" },
+            `${label}: ${query[name]} ×`,
+          ),
+        ),
+      ),
+    table(
+      page.items,
+      (row) => `${row.app_id} ${row.id}`,
+      [
+        [
+          "Machine",
+          (row) => [machineLink(row.app_id, row.id, row.alias), h("small", row.address)],
+          "name",
+        ],
+        ["State", (row) => stateBadge(row.state)],
+        ["Group", (row) => h("a", { href: groupUrl(row.app_id, row.group_id) }, row.group_id)],
+        ["Version", (row) => h("span.clipped", row.version)],
+        ["Why", why, "long"],
+        ["Last check", (row) => ago(row.last_seen)],
+      ],
+      filtered
+        ? "No machine matches. Machines that are gone appear only with the state Gone."
+        : "No machine has checked in.",
+    ),
     pager(page.total, query),
   ];
 }

@@ -8,84 +8,156 @@ import { button, changed } from "./parts.js";
 
 const stageOf = (size) => ({ percent: size, success_percent: 90, soak: 3600, confirm: false });
 const DEFAULT_STAGES = [1, 10, 100].map(stageOf);
-const KINDS = [["stages", "In stages"], ["ramp", "As a linear ramp"], ["all", "All machines at once"]];
+const KINDS = [
+  ["stages", "In stages"],
+  ["ramp", "As a linear ramp"],
+  ["all", "All machines at once"],
+];
 
 export function describeStop({ stop_after_failures: most, stop_above_percent: above }) {
-  return [most !== null && `after ${count(most, "failure")}`,
-    above !== null && `if more than ${percent(above)} of updates fail`].filter(Boolean).join(", or ")
-    || "at the first rollback, or if at least 3 and more than 5\u00a0% of updates fail";
+  return (
+    [
+      most !== null && `after ${count(most, "failure")}`,
+      above !== null && `if more than ${percent(above)} of updates fail`,
+    ]
+      .filter(Boolean)
+      .join(", or ") ||
+    "at the first rollback, or if at least 3 and more than 5\u00a0% of updates fail"
+  );
 }
 
 export function describePlan({ stages, ramp }) {
   if (ramp) return `a ramp over ${duration(ramp.duration)}`;
-  return stages.length ? `stages of ${stages.map((each) => percent(each.percent)).join(", ")}` : "all at once";
+  return stages.length
+    ? `stages of ${stages.map((each) => percent(each.percent)).join(", ")}`
+    : "all at once";
 }
 
 /** The versions that a channel can offer, newest first. */
-export const offeredBy = ({ source }, packages) => packages
-  .filter(({ offers }) => !source || offers[source]?.withdrawn === null).map(({ version }) => version);
+export const offeredBy = ({ source }, packages) =>
+  packages
+    .filter(({ offers }) => !source || offers[source]?.withdrawn === null)
+    .map(({ version }) => version);
 
 /** The versions that a group's machines can get, as options of a list. */
 export async function usableVersions(group) {
   const [packages, channels] = await Promise.all(
-    ["packages", "channels"].map((name) => list(`${path`/apps/${group.app_id}`}/${name}`)));
-  return offeredBy(channels.find(({ name }) => name === group.channel), packages).map((version) =>
-    [version, version === group.channel_version ? `${version} (current in ${group.channel})` : version]);
+    ["packages", "channels"].map((name) => list(`${path`/apps/${group.app_id}`}/${name}`)),
+  );
+  return offeredBy(
+    channels.find(({ name }) => name === group.channel),
+    packages,
+  ).map((version) => [
+    version,
+    version === group.channel_version ? `${version} (current in ${group.channel})` : version,
+  ]);
 }
 
 export async function startRollout(url, group) {
   const versions = await usableVersions(group);
   const previous = group.rollout;
-  const plan = [group.policy.plan, previous?.plan].find((each) => each?.stages.length || each?.ramp);
+  const plan = [group.policy.plan, previous?.plan].find(
+    (each) => each?.stages.length || each?.ramp,
+  );
   const replaced = previous && !previous.ended_at;
   ask({
     title: `Start a rollout to ${group.id}`,
     action: group.policy.require_approval ? "Request approval" : "Start",
     wide: true,
     body: [
-      replaced && h("p.note.warn", `This replaces the ${previous.state} rollout of ${previous.version}.`),
-      field("Version", select("version", versions, group.channel_version, { required: true }),
-        !versions.length && `The channel ${group.channel} has no release.`),
+      replaced &&
+        h("p.note.warn", `This replaces the ${previous.state} rollout of ${previous.version}.`),
+      field(
+        "Version",
+        select("version", versions, group.channel_version, { required: true }),
+        !versions.length && `The channel ${group.channel} has no release.`,
+      ),
       planFields(plan ?? { stages: DEFAULT_STAGES }, group.machines),
       checkbox("downgrade", "Downgrade machines that run a newer version", false),
     ],
     async submit(form) {
-      const rollout = await send("POST", `${url}/rollouts`,
-        { version: form.version.value, plan: { ...readPlan(form), downgrade: form.downgrade.checked } });
-      changed(rollout.state === "pending" ? `The rollout of ${rollout.version} waits for approval.`
-        : `Started the rollout of ${rollout.version}.`);
+      const rollout = await send("POST", `${url}/rollouts`, {
+        version: form.version.value,
+        plan: { ...readPlan(form), downgrade: form.downgrade.checked },
+      });
+      changed(
+        rollout.state === "pending"
+          ? `The rollout of ${rollout.version} waits for approval.`
+          : `Started the rollout of ${rollout.version}.`,
+      );
     },
   });
 }
 
 /** The fields of a plan. Read them with `readPlan`. */
 export function planFields(plan, machines) {
-  const rows = h("div", (plan.stages.length ? plan.stages : DEFAULT_STAGES).map((each) => stageRow(each, machines)));
+  const rows = h(
+    "div",
+    (plan.stages.length ? plan.stages : DEFAULT_STAGES).map((each) => stageRow(each, machines)),
+  );
   const add = () => {
     const row = stageRow(stageOf(""), machines);
     rows.insertBefore(row, rows.lastChild);
     row.querySelector("input").focus();
   };
   const panels = {
-    stages: h("fieldset", h("legend", "Stages"), rows,
-      h("p.actions", button("Add a stage", add, "small"),
-        h("small", "Each share includes the earlier stages. The soak begins once enough machines have succeeded."))),
-    ramp: h("fieldset", h("legend", "Ramp"), h("div.fields",
-      field("Reach 100\u00a0% in", timespan("duration", plan.ramp?.duration ?? 86400, { required: true })),
-      field("Raise the share every", timespan("frame", plan.ramp?.frame ?? 60, { required: true })))),
+    stages: h(
+      "fieldset",
+      h("legend", "Stages"),
+      rows,
+      h(
+        "p.actions",
+        button("Add a stage", add, "small"),
+        h(
+          "small",
+          "Each share includes the earlier stages. The soak begins once enough machines have succeeded.",
+        ),
+      ),
+    ),
+    ramp: h(
+      "fieldset",
+      h("legend", "Ramp"),
+      h(
+        "div.fields",
+        field(
+          "Reach 100\u00a0% in",
+          timespan("duration", plan.ramp?.duration ?? 86400, { required: true }),
+        ),
+        field(
+          "Raise the share every",
+          timespan("frame", plan.ramp?.frame ?? 60, { required: true }),
+        ),
+      ),
+    ),
   };
-  const choose = (kind) => Object.entries(panels).forEach(([name, panel]) => {
-    panel.hidden = panel.disabled = name !== kind;
-  });
+  const choose = (kind) =>
+    Object.entries(panels).forEach(([name, panel]) => {
+      panel.hidden = panel.disabled = name !== kind;
+    });
   const kind = plan.ramp ? "ramp" : plan.stages.length ? "stages" : "all";
   choose(kind);
   return [
     field("Plan", select("kind", KINDS, kind, { onchange: ({ target }) => choose(target.value) })),
     Object.values(panels),
-    h("fieldset", h("legend", "Automatic stop"), h("div.fields",
-      field("After this many failures", numeric("stop_after_failures", plan.stop_after_failures, { min: 1 })),
-      field("Above this failure rate (%)", numeric("stop_above_percent", plan.stop_above_percent, { max: 100, step: "any" }))),
-    h("small", `With neither, it stops ${describeStop({ stop_after_failures: null, stop_above_percent: null })}.`)),
+    h(
+      "fieldset",
+      h("legend", "Automatic stop"),
+      h(
+        "div.fields",
+        field(
+          "After this many failures",
+          numeric("stop_after_failures", plan.stop_after_failures, { min: 1 }),
+        ),
+        field(
+          "Above this failure rate (%)",
+          numeric("stop_above_percent", plan.stop_above_percent, { max: 100, step: "any" }),
+        ),
+      ),
+      h(
+        "small",
+        `With neither, it stops ${describeStop({ stop_after_failures: null, stop_above_percent: null })}.`,
+      ),
+    ),
   ];
 }
 
@@ -93,7 +165,8 @@ function stageRow(stage, machines) {
   const share = { max: 100, step: "any", required: true };
   const size = h("small");
   const estimate = (value) => {
-    size.textContent = machines && value ? `about ${count(Math.round(machines * value / 100), "machine")}` : "";
+    size.textContent =
+      machines && value ? `about ${count(Math.round((machines * value) / 100), "machine")}` : "";
   };
   estimate(stage.percent);
   const remove = () => {
@@ -101,12 +174,31 @@ function stageRow(stage, machines) {
     (row.nextSibling ?? row.previousSibling).querySelector("input").focus();
     row.remove();
   };
-  const row = h("div.stage-row",
-    field("Share (%)", numeric("share", stage.percent, { ...share, oninput: ({ target }) => estimate(target.value) })),
+  const row = h(
+    "div.stage-row",
+    field(
+      "Share (%)",
+      numeric("share", stage.percent, {
+        ...share,
+        oninput: ({ target }) => estimate(target.value),
+      }),
+    ),
     field("Success (%)", numeric("success", stage.success_percent, share)),
     field("Soak", timespan("soak", stage.soak, { required: true })),
-    field("Next stage", select("confirm", [["", "Automatic"], ["yes", "Manual"]], stage.confirm ? "yes" : "")),
-    h("button", { type: "button", onclick: remove, "aria-label": "Remove this stage" }, "×"), size);
+    field(
+      "Next stage",
+      select(
+        "confirm",
+        [
+          ["", "Automatic"],
+          ["yes", "Manual"],
+        ],
+        stage.confirm ? "yes" : "",
+      ),
+    ),
+    h("button", { type: "button", onclick: remove, "aria-label": "Remove this stage" }, "×"),
+    size,
+  );
   return row;
 }
 
@@ -114,11 +206,17 @@ export function readPlan(form) {
   const kind = form.kind.value;
   const stages = [...form.kind.form.querySelectorAll(".stage-row")].map((row) => {
     const [size, success, soak, confirm] = row.querySelectorAll("input, select");
-    return { percent: numberOf(size), success_percent: numberOf(success), soak: secondsOf(soak), confirm: Boolean(confirm.value) };
+    return {
+      percent: numberOf(size),
+      success_percent: numberOf(success),
+      soak: secondsOf(soak),
+      confirm: Boolean(confirm.value),
+    };
   });
   return {
     stages: kind === "stages" ? stages : [],
-    ramp: kind === "ramp" ? { duration: secondsOf(form.duration), frame: secondsOf(form.frame) } : null,
+    ramp:
+      kind === "ramp" ? { duration: secondsOf(form.duration), frame: secondsOf(form.frame) } : null,
     stop_after_failures: numberOf(form.stop_after_failures),
     stop_above_percent: numberOf(form.stop_above_percent),
   };

@@ -10,10 +10,12 @@ import { offeredBy } from "./plan.js";
 import { countVersions } from "./versions.js";
 
 export async function load(query) {
-  const apps = await list("/apps"), app = chosenApp(apps, query);
+  const apps = await list("/apps"),
+    app = chosenApp(apps, query);
   if (!app) return {};
   const [packages, channels, groups] = await Promise.all(
-    ["packages", "channels", "groups"].map((name) => list(`${path`/apps/${app.id}`}/${name}`)));
+    ["packages", "channels", "groups"].map((name) => list(`${path`/apps/${app.id}`}/${name}`)),
+  );
   return { apps, app, packages, channels, groups };
 }
 
@@ -21,30 +23,95 @@ export function view({ apps, app, packages, channels, groups }) {
   if (!app) return [head("Releases"), h("p.empty", NO_APPS)];
   const counts = countVersions(groups);
   return [
-    head("Releases", app.signed ? "The server can offer only what the repository has signed for a channel." : app.label,
-      appFilter(apps, app)),
-    section("channels", "Channels", null, table(channels, (row) => row.name, [
-      ["Channel", (row) => h("b", row.name)],
-      ["Version", (row) => [row.version ?? "none",
-        row.source && row.version && h("span.soft", row.pinned ? " (pinned)" : ` (newest in ${row.source})`)]],
-      ["Groups", (row) => groups.filter((group) => group.channel === row.name).map((group, index) =>
-        [index > 0 && ", ", h("a", { href: groupUrl(app.id, group.id) }, group.id)])],
-      ["", (row) => may("admin", app.id) && button("Change", () => change(app, row, packages), "small", row.name), "end"],
-    ], "There are no channels.")),
-    section("packages", "Packages", null, table(packages, (row) => row.version, [
-      ["Version", (row) => h("b", row.version)],
-      [app.signed ? "Signed for" : "File", (row) => app.signed ? offers(row) : [row.url, h("small", row.release_notes)], "name"],
-      ["Added", (row) => ago(row.created_at)],
-      ["Machines", (row) => h("a", { href: machinesUrl({ app_id: app.id, version: row.version }) },
-        number(counts.get(row.version) ?? 0)), "number"],
-    ], "There are no packages.")),
+    head(
+      "Releases",
+      app.signed
+        ? "The server can offer only what the repository has signed for a channel."
+        : app.label,
+      appFilter(apps, app),
+    ),
+    section(
+      "channels",
+      "Channels",
+      null,
+      table(
+        channels,
+        (row) => row.name,
+        [
+          ["Channel", (row) => h("b", row.name)],
+          [
+            "Version",
+            (row) => [
+              row.version ?? "none",
+              row.source &&
+                row.version &&
+                h("span.soft", row.pinned ? " (pinned)" : ` (newest in ${row.source})`),
+            ],
+          ],
+          [
+            "Groups",
+            (row) =>
+              groups
+                .filter((group) => group.channel === row.name)
+                .map((group, index) => [
+                  index > 0 && ", ",
+                  h("a", { href: groupUrl(app.id, group.id) }, group.id),
+                ]),
+          ],
+          [
+            "",
+            (row) =>
+              may("admin", app.id) &&
+              button("Change", () => change(app, row, packages), "small", row.name),
+            "end",
+          ],
+        ],
+        "There are no channels.",
+      ),
+    ),
+    section(
+      "packages",
+      "Packages",
+      null,
+      table(
+        packages,
+        (row) => row.version,
+        [
+          ["Version", (row) => h("b", row.version)],
+          [
+            app.signed ? "Signed for" : "File",
+            (row) => (app.signed ? offers(row) : [row.url, h("small", row.release_notes)]),
+            "name",
+          ],
+          ["Added", (row) => ago(row.created_at)],
+          [
+            "Machines",
+            (row) =>
+              h(
+                "a",
+                { href: machinesUrl({ app_id: app.id, version: row.version }) },
+                number(counts.get(row.version) ?? 0),
+              ),
+            "number",
+          ],
+        ],
+        "There are no packages.",
+      ),
+    ),
   ];
 }
 
-const offers = (release) => Object.entries(release.offers).map(([channel, offer]) => h("div",
-  offer.withdrawn === null ? channel : [badge(`Withdrawn from ${channel}`, "bad"), ` ${offer.withdrawn}`],
-  offer.percent < 100 && `, ${percent(offer.percent)} of machines`,
-  offer.floor && `, from ${offer.floor} on`));
+const offers = (release) =>
+  Object.entries(release.offers).map(([channel, offer]) =>
+    h(
+      "div",
+      offer.withdrawn === null
+        ? channel
+        : [badge(`Withdrawn from ${channel}`, "bad"), ` ${offer.withdrawn}`],
+      offer.percent < 100 && `, ${percent(offer.percent)} of machines`,
+      offer.floor && `, from ${offer.floor} on`,
+    ),
+  );
 
 function change(app, channel, packages) {
   const versions = offeredBy(channel, packages).map((version) => [version, version]);
@@ -52,10 +119,15 @@ function change(app, channel, packages) {
   ask({
     title: `Version of the channel ${channel.name}`,
     action: "Save",
-    body: field("Version", select("version", [automatic, ...versions], channel.pinned ? channel.version : ""),
-      "Groups that follow this channel start a rollout when its version changes."),
+    body: field(
+      "Version",
+      select("version", [automatic, ...versions], channel.pinned ? channel.version : ""),
+      "Groups that follow this channel start a rollout when its version changes.",
+    ),
     async submit(form) {
-      await send("PATCH", path`/apps/${app.id}/channels/${channel.name}`, { version: form.version.value || null });
+      await send("PATCH", path`/apps/${app.id}/channels/${channel.name}`, {
+        version: form.version.value || null,
+      });
       changed(`Saved the channel ${channel.name}.`);
     },
   });

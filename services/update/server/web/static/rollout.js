@@ -4,24 +4,63 @@ import { get, list, may, path, send, session } from "./api.js";
 import { bar } from "./chart.js";
 import { ask, checkbox } from "./dialog.js";
 import { h } from "./dom.js";
-import { ago, capital, count, dateTime, duration, now, number, percent, sentence, share } from "./format.js";
-import { FAILED, UPDATING, badge, button, changed, figures, groupUrl, head, machineLink, machinesUrl,
-  section, stateBadge, sum, table } from "./parts.js";
+import {
+  ago,
+  capital,
+  count,
+  dateTime,
+  duration,
+  now,
+  number,
+  percent,
+  sentence,
+  share,
+} from "./format.js";
+import {
+  FAILED,
+  UPDATING,
+  badge,
+  button,
+  changed,
+  figures,
+  groupUrl,
+  head,
+  machineLink,
+  machinesUrl,
+  section,
+  stateBadge,
+  sum,
+  table,
+} from "./parts.js";
 import { describeStop } from "./plan.js";
 
 const STATES = {
-  pending: ["Needs approval", "warn"], running: ["Running", "busy"], paused: ["Paused", "warn"],
-  stopped: ["Stopped", "bad"], finished: ["Finished", "good"], cancelled: ["Cancelled", "soft"],
+  pending: ["Needs approval", "warn"],
+  running: ["Running", "busy"],
+  paused: ["Paused", "warn"],
+  stopped: ["Stopped", "bad"],
+  finished: ["Finished", "good"],
+  cancelled: ["Cancelled", "soft"],
   superseded: ["Superseded", "soft"],
 };
 
 export async function load(_query, id) {
-  const [rollout, failures] = await Promise.all([get(path`/rollouts/${id}`), list(path`/rollouts/${id}/failures`)]);
-  return { rollout, failures, group: await get(path`/apps/${rollout.app_id}/groups/${rollout.group_id}`) };
+  const [rollout, failures] = await Promise.all([
+    get(path`/rollouts/${id}`),
+    list(path`/rollouts/${id}/failures`),
+  ]);
+  return {
+    rollout,
+    failures,
+    group: await get(path`/apps/${rollout.app_id}/groups/${rollout.group_id}`),
+  };
 }
 
 export const view = ({ rollout, failures, group }) => [
-  head(`Rollout ${rollout.id}`, ["Group ", h("a", { href: groupUrl(group.app_id, group.id) }, group.id)]),
+  head(`Rollout ${rollout.id}`, [
+    "Group ",
+    h("a", { href: groupUrl(group.app_id, group.id) }, group.id),
+  ]),
   rolloutCard(rollout, group),
   failuresSection(failures, { app_id: group.app_id, group_id: group.id }, false),
 ];
@@ -40,25 +79,63 @@ export function rolloutCard(rollout, group) {
   const current = rollout.id === group.rollout?.id;
   const tone = { stopped: "bad", paused: "warn", pending: "warn" }[state];
   const failed = h(rollout.failed ? "span.bad" : "span", number(rollout.failed));
-  const kinds = [rollout.rolled_back && `${number(rollout.rolled_back)} rolled back`,
-    rollout.silent && `${number(rollout.silent)} silent`].filter(Boolean).join(", ");
-  return h("section.card", { id: "rollout", "aria-label": "Rollout" },
-    h("div.head",
-      h("div", h("h2", `Rollout of ${rollout.version} `, rolloutBadge(rollout, current ? group : null)),
-        h("p", "Started ", ago(rollout.created_at), ` by ${rollout.created_by}`,
-          rollout.approved_by && ` · approved by ${rollout.approved_by}`, plan.downgrade && " · downgrades")),
-      h("div.actions", current && may("operator", group.app_id, group.id) && actions(rollout))),
-    progress.status !== state && h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(progress.status)),
-    figures(current ? [
-      ["Updated", share(progress.done, progress.total), `${number(progress.done)} of ${number(progress.total)}`],
-      ["Updating", number(sum(group.states, UPDATING))],
-      ["Failed", failed, kinds],
-      timeFigure(rollout),
-    ] : [["Granted", number(rollout.granted)], ["Updated", number(rollout.succeeded)], ["Failed", failed, kinds]]),
+  const kinds = [
+    rollout.rolled_back && `${number(rollout.rolled_back)} rolled back`,
+    rollout.silent && `${number(rollout.silent)} silent`,
+  ]
+    .filter(Boolean)
+    .join(", ");
+  return h(
+    "section.card",
+    { id: "rollout", "aria-label": "Rollout" },
+    h(
+      "div.head",
+      h(
+        "div",
+        h("h2", `Rollout of ${rollout.version} `, rolloutBadge(rollout, current ? group : null)),
+        h(
+          "p",
+          "Started ",
+          ago(rollout.created_at),
+          ` by ${rollout.created_by}`,
+          rollout.approved_by && ` · approved by ${rollout.approved_by}`,
+          plan.downgrade && " · downgrades",
+        ),
+      ),
+      h("div.actions", current && may("operator", group.app_id, group.id) && actions(rollout)),
+    ),
+    progress.status !== state &&
+      h(tone ? `p.note.${tone}` : "p", { id: "status" }, sentence(progress.status)),
+    figures(
+      current
+        ? [
+            [
+              "Updated",
+              share(progress.done, progress.total),
+              `${number(progress.done)} of ${number(progress.total)}`,
+            ],
+            ["Updating", number(sum(group.states, UPDATING))],
+            ["Failed", failed, kinds],
+            timeFigure(rollout),
+          ]
+        : [
+            ["Granted", number(rollout.granted)],
+            ["Updated", number(rollout.succeeded)],
+            ["Failed", failed, kinds],
+          ],
+    ),
     current && progressBar(progress, group.states),
-    plan.stages.length > 0 && h("ol.stages", plan.stages.map((each, index) => stage(rollout, each, index))),
-    h("small", plan.ramp && `The share grows to 100\u00a0% within ${duration(plan.ramp.duration)}. `,
-      `It stops ${describeStop(plan)}.`));
+    plan.stages.length > 0 &&
+      h(
+        "ol.stages",
+        plan.stages.map((each, index) => stage(rollout, each, index)),
+      ),
+    h(
+      "small",
+      plan.ramp && `The share grows to 100\u00a0% within ${duration(plan.ramp.duration)}. `,
+      `It stops ${describeStop(plan)}.`,
+    ),
+  );
 }
 
 function timeFigure(rollout) {
@@ -84,13 +161,28 @@ function stage(rollout, { percent: size, success_percent: success, soak, confirm
   const done = index < rollout.stage || rollout.state === "finished";
   const active = !done && index === rollout.stage && rollout.state !== "pending";
   const last = index === rollout.plan.stages.length - 1;
-  const rule = last ? size === 100 ? "All remaining machines" : "The rollout ends here"
-    : [`${percent(success)} must succeed`, soak > 0 && `${duration(soak)} soak`,
-      confirm && "confirmation"].filter(Boolean).join(", then ");
-  return h("li", { "aria-current": active && "step" },
-    h("div.head", h("b", `Stage ${index + 1} · ${percent(size)}`), done && h("span.good", "Done"),
-      active && h("span", `${number(rollout.updated)} of ${number(rollout.members)}`)),
-    h("small", rule));
+  const rule = last
+    ? size === 100
+      ? "All remaining machines"
+      : "The rollout ends here"
+    : [
+        `${percent(success)} must succeed`,
+        soak > 0 && `${duration(soak)} soak`,
+        confirm && "confirmation",
+      ]
+        .filter(Boolean)
+        .join(", then ");
+  return h(
+    "li",
+    { "aria-current": active && "step" },
+    h(
+      "div.head",
+      h("b", `Stage ${index + 1} · ${percent(size)}`),
+      done && h("span.good", "Done"),
+      active && h("span", `${number(rollout.updated)} of ${number(rollout.members)}`),
+    ),
+    h("small", rule),
+  );
 }
 
 function actions(rollout) {
@@ -100,33 +192,55 @@ function actions(rollout) {
     changed(`${past} the rollout of ${version}.`);
   };
   const next = plan.stages[rollout.stage + 1];
-  const approve = () => ask({
-    title: `Approve ${version} for ${rollout.group_id}?`, action: "Approve",
-    body: h("p", `${rollout.created_by} created this rollout. It reaches`
-      + ` ${percent(rollout.percent)} of ${count(rollout.progress.total, "machine")} at first.`),
-    submit: () => run("approve", "Approved"),
-  });
-  const reset = () => ask({
-    title: "Reset the rollout and continue?", action: "Reset and continue",
-    body: [h("p", `It stopped because ${rollout.note}. Failures are counted from zero again.`),
-      checkbox("retry", "Let the failed machines try again", false)],
-    submit: (form) => run("reset", "Reset", { retry: form.retry.checked }),
-  });
-  const advance = () => ask({
-    title: `Go on to ${percent(next.percent)} of machines?`, action: "Next stage",
-    body: h("p", `${number(rollout.updated)} of ${count(rollout.members, "machine")} in this stage run`
-      + ` ${version}, and the plan asks for ${number(rollout.progress.needed)}. Any remaining soak is skipped.`),
-    submit: () => run("advance", "Advanced", { stage: rollout.stage }),
-  });
-  const cancel = () => ask({
-    title: `Cancel the rollout of ${version}?`, action: "Cancel the rollout", danger: true,
-    body: h("p", "Machines keep the version that they run. A cancelled rollout cannot be resumed."),
-    submit: () => run("cancel", "Cancelled"),
-  });
+  const approve = () =>
+    ask({
+      title: `Approve ${version} for ${rollout.group_id}?`,
+      action: "Approve",
+      body: h(
+        "p",
+        `${rollout.created_by} created this rollout. It reaches` +
+          ` ${percent(rollout.percent)} of ${count(rollout.progress.total, "machine")} at first.`,
+      ),
+      submit: () => run("approve", "Approved"),
+    });
+  const reset = () =>
+    ask({
+      title: "Reset the rollout and continue?",
+      action: "Reset and continue",
+      body: [
+        h("p", `It stopped because ${rollout.note}. Failures are counted from zero again.`),
+        checkbox("retry", "Let the failed machines try again", false),
+      ],
+      submit: (form) => run("reset", "Reset", { retry: form.retry.checked }),
+    });
+  const advance = () =>
+    ask({
+      title: `Go on to ${percent(next.percent)} of machines?`,
+      action: "Next stage",
+      body: h(
+        "p",
+        `${number(rollout.updated)} of ${count(rollout.members, "machine")} in this stage run` +
+          ` ${version}, and the plan asks for ${number(rollout.progress.needed)}. Any remaining soak is skipped.`,
+      ),
+      submit: () => run("advance", "Advanced", { stage: rollout.stage }),
+    });
+  const cancel = () =>
+    ask({
+      title: `Cancel the rollout of ${version}?`,
+      action: "Cancel the rollout",
+      danger: true,
+      body: h(
+        "p",
+        "Machines keep the version that they run. A cancelled rollout cannot be resumed.",
+      ),
+      submit: () => run("cancel", "Cancelled"),
+    });
   return [
-    state === "pending" && rollout.created_by !== session.identity.user && button("Approve", approve, "primary"),
-    ["running", "finished"].includes(state)
-      && button("Pause", () => run("pause", "Paused"), state === "running" ? "primary" : ""),
+    state === "pending" &&
+      rollout.created_by !== session.identity.user &&
+      button("Approve", approve, "primary"),
+    ["running", "finished"].includes(state) &&
+      button("Pause", () => run("pause", "Paused"), state === "running" ? "primary" : ""),
     state === "paused" && button("Resume", () => run("resume", "Resumed"), "primary"),
     state === "stopped" && button("Reset", reset, "primary"),
     next && ["running", "paused"].includes(state) && button("Next stage", advance),
@@ -136,16 +250,46 @@ function actions(rollout) {
 
 /** Failures by cause. If they are `current`, each count links to the machines. */
 export function failuresSection(failures, scope, current) {
-  const machines = (row) => current ? h("a",
-    { href: machinesUrl({ ...scope, state: row.state, error_code: row.error_code }) }, number(row.machines))
-    : number(row.machines);
-  return section("failures", "Failures by cause", null, table(failures, (row) => `${row.state} ${row.error_code}`, [
-    ["Cause", (row) => [h("b", capital(row.cause)),
-      row.error_code !== null && h("span.soft", ` · code ${row.error_code}`),
-      row.detail && row.detail !== row.cause && h("small", row.detail)], "name"],
-    ["Outcome", (row) => stateBadge(row.state)],
-    ["Examples", (row) => row.examples.slice(0, 3).map(({ id, alias }, index) =>
-      [index > 0 && ", ", machineLink(scope.app_id, id, alias || id.slice(0, 12))]), "name"],
-    ["Machines", machines, "number"],
-  ], "No update has failed."));
+  const machines = (row) =>
+    current
+      ? h(
+          "a",
+          { href: machinesUrl({ ...scope, state: row.state, error_code: row.error_code }) },
+          number(row.machines),
+        )
+      : number(row.machines);
+  return section(
+    "failures",
+    "Failures by cause",
+    null,
+    table(
+      failures,
+      (row) => `${row.state} ${row.error_code}`,
+      [
+        [
+          "Cause",
+          (row) => [
+            h("b", capital(row.cause)),
+            row.error_code !== null && h("span.soft", ` · code ${row.error_code}`),
+            row.detail && row.detail !== row.cause && h("small", row.detail),
+          ],
+          "name",
+        ],
+        ["Outcome", (row) => stateBadge(row.state)],
+        [
+          "Examples",
+          (row) =>
+            row.examples
+              .slice(0, 3)
+              .map(({ id, alias }, index) => [
+                index > 0 && ", ",
+                machineLink(scope.app_id, id, alias || id.slice(0, 12)),
+              ]),
+          "name",
+        ],
+        ["Machines", machines, "number"],
+      ],
+      "No update has failed.",
+    ),
+  );
 }
