@@ -10,7 +10,6 @@ import json
 import os
 import statistics
 from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -23,7 +22,6 @@ from services.lib.proc import run
 from services.update.delta import ReleaseFiles, bytecode
 from services.update.delta.lz4 import Lz4, library
 from services.update.delta.wire import PARTS, STREAMS, Reader
-from services.update.history import kernel
 from services.update.history.reverse_delta import View, encode
 from tools.debian import lock, toolstree
 from tools.debian.launchers import launchers
@@ -102,7 +100,7 @@ def rows(
         Row("root slot", slot / _KB, "kB", limit, f"{change.size_ratio} times ostree's"),
         *(Row(f"root slot with {name}", size / _KB, "kB") for name, size in others.items()),
         *_measure_apply(old, new, trees[0], work, change.time_ratio),
-        _kept(old, new, work),
+        _kept(old, new),
     ]
     return [replace(row, name=f"{change.name}: {row.name}") for row in results]
 
@@ -122,16 +120,13 @@ def podman(image: BuiltImage, work: Path) -> Row:
     return Row("podman: peak memory to apply", mib, "MiB", MEMORY_LIMIT, note)
 
 
-def _kept(old: BuiltImage, new: BuiltImage, work: Path) -> Row:
+def _kept(old: BuiltImage, new: BuiltImage) -> Row:
     """Measure what the old release takes on a machine that keeps it beside the new one."""
-    with ExitStack() as stack:
-        slots, ukis = (
-            [View.of(stack.enter_context(path.open("rb"))) for path in paths]
-            for paths in ((old.slot, new.slot), (old.uki, new.uki))
-        )
-        expanded = stack.enter_context(kernel.expanded_pair(ukis[0], ukis[1], work))
-        size = sum(len(piece) for a, b in (slots, expanded or ukis) for piece in encode(a, b))
-    return Row("kept release", 100 * size / slots[0].size, "% of a slot", KEPT_LIMIT)
+    size = 0
+    for kept, base in ((old.slot, new.slot), (old.uki, new.uki)):
+        with kept.open("rb") as one, base.open("rb") as other:
+            size += sum(map(len, encode(View.of(one), View.of(other))))
+    return Row("kept release", 100 * size / old.slot.stat().st_size, "% of a slot", KEPT_LIMIT)
 
 
 def _sizes(delta_path: Path) -> tuple[int, int]:

@@ -9,7 +9,6 @@ The published deltas of `services.update.delta` are smaller, but they lead forwa
 takes more time and memory than a machine has.
 
     reverse_delta, similar, zstd   encode one file against another, and rebuild it
-    kernel                         the form of a UKI in which two kernels are alike
     store                          the directory of kept releases, and which of them to delete
     keep                           the agent's part before it changes the disk
     rebuild, restore               verify a kept release, and install it without a repository

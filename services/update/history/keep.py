@@ -23,7 +23,7 @@ from services.update.delta import hashtree
 from services.update.errors import NoSpaceError
 from services.update.extensions.host import Host
 from services.update.extensions.store import Store as ExtensionStore
-from services.update.history import catalog, contents, inventory, kernel, reverse_delta
+from services.update.history import catalog, contents, inventory, reverse_delta
 from services.update.history.inventory import InactiveRelease, Place
 from services.update.history.reverse_delta import EMPTY, View
 from services.update.history.store import EXTENSION, KERNEL, ROOT, Part, Record, Store
@@ -169,8 +169,8 @@ class _Writer:
         machine, store = self._keeper.machine, self._keeper.store
         version = inactive.entry.version
         parts = {
-            KERNEL: self._file(KERNEL, inactive.kernel, machine.image(machine.running.partition)),
             ROOT: self._root(inactive),
+            KERNEL: self._file(KERNEL, inactive.kernel, machine.image(machine.running.partition)),
         }
         absent: tuple[str, ...] = ()
         if self._keeper.host is not None:
@@ -210,11 +210,6 @@ class _Writer:
             target, base = View.of(stack.enter_context(path.open("rb"))), EMPTY
             if base_path is not None and base_path.exists():
                 base = View.of(stack.enter_context(base_path.open("rb")))
-            if name == KERNEL and (
-                pair := stack.enter_context(kernel.expanded_pair(target, base, self._draft))
-            ):
-                part = self._part(name, *pair, pair[0].chunks())
-                return replace(part, sha256=target.sha256(), size=target.size, is_expanded=True)
             return self._part(name, target, base, target.chunks())
 
     def _part(self, name: str, target: View, base: View, chunks: Iterable[bytes]) -> Part:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO
@@ -16,7 +15,7 @@ from services.update.agent.machine import Machine
 from services.update.errors import IntegrityError
 from services.update.extensions.host import Host
 from services.update.extensions.store import Store as ExtensionStore
-from services.update.history import inventory, kernel, reverse_delta
+from services.update.history import inventory, reverse_delta
 from services.update.history.reverse_delta import EMPTY, View
 from services.update.history.store import (
     EXTENSION,
@@ -53,11 +52,11 @@ class KeptRelease:
     ) -> None:
         self._store = store
         self._host = host
-        slot, uki = (
+        slot, kernel = (
             machine.device(machine.running_slot),
             machine.image(machine.running.partition),
         )
-        ends = {machine.running.root_hash: (slot, machine.running.end, uki)}
+        ends = {machine.running.root_hash: (slot, machine.running.end, kernel)}
         if use_inactive and (other := inventory.inactive_release(machine)):
             ends[other.verity.root_hash] = (other.slot, other.verity.end, other.kernel)
         self.chain = store.chain(version, ends)
@@ -91,12 +90,7 @@ class KeptRelease:
             scratch = stack.enter_context(TemporaryFile(dir=self._store.top))
             try:
                 for record in reversed(links):
-                    decode = partial(self._decode, record, part)
-                    if record.parts[part].is_expanded:
-                        uki = stack.enter_context(TemporaryFile(dir=self._store.top))
-                        view = kernel.rebuild(view, decode, uki, self._store.top)
-                    else:
-                        view = decode(view, scratch)
+                    view = self._apply(record, part, view, scratch)
                 matches = view.sha256() == self.record.parts[part].sha256
             except (IntegrityError, IndexError):
                 matches = False
@@ -107,7 +101,7 @@ class KeptRelease:
                 )
             yield view
 
-    def _decode(self, record: Record, part: str, base: View, scratch: IO[bytes]) -> View:
+    def _apply(self, record: Record, part: str, base: View, scratch: IO[bytes]) -> View:
         def reserve(size: int) -> None:
             require_space(self._store.top, size, f"rebuilding {self.record.version}")
 

@@ -62,11 +62,6 @@ class View:
             parts.append(data.ljust(count * BLOCK, b"\0"))
         return b"".join(parts)
 
-    def read(self, at: int, length: int) -> bytes:
-        """Read up to `length` bytes from an offset."""
-        end = min(at + length, self.size)
-        return self.blocks(range(at // BLOCK, _count(end)))[at % BLOCK :][: max(0, end - at)]
-
     def chunks(self) -> Iterator[bytes]:
         """Yield the content. All chunks but the last consist of whole blocks."""
         for first in range(0, len(self.sources), _BATCH_BLOCKS):

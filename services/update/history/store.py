@@ -45,7 +45,6 @@ class Part:
     Attributes:
         has_base: whether its delta refers to the same part of the base release.
         is_published: for an extension, whether it was compared with the signed metadata.
-        is_expanded: for a UKI, whether the delta is between expanded forms. See `kernel`.
     """
 
     sha256: str
@@ -53,7 +52,6 @@ class Part:
     delta_sha256: str
     has_base: bool
     is_published: bool = True
-    is_expanded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
