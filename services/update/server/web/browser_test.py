@@ -1,6 +1,7 @@
 """The web interface in Chromium, against the real server. Each test has a group of its own."""
 
 import json
+import re
 from contextlib import ExitStack
 from types import SimpleNamespace
 from urllib.parse import quote
@@ -124,9 +125,10 @@ def page(site, request):
     opened = Page(site, request.node.name.replace("_", "-")[5:35])
     opened.log_in(site.server.token)
     yield opened
-    # Tests provoke refusals. The mock provider's page links to files that the browser cannot load.
-    expected = ("status of 400", "status of 401", "status of 403", "cdn.jsdelivr.net", "favicon")
-    assert [error for error in opened.errors if not any(each in error for each in expected)] == []
+    # Tests provoke refusals, and a refresh can ask for an object that has just been deleted.
+    # The mock provider's page links to files that the browser cannot load.
+    expected = r"/api/v1/.* status of 40[0134]|cdn\.jsdelivr\.net|favicon"
+    assert [error for error in opened.errors if not re.search(expected, error)] == []
 
 
 def test_start_pause_and_resume_a_rollout(page):
@@ -165,7 +167,7 @@ def test_failures_are_grouped_and_the_stop_is_reset(page):
     page.go("", f"to {page.group} has stopped: 1 machine rolled back")
     page.go(page.path, "Failures by cause")
     assert page.count("#failures tbody tr") == 2
-    assert "Not enough space · code 1001" in page.text("#failures tbody tr")
+    assert "Not enough space · code\u00a01001" in page.text("#failures tbody tr")
     page.click("#failures .number a")
     page.wait_for_text("main", "2 matching machines")
     page.evaluate("history.back()")

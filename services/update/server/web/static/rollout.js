@@ -270,7 +270,7 @@ export function failuresSection(failures, scope, current) {
           "Cause",
           (row) => [
             h("b", capital(row.cause)),
-            row.error_code !== null && h("span.soft", ` · code ${row.error_code}`),
+            row.error_code !== null && h("span.soft", ` · code\u00a0${row.error_code}`),
             row.detail && row.detail !== row.cause && h("small", row.detail),
           ],
           "name",
