@@ -12,8 +12,8 @@ import click
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_containers import containers
-from cli.commands.try_history import history
 from cli.commands.try_encryption import encryption
+from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
 from cli.commands.try_rollout import rollout
 from cli.commands.try_secure import secure
