@@ -17,7 +17,7 @@ from qa.scenarios.serving import serve_repository
 from qa.scenarios.update import UpdateSetup
 from tools.vm import Image
 
-_DISK_MIB = 2048
+_DISK_MIB = 4096
 
 
 @click.command()
