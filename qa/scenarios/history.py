@@ -46,6 +46,7 @@ def run_history(
             expect_version(reboot(machine), version)
             log(f"{version} is running and healthy")
 
+        log(f"booting {first.version}")
         expect_version(wait_booted(machine), first.version)
         registry_updates.run(setup, machine, keys, work, releases[:-1], reboot_into, log)
         publish([last], keys, work)

@@ -53,7 +53,7 @@ def export(
                 store.add_metadata(Kind.COMMIT, commits[-1].encode())
                 store.publish_objects()
             after[channel] = commits
-        _publish(store, after)
+        _publish(store, after, report)
     return {
         name: [
             ExportedRelease(each.version, each.checksum().hex(), each not in before.get(name, ()))
@@ -110,9 +110,11 @@ def _commit(entry: channel_log.Entry, earlier: Sequence[Commit], root: Directory
     )
 
 
-def _publish(store: Store, histories: Mapping[str, Sequence[Commit]]) -> None:
+def _publish(
+    store: Store, histories: Mapping[str, Sequence[Commit]], report: Callable[[str], None]
+) -> None:
     deltas = {
-        static_delta.name(commit): static_delta.ensure(store, parent, commit)
+        static_delta.name(commit): static_delta.ensure(store, parent, commit, report)
         for commits in histories.values()
         for parent, commit in itertools.pairwise(commits)
     }

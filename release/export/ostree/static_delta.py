@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import lzma
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from release.export.ostree.gvariant import encode, swapped
 from release.export.ostree.objects import COMMIT, XATTRS, Commit, File, Kind, ObjectName
@@ -31,12 +31,13 @@ def name(commit: Commit) -> str:
     return f"{commit.parent.hex()}-{commit.checksum().hex()}"
 
 
-def ensure(store: Store, parent: Commit, commit: Commit) -> bytes:
+def ensure(store: Store, parent: Commit, commit: Commit, report: Callable[[str], None]) -> bytes:
     """Write the delta to a commit unless it exists. Return the SHA-256 of its superblock."""
     source, target = _base64(commit.parent), _base64(commit.checksum())
     directory = f"deltas/{source[:2]}/{source[2:]}-{target}"
     superblock = store.directory / directory / "superblock"
     if not superblock.exists():
+        report(f"writing the static delta to {commit.version} in {commit.ref}")
         added = sorted(set(store.reachable(commit.root)) - set(store.reachable(parent.root)))
         _write(store, directory, commit, added)
     return hashlib.sha256(superblock.read_bytes()).digest()
