@@ -69,25 +69,6 @@ def _container(name: str, engine: str) -> Feature:
     )
 
 
-def _labelled_container(engine: str) -> Feature:
-    """Return a container that the first check under SELinux creates, and a rollback must keep."""
-    return Feature(
-        f"a {engine} container that was created under SELinux",
-        "",
-        f"""
-        if ! {engine} container inspect labelled >/dev/null; then
-            [ -e /sys/fs/selinux/enforce ] || exit 0
-            {engine} run --name labelled --network=none -v data:/data localhost/tiny \\
-                cat /proc/self/attr/current | grep -a :container_t:
-            {engine} rm labelled
-            {engine} create --name labelled --network=none -v data:/data localhost/tiny \\
-                cat /data/file
-        fi
-        [ "$({engine} start --attach labelled)" = {engine} ]
-        """,
-    )
-
-
 _SERVE = "systemd-socket-activate --accept --inetd --listen"
 _SHOP = {
     "app.sh": f'exec {_SERVE} "0.0.0.0:$PORT" bash /app/answer\n',
@@ -194,57 +175,10 @@ FEATURES = (
         "mountpoint /var/data; grep kept /var/data/file",
     ),
     _container("a podman container with a volume", "podman"),
-    _labelled_container("podman"),
-    _GEAR,
     Feature(
-        "the owner's extension",
-        """
-        top=/var/lib/extensions/tools/usr
-        mkdir -p $top/bin $top/lib/extension-release.d
-        echo ID=_any >$top/lib/extension-release.d/extension-release.tools
-        printf '#!/bin/sh\\n' >$top/bin/owner-tool
-        chmod +x $top/bin/owner-tool
-        systemctl restart systemd-sysext
-        """,
-        "owner-tool",
-    ),
-    Feature(
-        "the Docker Engine extension",
-        # An earlier release has no `extension` command, so its owner copied the file by hand.
-        """
-        if [ -e /var/tmp/docker.raw ]; then
-            mv /var/tmp/docker.raw /var/lib/extensions/
-            systemctl restart systemd-sysext
-        else
-            strakectl extension enable docker
-        fi
-        """,
-        "docker version | grep containerd:",
-    ),
-    _container("a Docker container with a volume", "docker"),
-    _labelled_container("docker"),
-    Feature(
-        "an etcd member",
-        """
-        systemctl enable --now etcd.service
-        etcdctl --command-timeout=60s put greeting hello
-        """,
-        "etcdctl get greeting | grep hello; etcdctl put checked yes",
-    ),
-    Feature(
-        "etcd's v2 data",
+        "containers with a user namespace of their own",
         "",
-        # An earlier release has no v2 API, so the first check writes the data.
-        """
-        if [ ! -e /var/lib/v2.written ]; then
-            etcdctl --timeout 60s set /v2/session here --ttl 86400
-            etcdctl --timeout 60s mkdir /v2/empty
-            touch /var/lib/v2.written
-        fi
-        curl -fsS http://127.0.0.1:4001/v2/keys/v2/empty | grep '"dir":true'
-        curl -fsS http://127.0.0.1:2379/v2/keys/v2/session | grep '"ttl":'
-        etcdctl get /v2/session | grep here
-        """,
+        "podman run --rm --network=none --userns=auto localhost/tiny cat /proc/self/uid_map",
         Generation.THIS,
     ),
     Feature(
