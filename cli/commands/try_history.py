@@ -37,4 +37,4 @@ def history() -> None:
         with serve_repository(repository, keys.complete_roots()[-1].to_bytes()) as server:
             image = Image.load(directory)
             setup = UpdateSetup(image, vm_programs(), work, server, disk_size=_DISK_MIB)
-            run_history(setup, keys, releases, timed_log())
+            run_history(setup, server, keys, releases, timed_log())

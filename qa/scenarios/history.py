@@ -14,6 +14,7 @@ from typing import Any
 from qa.scenarios import registry_updates
 from qa.scenarios.release import Release
 from qa.scenarios.repository import publish
+from qa.scenarios.serving import RepositoryServer
 from qa.scenarios.update import Log, UpdateSetup, expect_version, reboot, wait_booted
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, ScenarioError
 from release.keys import KeyDirectory
@@ -30,11 +31,15 @@ _PEAK_MEMORY = "sudo grep VmHWM /proc/$(systemctl show -P MainPID update-engine)
 
 
 def run_history(
-    setup: UpdateSetup, keys: KeyDirectory, releases: Sequence[Release], log: Log
+    setup: UpdateSetup,
+    server: RepositoryServer,
+    keys: KeyDirectory,
+    releases: Sequence[Release],
+    log: Log,
 ) -> None:
     """Run the scenario with four releases. The machine's disk has the first.
 
-    `setup.server` must serve the directory `repository` in `setup.directory`.
+    `server` is that of `setup`, and must serve the directory `repository` in `setup.directory`.
 
     Raises:
         ScenarioError: the machine did not behave as the manual says.
@@ -48,13 +53,13 @@ def run_history(
 
         log(f"booting {first.version}")
         expect_version(wait_booted(machine), first.version)
-        registry_updates.run(setup, machine, keys, work, releases[:-1], reboot_into, log)
+        registry_updates.run(server, machine, keys, work, releases[:-1], reboot_into, log)
         publish([last], keys, work)
         _install(machine, last.version, log)
         reboot_into(last.version)
 
         log("disconnecting the update server, and setting the clock a year ahead")
-        setup.server.unplugged = True
+        server.unplugged = True
         machine.ssh("sudo systemctl stop systemd-timesyncd; sudo date -s '+1 year'")
         _check_kept(machine, releases, log)
         _check_diff(machine, first.version, log)

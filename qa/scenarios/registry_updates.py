@@ -15,6 +15,7 @@ from pathlib import Path
 
 from qa.scenarios.release import Release
 from qa.scenarios.repository import publish
+from qa.scenarios.serving import RepositoryServer
 from qa.scenarios.update import Log, UpdateSetup
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, ScenarioError
 from release.export import oci
@@ -47,7 +48,7 @@ def prepared(setup: UpdateSetup, work: Path) -> Iterator[UpdateSetup]:
 
 
 def run(
-    setup: UpdateSetup,
+    server: RepositoryServer,
     machine: Machine,
     keys: KeyDirectory,
     work: Path,
@@ -69,7 +70,7 @@ def run(
     _from_stick(machine, on_stick.version, log)
     reboot_into(on_stick.version)
 
-    with docker_registry(work / "registry") as port, setup.server.relaying(port):
+    with docker_registry(work / "registry") as port, server.relaying(port):
         refresh(repository, _now())
         publish((in_registry,), keys, work)
         destination = oci.RegistryDestination(f"oci://127.0.0.1:{port}/os")
