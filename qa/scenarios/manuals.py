@@ -341,7 +341,7 @@ STEPS = (
         "bash -lic 'sudo tcpdump -i any'",
         "toolbox tcpdump",
     ),
-    Step("rpm-ostree prints a hint", "bash -ic 'rpm-ostree status'", "strakectl status"),
+    Step("rpm-ostree lists the deployments", "rpm-ostree status", "Deployments:"),
     Step("lsmod prints a hint", "bash -ic 'lsmod | grep br_netfilter'", "built in"),
     Step("show the update status", "update_engine_client -status", "CURRENT_OP=UPDATE_STATUS_IDLE"),
 )
