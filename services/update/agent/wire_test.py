@@ -33,7 +33,7 @@ from services.lib.disk.verity import BLOCK
 from services.lib.files import atomic_writer
 from services.lib.trust.testkit import Forger
 from services.lib.version import parse_version as v
-from services.update.agent import bus, installer, status
+from services.update.agent import bus, sources, status
 from services.update.agent import machine as machines
 from services.update.agent.attempt import Repository
 from services.update.agent.engine import Engine, Environment
@@ -185,7 +185,7 @@ def world(tmp_path: Path, published: Published, monkeypatch: pytest.MonkeyPatch)
         nowhere.bind(("127.0.0.1", 0))  # never listens, so connections are refused
         world = World(tmp_path, published, server)
         world.nowhere = nowhere.getsockname()[1]
-        monkeypatch.setattr(installer, "fetcher", lambda _: world.fetcher)
+        monkeypatch.setattr(sources, "fetcher", lambda _: world.fetcher)
         monkeypatch.setattr(
             sys.modules[trust.Session.__module__], "atomic_writer", world.atomic_writer
         )
@@ -350,9 +350,7 @@ FAULTS = [
         )
     ),
     corrupted(SLOT, flipped, "the hash tree of the root slot does not match the signed root hash"),
-    corrupted(
-        SLOT, truncated, "the hash tree of the root slot does not match the signed root hash"
-    ),
+    corrupted(SLOT, truncated, f"{SLOT} is truncated"),
     corrupted(SLOT, swapped, "of the root slot does not match the signed"),
     endless_response(SLOT, f"{SLOT}: the response exceeds the requested range"),
     without_ranges(corrupted(SLOT, flipped, f"{SLOT} {NOT_SIGNED}")),
