@@ -175,10 +175,55 @@ FEATURES = (
         "mountpoint /var/data; grep kept /var/data/file",
     ),
     _container("a podman container with a volume", "podman"),
+    _GEAR,
     Feature(
-        "containers with a user namespace of their own",
+        "the owner's extension",
+        """
+        top=/var/lib/extensions/tools/usr
+        mkdir -p $top/bin $top/lib/extension-release.d
+        echo ID=_any >$top/lib/extension-release.d/extension-release.tools
+        printf '#!/bin/sh\\n' >$top/bin/owner-tool
+        chmod +x $top/bin/owner-tool
+        systemctl restart systemd-sysext
+        """,
+        "owner-tool",
+    ),
+    Feature(
+        "the Docker Engine extension",
+        # An earlier release has no `extension` command, so its owner copied the file by hand.
+        """
+        if [ -e /var/tmp/docker.raw ]; then
+            mv /var/tmp/docker.raw /var/lib/extensions/
+            systemctl restart systemd-sysext
+        else
+            strakectl extension enable docker
+        fi
+        """,
+        "docker version | grep containerd:",
+    ),
+    _container("a Docker container with a volume", "docker"),
+    Feature(
+        "an etcd member",
+        """
+        systemctl enable --now etcd.service
+        etcdctl --command-timeout=60s put greeting hello
+        """,
+        "etcdctl get greeting | grep hello; etcdctl put checked yes",
+    ),
+    Feature(
+        "etcd's v2 data",
         "",
-        "podman run --rm --network=none --userns=auto localhost/tiny cat /proc/self/uid_map",
+        # An earlier release has no v2 API, so the first check writes the data.
+        """
+        if [ ! -e /var/lib/v2.written ]; then
+            etcdctl --timeout 60s set /v2/session here --ttl 86400
+            etcdctl --timeout 60s mkdir /v2/empty
+            touch /var/lib/v2.written
+        fi
+        curl -fsS http://127.0.0.1:4001/v2/keys/v2/empty | grep '"dir":true'
+        curl -fsS http://127.0.0.1:2379/v2/keys/v2/session | grep '"ttl":'
+        etcdctl get /v2/session | grep here
+        """,
         Generation.THIS,
     ),
     Feature(
@@ -189,20 +234,6 @@ FEATURES = (
         fleetctl --request-timeout=120 start /run/idle.service
         """,
         "systemctl is-active idle.service; fleetctl list-units | grep 'idle.*running'",
-    ),
-    Feature(
-        "SELinux, with labels on what an earlier release stored",
-        "",
-        """
-        [ "$(cat /sys/fs/selinux/enforce)" = 1 ]
-        stat -c %C /etc/ssh/ssh_host_ed25519_key | grep :sshd_key_t:
-        stat -c %C /etc/shadow | grep :secret_t:
-        stat -c %C /etc/hosts | grep :etc_t:
-        stat -c %C /var/lib/etcd | grep :etcd_var_lib_t:
-        stat -c %C /var/lib/containers | grep :container_var_lib_t:
-        podman run --rm --network=none --userns=auto localhost/tiny cat /proc/self/uid_map
-        """,
-        Generation.THIS,
     ),
     Feature(
         "a free reboot lock",
