@@ -47,6 +47,8 @@ _FIXED = (
     "/strake/fleet/",
     "Implementation: Strake",
     "variant: strake",
+    # The compiled SELinux policy names the directory /var/lib/strake by its length and last part.
+    "\x06\0\0\0strake",
 )
 
 
