@@ -23,7 +23,7 @@ from tools.kernel.errors import KernelError
 from tools.sandbox import guest
 from tools.sandbox.guest import Step, progress
 
-EXPECTED_LINES = 3100
+EXPECTED_LINES = 3500
 """The approximate number of files that make lists in a build. Only used to show progress."""
 
 CFLAGS = "-ftrack-macro-expansion=0 -fno-tree-vectorize"
