@@ -69,6 +69,25 @@ def _container(name: str, engine: str) -> Feature:
     )
 
 
+def _labelled_container(engine: str) -> Feature:
+    """Return a container that the first check under SELinux creates, and a rollback must keep."""
+    return Feature(
+        f"a {engine} container that was created under SELinux",
+        "",
+        f"""
+        if ! {engine} container inspect labelled >/dev/null; then
+            [ -e /sys/fs/selinux/enforce ] || exit 0
+            {engine} run --name labelled --network=none -v data:/data localhost/tiny \\
+                cat /proc/self/attr/current | grep -a :container_t:
+            {engine} rm labelled
+            {engine} create --name labelled --network=none -v data:/data localhost/tiny \\
+                cat /data/file
+        fi
+        [ "$({engine} start --attach labelled)" = {engine} ]
+        """,
+    )
+
+
 _SERVE = "systemd-socket-activate --accept --inetd --listen"
 _SHOP = {
     "app.sh": f'exec {_SERVE} "0.0.0.0:$PORT" bash /app/answer\n',
@@ -175,6 +194,7 @@ FEATURES = (
         "mountpoint /var/data; grep kept /var/data/file",
     ),
     _container("a podman container with a volume", "podman"),
+    _labelled_container("podman"),
     _GEAR,
     Feature(
         "the owner's extension",
@@ -202,6 +222,7 @@ FEATURES = (
         "docker version | grep containerd:",
     ),
     _container("a Docker container with a volume", "docker"),
+    _labelled_container("docker"),
     Feature(
         "an etcd member",
         """
@@ -234,6 +255,20 @@ FEATURES = (
         fleetctl --request-timeout=120 start /run/idle.service
         """,
         "systemctl is-active idle.service; fleetctl list-units | grep 'idle.*running'",
+    ),
+    Feature(
+        "SELinux, with labels on what an earlier release stored",
+        "",
+        """
+        [ "$(cat /sys/fs/selinux/enforce)" = 1 ]
+        stat -c %C /etc/ssh/ssh_host_ed25519_key | grep :sshd_key_t:
+        stat -c %C /etc/shadow | grep :secret_t:
+        stat -c %C /etc/hosts | grep :etc_t:
+        stat -c %C /var/lib/etcd | grep :etcd_var_lib_t:
+        stat -c %C /var/lib/containers | grep :container_var_lib_t:
+        podman run --rm --network=none --userns=auto localhost/tiny cat /proc/self/uid_map
+        """,
+        Generation.THIS,
     ),
     Feature(
         "a free reboot lock",

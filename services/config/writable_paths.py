@@ -55,7 +55,7 @@ _IGNORED_PATHS = {
     "/etc/nmstate": _NETWORKD,
     "/etc/resolvconf": "systemd-resolved resolves names: use /etc/systemd/resolved.conf",
     "/etc/rpm-ostreed.conf": _NO_PACKAGES,
-    SELINUX: "the default kernel has no SELinux, and this directory is read-only",
+    SELINUX: "SELinux is always enforcing, and its policy is part of the image",
     "/etc/sysconfig/network": _NETWORKD,
     "/etc/sysconfig/network-scripts": _NETWORKD,
     "/etc/wicked": _NETWORKD,

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from qa.scenarios.isolation import denials
 from services.lib.proc import ProgramTimeout
 from tests.boot.conftest import LOGIN_TIMEOUT_S, TINY_IMAGE_TAR, Boot, log_in, root, wait_for_boot
 from tools.vm import Machine
@@ -153,6 +154,11 @@ def test_a_container_has_a_network(machine: Machine, tiny: str) -> None:
     assert "eth0" in routes
 
 
+def test_selinux_is_enforcing_and_stays_so(machine: Machine) -> None:
+    script = "cd /sys/fs/selinux; echo 0 >enforce; cat enforce; ! touch /etc/selinux/config"
+    assert root(machine, f"sh -c '{script}'") == "1"
+
+
 def test_the_memory_limit_is_set(machine: Machine, tiny: str) -> None:
     command = f"podman run --rm --memory 32m {tiny} cat /sys/fs/cgroup/memory.max"
     assert root(machine, command) == str(32 << 20)
@@ -199,9 +205,9 @@ def test_the_extension_takes_over_from_podman(machine: Machine, engine: str) -> 
 
 
 def test_the_engine_runs_a_container(machine: Machine, engine: str) -> None:
-    command = "sh -c 'cat /proc/net/route /sys/fs/cgroup/memory.max'"
+    command = "cat /proc/self/attr/current /proc/net/route /sys/fs/cgroup/memory.max"
     found = root(machine, f"docker run --rm --memory 32m {engine} {command}")
-    assert "eth0" in found
+    assert ":container_t:s0:c" in found and "eth0" in found
     assert found.splitlines()[-1] == str(32 << 20)
 
 
@@ -257,6 +263,22 @@ def test_the_watchdog_resets_a_machine_that_hangs(machine: Machine, digest: list
 def test_podman_storage_survives_a_hard_reset(machine: Machine, digest: list[str]) -> None:
     assert root(machine, "podman start --attach kept") == "whole"
     assert root(machine, "sh -c 'cksum <$(podman image mount big)/data'").split() == digest
+
+
+def test_selinux_has_denied_nothing_so_far(machine: Machine) -> None:
+    assert denials(machine) == []
+
+
+def test_a_container_writes_data_but_not_the_system(machine: Machine, tiny: str) -> None:
+    script = (
+        f"echo x >>/host/etc/passwd; cat /host{HOST_KEY[:-4]}; echo written >/host/var/srv/file"
+    )
+    run = f"podman run --rm --network none --cap-add all -v /:/host {tiny}"
+    assert root(machine, f"{run} sh -c '{script}'") == ""
+    assert root(machine, "cat /var/srv/file") == "written"
+    assert len(denials(machine)) == 2
+    explained = root(machine, "strakectl denials")
+    assert "(etc_t)" in explained and "which holds the host keys" in " ".join(explained.split())
 
 
 def test_power_button_shuts_down(machine: Machine) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from qa.scenarios import power_cuts
 from qa.scenarios import update as trial
+from qa.scenarios.isolation import denials
 from qa.scenarios.release import Release
 from qa.scenarios.repository import publish
 from qa.scenarios.serving import serve_repository
@@ -136,3 +137,9 @@ def test_downgrade_by_pinning(updated: Machine, release: Release) -> None:
     trial.update(updated)
     trial.expect_version(trial.reboot(updated), release.version)
     assert "pinned" in root(updated, "strakectl update")
+
+
+def test_selinux_has_denied_the_agent_nothing(updated: Machine) -> None:
+    pid = "$(sudo systemctl start update-engine && systemctl show -P MainPID update-engine)"
+    assert ":update_t:" in root(updated, f"cat /proc/{pid}/attr/current")
+    assert denials(updated) == []
