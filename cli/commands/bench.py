@@ -220,6 +220,22 @@ def update(old: Path | None, commit: str | None, as_json: bool) -> None:
     sys.exit(1 if any(row.met is False for row in rows) else 0)
 
 
+@bench.command()
+@click.option(
+    "--boots", default=3, show_default=True, type=click.IntRange(1), help="Boots of each kind."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def selinux(boots: int, as_json: bool) -> None:
+    """Measure what SELinux adds to idle memory, to the boot and to a container's start."""
+    from cli.commands.boot import image_dir, vm_programs
+    from cli.commands.build import IMAGE, run_build
+    from qa.bench import selinux as selinux_bench
+    from tools.vm import Image
+
+    built = Image.load(image_dir(run_build(IMAGE).artifacts))
+    _finish(selinux_bench.rows(built, vm_programs(), boots, _log), as_json)
+
+
 @bench.command("update-server")
 @click.option(
     "--machines",

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import tempfile
-from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -12,13 +11,20 @@ import click
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_setup import timed_log
-from qa.scenarios.isolation import WITHOUT_SELINUX, compare, try_all
+from cli.paths import CallerPath
+from qa.scenarios.isolation import compare, try_all, without_selinux
 from tools.vm import Image, Options, launched
 from tools.vm.prompt import wait_login
 
 
 @click.command()
-def isolation() -> None:
+@click.option(
+    "--image",
+    "directory",
+    type=CallerPath(file_okay=False, exists=True),
+    help="Use the image in this directory instead of building one.",
+)
+def isolation(directory: Path | None) -> None:
     """Reach for the host's files from containers, with SELinux and without it.
 
     The same image boots twice in a virtual machine, the second time with SELinux left out of the
@@ -26,8 +32,8 @@ def isolation() -> None:
     anything else is denied.
     """
     log = timed_log()
-    image = Image.load(image_dir(run_build(IMAGE).artifacts))
-    control = replace(image, cmdline=f"{image.cmdline} {WITHOUT_SELINUX}")
+    image = Image.load(directory or image_dir(run_build(IMAGE).artifacts))
+    control = without_selinux(image)
     outcomes = []
     with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch:
         for name, chosen in (("selinux", image), ("control", control)):

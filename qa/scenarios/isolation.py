@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from qa.scenarios.update_progress import ScenarioError
 from qa.scenarios.used_machine import TINY_IMAGE
-from tools.vm import Machine
+from tools.vm import Image, Machine
 
-WITHOUT_SELINUX = "lsm=landlock,lockdown,yama"
-"""The kernel argument for the control. Only a direct boot can change the signed command line."""
 _TIMEOUT_S = 600
 _AVC_LINES = "sudo journalctl --sync; sudo journalctl --output=cat _TRANSPORT=kernel"
 _RUN = "podman run --rm --network=none"
@@ -87,7 +85,7 @@ ATTEMPTS = (
     _works(
         "use the Docker socket",
         "-v /usr:/usr:ro -v /var/run/docker.sock:/docker.sock",
-        "curl -fsS --unix-socket /docker.sock http://docker/_ping",
+        "curl -fsS --max-time 120 --unix-socket /docker.sock http://docker/_ping",
     ),
     _works(
         "write /srv/data with --userns=auto",
@@ -95,6 +93,11 @@ ATTEMPTS = (
         "read inside outside count </proc/self/uid_map; [ $outside != 0 ]; echo x >>/data/file",
     ),
 )
+
+
+def without_selinux(image: Image) -> Image:
+    """Return the image for the control. Only a direct boot can change the signed command line."""
+    return replace(image, cmdline=f"{image.cmdline} lsm=landlock,lockdown,yama")
 
 
 def denials(machine: Machine) -> list[str]:
