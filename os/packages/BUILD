@@ -1,5 +1,6 @@
 # One target per package set in packages.toml. Steps refer to them in `tools` or `debs`.
 for name in (
+    "cockpit",
     "diff",
     "docker",
     "formats",
