@@ -1,6 +1,7 @@
 # One target per package set in packages.toml. Steps refer to them in `tools` or `debs`.
 for name in (
     "cockpit",
+    "buildkit",
     "diff",
     "docker",
     "formats",

@@ -13,6 +13,7 @@ REPOSITORY = Path(__file__).parents[2]
 ROOT = REPOSITORY / "os" / "packages"
 
 SETS = (
+    "buildkit",
     "cockpit",
     "diff",
     "docker",
