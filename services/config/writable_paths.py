@@ -7,6 +7,7 @@ LINKS = {
     "/opt": "/var/opt",
     "/root": "/var/roothome",
     "/srv": "/var/srv",
+    "/usr/libexec/kubernetes": "/var/kubernetes",
     "/usr/local": "/var/local",
 }
 """Writable directories that are symlinks in the image, with their targets."""

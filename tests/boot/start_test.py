@@ -120,6 +120,20 @@ def test_a_unit_can_restrict_its_network_interfaces(machine: Machine) -> None:
     assert not permitted(machine, "RestrictNetworkInterfaces=~lo", send)
 
 
+def test_an_overlay_device_keeps_its_mac_address(machine: Machine) -> None:
+    root(machine, "ip link add vxlan.test type vxlan id 9 dstport 4790")
+    root(machine, "udevadm wait --timeout=120 /sys/class/net/vxlan.test")
+    # The type is 1 for the kernel's random address, and 3 once a program has set another.
+    assert root(machine, "cat /sys/class/net/vxlan.test/addr_assign_type") == "1"
+    root(machine, "ip link delete vxlan.test")
+
+
+def test_drivers_for_volumes_and_usb_are_built_in(machine: Machine) -> None:
+    assert {"exfat", "nfs", "nfs4", "xfs"} <= set(root(machine, "cat /proc/filesystems").split())
+    assert {"usb-storage", "usbhid"} <= set(root(machine, "ls /sys/bus/usb/drivers").split())
+    root(machine, "modprobe -a nfsv4 sctp xfs usb_storage ip_set_hash_netport")
+
+
 def test_console_shows_the_ip_address(machine: Machine) -> None:
     machine.console.wait_for(r"^Address: 10\.0\.2\.15$", LOGIN_TIMEOUT_S)
     assert "on strake, ttyS0" in machine.console.text

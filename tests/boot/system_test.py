@@ -6,6 +6,7 @@ They run in containers if the user is permitted. Set `STRAKE_LAB=machines` to al
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -15,6 +16,25 @@ from tools.vm import Credential
 
 CHECK = "/etc/strake/health.d/50-web"
 STATE = "systemctl is-system-running --wait; systemctl --failed --plain --no-legend"
+
+RESTART_NETWORKD = """\
+set -e
+configure() {
+    printf '%s\\n' '[Match]' Name=own0 '[Network]' Address=192.0.2.1/24 LinkLocalAddressing=no \\
+        '[Route]' Destination=198.51.100.$1 '[RoutingPolicyRule]' From=192.0.2.1 Table=10$1 \\
+        >/run/systemd/network/10-own.network
+    systemctl restart systemd-networkd
+    timeout 120 sh -c "until ip route | grep -q 198.51.100.$1 && ip rule | grep -q 'lookup 10$1'
+        do sleep 0.2; done"
+}
+mkdir -p /run/systemd/network
+ip link add own0 type veth peer name veth-own && ip link set veth-own up
+configure 1
+ip route add 203.0.113.0/24 dev own0
+ip rule add fwmark 0x200/0xf00 lookup 2004 pref 9
+configure 2
+"""
+"""Script that adds a foreign route and rule, changes networkd's own, and restarts networkd."""
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +65,18 @@ def test_systems_reach_each_other(lab: Lab, system: System) -> None:
     greeting = "bash -c 'exec 3<>/dev/tcp/%s/22; head -c 4 <&3'"
     assert other.run(greeting % "$(cat /etc/peer)").text == "SSH-"
     assert system.run(greeting % other.address).text == "SSH-"
+
+
+def test_kubernetes_finds_its_host_paths(system: System) -> None:
+    system.run("test -d /lib/modules && mkdir -p /usr/libexec/kubernetes/kubelet-plugins/volume")
+
+
+def test_networkd_replaces_its_own_routes_and_keeps_the_others(system: System) -> None:
+    system.run(RESTART_NETWORKD)
+    routes, rules = system.run("ip route show dev own0").text, system.run("ip rule").text
+    destinations = {line.split()[0] for line in routes.splitlines()}
+    assert destinations == {"192.0.2.0/24", "198.51.100.2", "203.0.113.0/24"}
+    assert set(re.findall(r"lookup (\d+)", rules)) == {"102", "2004"}
 
 
 def test_failed_health_check_degrades_the_system_until_disabled(system: System) -> None:

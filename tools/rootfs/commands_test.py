@@ -21,7 +21,13 @@ CONFIG_NETFILTER_XT_MATCH_COMMENT=y
 CONFIG_IP_NF_NAT=y
 CONFIG_VLAN_8021Q=y
 CONFIG_NET_SCH_FQ=y
-# CONFIG_XFS_FS is not set
+CONFIG_IP_SCTP=y
+CONFIG_NFS_FS=y
+CONFIG_NFS_V4=y
+CONFIG_USB=y
+CONFIG_USB_HID=y
+CONFIG_USB_XHCI_HCD=y
+# CONFIG_BTRFS_FS is not set
 """
 
 
@@ -38,8 +44,12 @@ CONFIG_NET_SCH_FQ=y
         ("sch-fq", 0),
         ("-a overlay br_netfilter", 0),
         ("overlay metacopy=on", 0),
-        ("xfs", 1),
-        ("-a overlay xfs", 1),
+        ("-a sctp nfs nfs4 nfsv4", 0),
+        ("-a usbcore usbhid xhci_hcd xhci-pci", 0),
+        ("nfsv2", 1),
+        ("ohci_hcd", 1),
+        ("btrfs", 1),
+        ("-a overlay btrfs", 1),
         ("-r overlay", 1),
         ("", 2),
     ],

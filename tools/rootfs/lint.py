@@ -27,6 +27,7 @@ _SECTIONS = {
     "mount": {"Unit", "Mount", "Install"},
     "automount": {"Unit", "Automount", "Install"},
     "network": {"Match", "Link", "Network", "DHCPv4", "DHCPv6", "DHCPServer"},
+    "link": {"Match", "Link"},
 }
 _TMPFILES_TYPE = re.compile(r"[fwdDevqQpLcbCxXrRzZtThHaA][+!?=~^$-]*")
 _IMPORTED = {"login.motd", "login.issue", "network.hosts", "ssh.authorized_keys.root"}
@@ -96,7 +97,11 @@ def check_units(overlay: Overlay) -> Iterator[str]:
                     for name in value.split()
                     if name.startswith("strake-") and UNITS + name not in overlay
                 )
-        if ".d/" not in path and kind != "network" and "\nDescription=" not in file.text:
+        if (
+            ".d/" not in path
+            and kind not in ("link", "network")
+            and "\nDescription=" not in file.text
+        ):
             yield f"{path}: missing Description="
 
 

@@ -5,6 +5,8 @@ Every step can be repeated, and the record is removed last, so a revert can itse
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from services.config.cluster import health, kernel, shelves, units
 from services.config.cluster.store import Result, Store, Undo
 from services.config.cluster.system import LONG_TIMEOUT_S, System
@@ -14,6 +16,8 @@ from services.config.errors import ConfigError
 from services.lib import files
 
 _RECONNECT_S = 5
+_NETWORKD_DROP_IN = "/run/systemd/networkd.conf.d/zz-reconnect.conf"
+_DELETE_FOREIGN = "[Network]\nManageForeignRoutes=yes\nManageForeignRoutingPolicyRules=yes\n"
 
 
 def finish(store: Store, system: System, *, reason: str = "", at_boot: bool = False) -> list[str]:
@@ -80,7 +84,7 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
         if chosen:
             system.run(("systemctl", verb, "--", *chosen), LONG_TIMEOUT_S)
     if is_cut_off:
-        _reconnect(undo, system)
+        _reconnect(undo, store, system)
     state = store.state()
     renderer = Renderer(store, system, store.wanted(state))
     templates = [Resource(**each) for each in state.templates if each["dest"] in restored]
@@ -90,12 +94,25 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
     return restored
 
 
-def _reconnect(undo: Undo, system: System) -> None:
+def _reconnect(undo: Undo, store: Store, system: System) -> None:
     """Undo what a unit or a command may have done to the network, if the files were not enough."""
     if undo.firewall is not None and not _has_contact(undo, system):
         kernel.remove_new_firewall_rules(undo.firewall, system)
-    if not _has_contact(undo, system):
+    if _has_contact(undo, system):
+        return
+    # networkd normally keeps the routes and rules that it has not added itself.
+    drop_in = store.live.slot(_NETWORKD_DROP_IN)
+    try:
+        with suppress(OSError):
+            drop_in.parent.mkdir(parents=True, exist_ok=True)
+            drop_in.parent.chmod(0o755)
+            drop_in.write_text(_DELETE_FOREIGN)
+            drop_in.chmod(0o644)
         system.run(("systemctl", "try-restart", "systemd-networkd.service"))
+    finally:
+        with suppress(OSError):
+            drop_in.unlink()
+            drop_in.parent.rmdir()
 
 
 def _has_contact(undo: Undo, system: System) -> bool:

@@ -170,7 +170,7 @@ def test_sizes_in_sectors():
             named("oem", mount={"device": "/dev/disk/by-label/OEM", "format": "ext4"}),
             "partitions of the system disk are fixed",
         ),
-        (named("a", mount={"device": "/dev/vdb", "format": "xfs"}), "no xfs in this image"),
+        (named("a", mount={"device": "/dev/vdb", "format": "xfs"}), "no mkfs.xfs in this"),
         (named("a", mount={"device": "/dev/vdb"}), "invalid filesystem format"),
         (partitions({"number": 1, "start": 2047}), "partitions misaligned"),
         (

@@ -31,6 +31,10 @@ _HASH = re.compile(r"[$*!_]|[./0-9A-Za-z]{13}$")
 """Matches a password field of /etc/shadow: a crypt(5) hash or a locked password."""
 _BY_LABEL = re.compile(r"/dev/disk/by-(?:part)?label/(.+)")
 
+_MISSING_FORMATS = {
+    "btrfs": "no btrfs in this image: use ext4",
+    "xfs": "no mkfs.xfs in this image: use ext4, or a mount unit for a disk that already has XFS",
+}
 _SYSTEM_DISK = (
     "the partitions of the system disk are fixed: remove them from the config; STATE, which holds "
     "/var, grows automatically, and an additional disk can be mounted below /var"
@@ -66,9 +70,7 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Disk", "device"): _device,
     ("File", "path"): _path,
     ("Filesystem", "device"): _device,
-    ("Filesystem", "format"): lambda kind: (
-        f"no {kind} in this image: use ext4" if kind in ("btrfs", "xfs") else ""
-    ),
+    ("Filesystem", "format"): lambda kind: _MISSING_FORMATS.get(kind, ""),
     ("Filesystem", "path"): _mount_point,
     ("Link", "path"): _path,
     ("Luks", "device"): _device,

@@ -23,7 +23,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
         if kind not in ("mount", "automount"):
             continue
         values = {entry.key: entry.value for entry in file.entries}
-        if reason := _type_problem(values.get("Type", ""), values.get("What", ""), setup):
+        source, options = values.get("What", ""), values.get("Options", "")
+        if reason := _type_problem(values.get("Type", ""), source, options, setup):
             yield file.notice(f"{file.unit} fails: {reason}", "Type")
         where = values.get("Where", "")
         if where.startswith("/") and "%" not in where:
@@ -32,8 +33,8 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
                 text = f"{file.unit} fails: for Where={where}, it must be named {expected}.{kind}"
                 yield file.notice(text, "Where")
     for line in setup.texts.get(FSTAB, "").split("\n"):
-        what, where, kind, *_ = [*line.partition("#")[0].split(), "", "", ""]
-        reason = _type_problem(kind, what, setup)
+        what, where, kind, options, *_ = [*line.partition("#")[0].split(), "", "", "", ""]
+        reason = _type_problem(kind, what, options, setup)
         machine = setup.machine
         if where.startswith("/") and machine.is_missing(where) and machine.is_read_only(where):
             reason = "the root file system is read-only: use a mount point below /var or /mnt"
@@ -41,10 +42,12 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
             yield about_file(FSTAB, f"{where} in {FSTAB} cannot be mounted: {reason}", where)
 
 
-def _type_problem(kind: str, what: str, setup: ProvisionedMachine) -> str:
+def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine) -> str:
     if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
         kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}
+    if kind in ("nfs", "nfs4") and kind in known:
+        return _nfs_problem(kind, options, setup)
     if not known or kind in _NO_DRIVER or known & set(kind.split(",")) or "%" in kind:
         return ""
     helpers = (f"/usr/sbin/mount.{name}" for name in (kind, kind.partition(".")[0]))
@@ -54,3 +57,14 @@ def _type_problem(kind: str, what: str, setup: ProvisionedMachine) -> str:
         return f"the image has no mount helper for {kind}: run the FUSE program in a service"
     suggestion = "" if kind in (*_NETWORK, "xfs", "btrfs", "zfs") else misspelling_of(kind, known)
     return f"the kernel has no {kind} file system{did_you_mean(suggestion)}"
+
+
+def _nfs_problem(kind: str, options: str, setup: ProvisionedMachine) -> str:
+    """Check for the server's address, which the kernel needs and only mount.nfs looks up."""
+    has_address = any(option.startswith("addr=") for option in options.split(","))
+    if has_address or not setup.lacks(f"/usr/sbin/mount.{kind}"):
+        return ""
+    return (
+        f"the image has no mount.{kind}, so the options must give the server's IP address and the "
+        "NFS version, as in addr=192.0.2.1,vers=4.2"
+    )

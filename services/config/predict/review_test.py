@@ -126,10 +126,11 @@ WITHOUT_EFFECT = {
     ),
     "name each unit": with_file("/etc/systemd/user-preset/a.preset", "enable *\n"),
     "as that unit does not exist": with_file("/etc/systemd/user-preset/a.preset", "enable a.timer"),
-    "the kernel has no nfs file system": mount("nfs"),
+    "the image has no mount.nfs, so the options": mount("auto", what="host:/share"),
+    "the image has no mount.nfs4": with_file("/etc/fstab", "a:/b /var/b nfs4 clientaddr=::1\n"),
     "the kernel has no cifs file system": mount("auto", what="//host/share"),
     "it must be named var-data.mount": mount("ext4", "data.mount"),
-    "the kernel has no xfs": with_file("/etc/fstab", "/dev/sdb /var/data xfs defaults\n"),
+    "the kernel has no btrfs": with_file("/etc/fstab", "/dev/sdb /var/data btrfs defaults\n"),
     "/data in /etc/fstab cannot be mounted": with_file("/etc/fstab", "/dev/sdb /data ext4 rw\n"),
     "is mounted only while the config is applied": butane(
         filesystems=[{"device": "/dev/sdb", "format": "ext4", "path": "/var/data"}]
@@ -210,6 +211,8 @@ CORRECT = {
     "a password for sudo": ann(groups=["wheel"], password_hash=HASH),
     "a sudo rule": cloud(users=[{**ANN, "sudo": "ALL=(ALL) NOPASSWD:ALL"}]),
     "a group of the config": butane(groups=[{"name": "dev"}], users=[{**ANN, "groups": ["dev"]}]),
+    "an XFS disk": mount("xfs"),
+    "an NFS share": with_file("/etc/fstab", "a:/b /var/b nfs vers=4.2,addr=192.0.2.1\n"),
     "a system account": butane(users=[{"name": "app", "system": True}]),
     "the account of a service": service("User=app\nExecStart=true", users=[{"name": "app"}]),
     "an account from sysusers.d": service(

@@ -5,8 +5,8 @@ peer's subnet is routed to its first address, which a neighbour entry maps to th
 which a forwarding entry maps to the peer's PublicIP. Only differences are applied, so a change
 does not disturb the traffic to other peers.
 
-All routes have the protocol `kernel`. networkd deletes any other foreign route when it
-reconfigures an interface.
+All routes have the protocol `kernel`. With `ManageForeignRoutes=yes`, networkd deletes any other
+foreign route when it reconfigures an interface.
 """
 
 from __future__ import annotations
