@@ -1,5 +1,6 @@
 """Tests for the shell code that unlocks and encrypts STATE, with a file as the partition."""
 
+import os
 import subprocess
 from pathlib import Path
 
@@ -10,7 +11,7 @@ HEADER = b"LUKS\xba\xbe".ljust(4 << 20, b"h")
 MARKED = b"to be encrypted".ljust(5 << 20, b"\0")
 
 
-def shell(root, script, end, code):
+def shell(root, script, end, code, stdin=None):
     """Run code after the functions of a script, with its paths below `root`."""
     text = (SCRIPTS / script).read_text().split(end)[0].replace("/dev/null", "NULL")
     for path in ("/boot", "/dev/", "/run/", "/sys/", "/usr/lib/strake/"):
@@ -23,7 +24,7 @@ def shell(root, script, end, code):
         mock.chmod(0o755)
     prelude = f"PATH={root}/usr/lib/strake:$PATH; export FAILS; umount() {{ :; }}"
     argv = ["sh", "-c", f"{text.replace('NULL', '/dev/null')}\n{prelude}\n{code}"]
-    return subprocess.run(argv, cwd=root, capture_output=True, text=True, timeout=30)
+    return subprocess.run(argv, cwd=root, stdin=stdin, capture_output=True, text=True, timeout=30)
 
 
 def crypt_state(root, code):
@@ -108,4 +109,26 @@ def test_a_recovery_key_may_be_typed_in_capitals_without_dashes(tmp_path):
     output = crypt_state(tmp_path, code).stdout
     assert [len(part) for part in output.splitlines()[0].split("-")] == [8] * 8
     assert output.count("does not unlock") == 1
+    assert (tmp_path / "run/strake/crypt/opened").exists()
+
+
+def test_every_tpm_token_is_tried(tmp_path):
+    write(tmp_path, "dev/tpmrm0")
+    code = """cryptsetup() { printf "  %s: systemd-%s\\n" 0 recovery 1 tpm2 12 tpm2; }
+    open() { echo "$*"; [ "$3" = 12 ]; }; unseal state disk"""
+    result = crypt_state(tmp_path, code)
+    tokens = ("", "--token-id 1 ", "--token-id 12 ")
+    assert result.stdout.splitlines() == [f"--token-only {token}disk state" for token in tokens]
+    assert result.returncode == 0
+
+
+def test_ctrl_d_does_not_end_the_prompt(tmp_path):
+    keyboard, terminal = os.openpty()
+    try:
+        os.write(keyboard, b"\x04right\n")
+        code = 'sleep() { :; }; open() { [ "$(cat)" = right ]; }; ask state'
+        shell(tmp_path, "crypt-state", "\ncase $1 in\nbind", code, stdin=terminal)
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
     assert (tmp_path / "run/strake/crypt/opened").exists()

@@ -34,8 +34,9 @@ def succeeds(*argv: str | Path, stdin: bytes = b"") -> bool:
 
 
 def accepts(device: str | Path, key: bytes) -> bool:
-    """Return whether a key unlocks a device."""
-    return succeeds("cryptsetup", "open", "--test-passphrase", "--key-file=-", device, stdin=key)
+    """Return whether a key unlocks a device. Left alone, cryptsetup would first ask the TPM."""
+    options = ("--test-passphrase", "--disable-external-tokens", "--key-file=-")
+    return succeeds("cryptsetup", "open", *options, device, stdin=key)
 
 
 @contextmanager
