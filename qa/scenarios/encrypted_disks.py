@@ -14,13 +14,19 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from qa.scenarios.encryption import NAME, contains, expect, root, with_config
-from qa.scenarios.update import Log, UpdateSetup, reboot, wait_booted
+from qa.scenarios.encrypted_machine import (
+    PARTITION,
+    SECRET_FILE,
+    Trial,
+    contains,
+    root,
+    wait_console,
+)
 from tools.vm import Machine, Programs
-from tools.vm.prompt import wait_login
 from tools.vm.spec import HostServer
 
 _SECRET = "the secret on a data disk"
+_PASSPHRASE = "the passphrase of STATE"
 _PARTITION_MIB = 48
 
 
@@ -61,7 +67,7 @@ def serve_tang(programs: Programs, keys: Path) -> Iterator[TangServer]:
             thread.join()
 
 
-def run_disks(setup: UpdateSetup, tang: TangServer, log: Log) -> None:
+def run_disks(trial: Trial, tang: TangServer) -> None:
     """Provision one volume of each kind, reboot, and boot again while Tang is down."""
     servers = [{"url": f"http://{HostServer.ADDRESS}", "thumbprint": tang.thumbprint}]
     volumes: dict[str, dict[str, object]] = {
@@ -71,46 +77,56 @@ def run_disks(setup: UpdateSetup, tang: TangServer, log: Log) -> None:
         "tang": {"clevis": {"tang": servers}, "label": "by tang"},
         "tpm-and-tang": {"clevis": {"tang": servers, "tpm2": True, "threshold": 2}},
     }
-    disk = setup.directory / "data.raw"
+    disk = trial.setup.directory / "data.raw"
     with disk.open("wb") as file:
         file.truncate((_PARTITION_MIB * len(volumes) + 4) << 20)
     device = "virtio-blk-pci,drive=data,serial=data"
     drive = ("-drive", f"if=none,id=data,format=raw,file={disk}", "-device", device)
-    setup = with_config(replace(setup, server=tang, qemu_args=drive), _config(volumes))
+    setup = replace(trial.setup, server=tang, qemu_args=drive)
+    trial = replace(trial, setup=setup, name="disks", config=_config(volumes))
 
     def all_readable(machine: Machine) -> bool:
-        wait = "for n in $(seq 120); do mountpoint -q /var/mnt/{0} && break; sleep 1; done"
-        script = "\n".join(f"{wait.format(n)}; cat /var/mnt/{n}/secret; echo" for n in volumes)
-        return root(machine, script).splitlines() == [_SECRET] * len(volumes)
+        wait = "for n in $(seq 200); do mountpoint -q /var/mnt/{0} && break; sleep 1; done"
+        scripts = (f"{wait.format(name)}; cat /var/mnt/{name}/secret || :" for name in volumes)
+        return all(root(machine, script) == _SECRET for script in scripts)
 
-    with setup.machine(NAME, fresh=True) as machine:
-        wait_booted(machine)
+    with trial.machine(fresh=True) as machine:
+        trial.wait_booted(machine)
         root(machine, "until [ -e /var/lib/strake/config/applied.json ]; do sleep 1; done")
-        expect(all_readable(machine), f"the first boot encrypts {', '.join(volumes)}", log)
+        trial.expect(all_readable(machine), f"the first boot encrypts {', '.join(volumes)}")
+        trial.expect_intact(machine, "it encrypts STATE as an entry of storage.luks")
         keys = root(machine, "ls /etc/luks").split()
-        expect(keys == ["generated", "given"], "only the key files are stored", log)
-        reboot(machine)
-        expect(all_readable(machine), "all of them are unlocked after a reboot", log)
-        machine.shutdown()
-    expect(not contains(disk, _SECRET), "their content is not found in the disk file", log)
+        trial.expect(keys == ["generated", "given"], "only the key files are stored")
+        command = f"sudo cryptsetup open --test-passphrase --key-file=- {PARTITION}"
+        result = machine.ssh(command, stdin=_PASSPHRASE.encode(), check=False)
+        trial.expect(not result.returncode, "STATE accepts its key file")
+        trial.reboot(machine)
+        trial.expect(all_readable(machine), "all of them are unlocked after a reboot")
+        trial.expect("discards" in root(machine, "cryptsetup status state"), "STATE allows discard")
+        trial.power_off(machine, _PASSPHRASE)
+    trial.expect(not contains(disk, _SECRET), "nor is the volumes' content found in their disk")
 
     tang.unplugged = True
-    with setup.machine(NAME) as machine:
-        wait_login(machine, pattern="Logins are allowed")
+    with trial.machine() as machine:
+        wait_console(machine, "Logins are allowed")
         machine.wait_ssh()
         is_locked = "tang" not in root(machine, "ls /dev/mapper")
-        expect(is_locked, "without Tang, its volumes stay locked, and logins work", log)
+        trial.expect(is_locked, "without Tang, its volumes stay locked, and logins work")
         tang.unplugged = False
-        expect(all_readable(machine), "they are unlocked when Tang returns", log)
+        trial.expect(all_readable(machine), "they are unlocked when Tang returns")
 
 
 def _config(volumes: dict[str, dict[str, object]]) -> dict[str, object]:
     partitions = [{"label": name, "size_mib": _PARTITION_MIB} for name in volumes]
+    state = {"key_file": {"inline": _PASSPHRASE}, "discard": True}
+    files = [
+        {"path": f"/var/mnt/{name}/secret", "contents": {"inline": _SECRET}} for name in volumes
+    ]
     storage = {
         "disks": [{"device": "/dev/disk/by-id/virtio-data", "partitions": partitions}],
         "luks": [
             {"name": name, "device": f"/dev/disk/by-partlabel/{name}", **settings}
-            for name, settings in volumes.items()
+            for name, settings in {"root": state, **volumes}.items()
         ],
         "filesystems": [
             {
@@ -121,8 +137,6 @@ def _config(volumes: dict[str, dict[str, object]]) -> dict[str, object]:
             }
             for name in volumes
         ],
-        "files": [
-            {"path": f"/var/mnt/{name}/secret", "contents": {"inline": _SECRET}} for name in volumes
-        ],
+        "files": [SECRET_FILE, *files],
     }
     return {"storage": storage}

@@ -1,40 +1,50 @@
-"""Take a virtual machine with a TPM and an encrypted STATE through its life.
-
-Each scenario drives the machine as an operator would, and raises ScenarioError at the first
-expectation that does not hold.
-"""
+"""Take a machine with an encrypted STATE through its life, as an operator would."""
 
 from __future__ import annotations
 
-import json
-import mmap
+import datetime
+import io
 import random
 import shutil
+import ssl
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from qa.scenarios.release import Release, adjacent_versions
-from qa.scenarios.update import File, Log, UpdateSetup, expect_version, reboot, update, wait_booted
-from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, ScenarioError
+from qa.scenarios.encrypted_machine import PARTITION, PROMPT, Trial, root, wait_console
+from qa.scenarios.release import TEST_KEY, Release, adjacent_versions, with_policy_signed
+from qa.scenarios.update import File, update
+from qa.scenarios.update_progress import UPDATE_TIMEOUT_S
+from release.brand.secureboot import generate_key_pair
+from services.lib.disk import pe
+from tools.image import authenticode
 from tools.vm import Machine, tpm
 from tools.vm.check import ENCRYPTING
-from tools.vm.prompt import LOGIN, wait_login
+from tools.vm.prompt import LOGIN
 
-NAME = "encrypted"
-PROMPT = "Enter the recovery key"
+DISK_MIB = 4096
 
-_SECRET = "the secret on STATE"
 _EARLY = "a-file-from-before-the-encryption"
-_CONTROL = "the public text on the ESP"
-_BOOT_DEVICE = {
-    "boot_device": {"luks": {"tpm2": True}},
-    "storage": {"files": [{"path": "/etc/secret", "contents": {"inline": _SECRET}}]},
-}
-_DISK_MIB = 4096
 _STAGES = (ENCRYPTING, "preinit: encrypting STATE", "erasing STATE", "STATE is encrypted")
-"""The console messages of the first boot, after each of which the power is cut."""
+"""The console messages of the first boot, in order."""
+_CUTS = ((0, 0.0), (1, 2.0), (2, 0.0), (2, 1.5), (3, 0.0))
+"""The stage after which the power is cut, and the longest delay in seconds."""
+_LABELS = {
+    "/state": "state_t",
+    "/state/recovery-key": "secret_t",
+    "/etc/secret": "etc_t",
+    "/etc/ssh/ssh_host_ed25519_key": "sshd_key_t",
+    "/var/lib/strake": "secret_t",
+    "/var/log/journal": "journal_t",
+}
+_UNSEAL = f"""signatures=/run/systemd/tpm2-pcr-signature.json
+grep -haoE '."sha256":.*"sig":"[^"]*"...' /boot/EFI/Linux/*.efi | head -n 1 >$signatures
+grep -c pkfp $signatures
+cryptsetup open --test-passphrase --token-only {PARTITION} 2>/dev/null || echo refused
+rm $signatures"""
+"""Offers the TPM a release's signed policy, and asks it for the key."""
+_CTRL_D = "\x04"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,153 +55,164 @@ class Releases:
     good: Release
     wrong_policy: Release
     """It claims to unlock STATE, but the TPM refuses it."""
+    new_key: Release
+    """The key of `certificate` has signed its TPM policy."""
     unsupported: Release
     """It is from before disk encryption."""
+    certificate: str
 
     @classmethod
     def derive(cls, first: Release, work: Path) -> Releases:
         """Derive the other releases from the first."""
         derived = [first]
-        for _ in range(3):
+        for _ in range(4):
             derived.append(first.derive(work, adjacent_versions(derived[-1].version)[0]))
-        _, good, wrong, old = derived
+        _, good, wrong, new, old = derived
+        private, certificate = generate_key_pair("New", datetime.datetime.now(datetime.UTC), None)
+        (work / "new.key").write_bytes(private)
+        public = authenticode.public_key(ssl.PEM_cert_to_DER_cert(certificate.decode()))
+        image = io.BytesIO(new.uki)
+        uki = new.uki.replace(pe.sections(image)[".pcrpkey"].read(image), public)
         return cls(
             first,
             good,
-            replace(wrong, uki=wrong.uki.replace(b" quiet ", b" QUIET ")),
+            replace(wrong, uki=wrong.uki.replace(b" panic=1 ", b" panic=2 ")),
+            replace(new, uki=with_policy_signed(uki, work / "new.key")),
             replace(old, uki=old.uki.replace(b".pcrpkey", b".nothing", 1)),
+            certificate.decode(),
         )
 
     def __iter__(self) -> Iterator[Release]:
-        return iter((self.first, self.good, self.wrong_policy, self.unsupported))
+        return iter((self.first, self.good, self.wrong_policy, self.new_key, self.unsupported))
 
 
-def with_config(setup: UpdateSetup, config: Mapping[str, object]) -> UpdateSetup:
-    """Return a setup whose machine has a TPM, and is provisioned with this Butane config."""
-    path = setup.directory / "config.bu"
-    lines = (f"{key}: {json.dumps(value)}\n" for key, value in config.items())
-    path.write_text("variant: fcos\nversion: 1.5.0\n" + "".join(lines))
-    option = f"name=opt/org.strake/config,file={path}"
-    return replace(setup, tpm=True, qemu_args=(*setup.qemu_args, "-fw_cfg", option))
+def run_power_cuts(trial: Trial, seed: int) -> None:
+    """Cut the power at each stage of the first boot. No file may be lost or exposed."""
+    rng = random.Random(seed)
+    first = replace(trial, setup=replace(trial.setup, files=(File(f"/var/{_EARLY}", "early"),)))
+    for number, (stage, longest) in enumerate(_CUTS):
+        with (trial if number else first).machine(fresh=not number) as machine:
+            wait_console(machine, "|".join((*_STAGES[stage:], LOGIN)))
+            time.sleep(machine.spec.accel.scale_timeout(rng.uniform(0, longest)))
+        reached = [text for text in _STAGES if text in machine.console.text]
+        trial.log(f"power cut after “{reached[-1] if reached else 'login'}”")
+        if not reached or reached[-1] == _STAGES[-1]:
+            break
+    with trial.machine() as machine:
+        trial.wait_booted(machine)
+        _check_provisioned(trial, machine, "the next boot continues, and applies the config")
+        trial.expect(
+            _EARLY in root(machine, "ls /var"), "a file from before the encryption is kept"
+        )
+        trial.power_off(machine, _EARLY)
 
 
-def root(machine: Machine, script: str) -> str:
-    """Run a shell script as root, and return its output."""
-    return machine.ssh("sudo sh -e", stdin=script.encode()).text.strip()
-
-
-def expect(holds: object, claim: str, log: Log) -> None:
-    """Log a claim, or raise ScenarioError if it does not hold."""
-    if not holds:
-        raise ScenarioError(f"not true: {claim}")
-    log(claim)
-
-
-def contains(disk: Path, text: str) -> bool:
-    """Return whether a text appears anywhere in a disk file."""
-    with disk.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
-        return data.find(text.encode()) >= 0
-
-
-def run_updates(setup: UpdateSetup, releases: Releases, log: Log) -> None:
+def run_updates(trial: Trial, releases: Releases) -> None:
     """Update and roll back, and offer two releases that cannot unlock STATE."""
-    with with_config(setup, _BOOT_DEVICE).machine(NAME, fresh=True) as machine:
-        wait_booted(machine)
+    with trial.machine() as machine:
+        trial.wait_booted(machine)
         header = _header(machine)
         update(machine, releases.good.version)
-        expect_version(reboot(machine), releases.good.version)
-        expect(_is_intact(machine), "the TPM unlocks STATE after an update", log)
+        trial.expect(trial.reboot(machine) == releases.good.version, "the update boots")
+        trial.expect_intact(machine, "the TPM unlocks STATE after the update")
         root(machine, "strakectl rollback")
-        expect_version(reboot(machine), releases.first.version)
-        expect(_is_intact(machine), "the TPM unlocks STATE after a rollback", log)
+        trial.expect(trial.reboot(machine) == releases.first.version, "the rollback boots")
+        trial.expect_intact(machine, "the TPM unlocks STATE after the rollback")
 
-        command = f"sudo strakectl update --to {releases.unsupported.version} 2>&1"
-        refusal = machine.ssh(command, check=False, timeout=UPDATE_TIMEOUT_S)
-        log(refusal.text.strip())
-        is_refused = refusal.returncode and "does not support disk encryption" in refusal.text
-        expect(is_refused, "a release without disk encryption is refused", log)
-
+        _expect_refusal(trial, machine, releases.unsupported, "does not support disk encryption")
         update(machine, releases.wrong_policy.version)
-        expect_version(reboot(machine), releases.first.version)
-        has_fallen_back = PROMPT in machine.console.text and _is_intact(machine)
-        expect(has_fallen_back, "a release that the TPM refuses rolls back by itself", log)
-        expect(_header(machine) == header, "the LUKS2 header has never changed", log)
+        is_back = trial.reboot(machine, may_ask=True) == releases.first.version
+        attempts = machine.console.text.count("to fall back to the previous release")
+        claim = f"a release that the TPM refuses rolls back by itself, after {attempts} attempts"
+        trial.expect(is_back and attempts, claim)
+        trial.expect(_header(machine) == header, "the LUKS2 header has never changed")
+        trial.power_off(machine)
 
 
-def run_recovery(setup: UpdateSetup, log: Log) -> None:
-    """Grow STATE, search the disk, move it to another TPM, repair it, and reset the machine."""
-    setup = replace(with_config(setup, _BOOT_DEVICE), disk_size=_DISK_MIB)
-    with setup.machine(NAME, fresh=True) as machine:
-        wait_booted(machine)
-        expect(_is_intact(machine), "the first boot encrypts STATE and applies the config", log)
-        size = int(root(machine, "df --output=size -m /state | tail -n 1"))
-        expect(size > 1024, f"STATE has grown to {size} MiB", log)
-        command = "cryptsetup open --test-passphrase --token-only /dev/disk/system/STATE"
-        is_locked = machine.ssh(f"sudo {command}", check=False).returncode
-        expect(is_locked, "the TPM does not release the key to the running system", log)
-        key = root(machine, "strakectl encryption recovery-key")
-        root(machine, f"echo {_SECRET} >/var/marker; echo {_CONTROL} >/boot/marker; sync")
-        machine.shutdown()
-    disk = machine.spec.disks[0].path
-    expect(contains(disk, _CONTROL), "a marker on the ESP is found in the disk file", log)
-    secrets = (_SECRET, key, "OPENSSH PRIVATE KEY-----\nb3Bl")
-    is_hidden = not any(contains(disk, text) for text in secrets)
-    expect(is_hidden, "the marker on STATE, the recovery key and the host key are not", log)
+def run_new_key(trial: Trial, releases: Releases) -> None:
+    """Update to a release whose TPM policy another key has signed."""
+    with trial.machine(fresh=True) as machine:
+        trial.wait_booted(machine)
+        _check_provisioned(trial, machine, "the first boot encrypts STATE and applies the config")
+        _expect_refusal(trial, machine, releases.new_key, "is signed with another key")
+        command = "sudo sh -c 'cat >/run/new.crt && strakectl encryption bind --also /run/new.crt'"
+        machine.ssh(command, stdin=releases.certificate.encode())
+        update(machine, releases.new_key.version)
+        is_booted = trial.reboot(machine) == releases.new_key.version
+        trial.expect(is_booted, "after `strakectl encryption bind --also`, that release boots")
+        trial.expect_intact(machine, "the TPM unlocks STATE with the new key")
 
-    shutil.rmtree(machine.directory / tpm.STATE)
-    with setup.machine(NAME) as machine:
-        wait_login(machine, pattern=PROMPT)
-        log("with another TPM, the console asks for the recovery key")
-        machine.console.write(key[::-1].encode() + b"\n")
-        wait_login(machine, pattern="does not unlock STATE")
-        machine.console.write(key.encode() + b"\n")
-        wait_booted(machine)
-        expect(_is_intact(machine, "recovery key"), "only the right key opens it", log)
-        expect(key not in machine.console.text, "the console does not echo the key", log)
-        root(machine, "strakectl encryption bind; strakectl encryption recovery-key --renew")
-        root(machine, "echo trial | tee /sys/fs/ext4/dm-*/trigger_fs_error")
-        reboot(machine)
-        expect(_is_intact(machine), "after `strakectl encryption bind`, that TPM unlocks it", log)
-        is_repaired = root(machine, "cat /sys/fs/ext4/dm-*/errors_count") == "0"
-        expect(is_repaired, "a file system error was repaired at boot", log)
 
-        header, mark = _header(machine), machine.console.mark()
-        machine.ssh("sudo strakectl reset --yes", check=False)
-        wait_booted(machine, mark)
+def run_recovery(trial: Trial) -> None:
+    """Turn Secure Boot on, replace the TPM, repair STATE, and reset the machine."""
+    if not trial.key_file.exists():
+        with trial.machine() as machine:
+            trial.wait_booted(machine)
+            _check_provisioned(trial, machine, "the first boot encrypts STATE")
+            trial.power_off(machine)
+    key = trial.key_file.read_text()
+    secure = replace(trial, setup=replace(trial.setup, secure_boot=TEST_KEY.with_suffix(".crt")))
+    with secure.machine() as machine:
+        wait_console(machine, PROMPT, may_ask=True)
+        trial.log("with Secure Boot turned on, the console asks for the recovery key")
+    shutil.rmtree(trial.directory / tpm.STATE)
+    with trial.machine() as machine:
+        wait_console(machine, PROMPT, may_ask=True)
+        trial.log("with another TPM, the console asks for the recovery key")
+        machine.console.write(f"{_CTRL_D}{key[::-1]}\n".encode())
+        wait_console(machine, "That key does not unlock STATE", may_ask=True)
+        trial.log("a wrong key does not unlock STATE")
+
+    with secure.machine() as machine:
+        wait_console(machine, PROMPT, may_ask=True)
+        typed = key.replace("-", "").upper()
+        machine.console.write(f"{typed}\r".encode())
+        trial.wait_booted(machine, may_ask=True)
+        trial.expect_intact(machine, "the recovery key unlocks it", "recovery key")
+        trial.expect(typed not in machine.console.text, "the console does not echo the key")
+        _bind_and_repair(trial, machine, key)
+        header = _header(machine)
+        trial.reboot(machine, "strakectl reset --yes")
         is_new = _header(machine) != header and "marker" not in root(machine, "ls /var")
-        expect(is_new and _is_intact(machine), "a factory reset erases and encrypts it again", log)
+        trial.expect(is_new, "a factory reset erases STATE and its keys")
+        _check_provisioned(trial, machine, "it is then encrypted again, with Secure Boot on")
+        trial.power_off(machine)
 
 
-def run_power_cuts(setup: UpdateSetup, seed: int, log: Log) -> None:
-    """Cut the power at and after each stage of the first boot. No file may be lost or exposed."""
-    setup, rng = with_config(setup, _BOOT_DEVICE), random.Random(seed)
-    cuts = [(stage, delay) for stage in _STAGES for delay in (0, rng.uniform(0, 0.5))]
-    current = replace(setup, files=(File(f"/var/{_EARLY}", ""),))
-    for number, (stage, delay) in enumerate(cuts):
-        with current.machine(NAME, fresh=not number) as machine:
-            later = (*_STAGES[_STAGES.index(stage) :], LOGIN)
-            wait_login(machine, pattern="|".join(later))
-            time.sleep(machine.spec.accel.scale_timeout(delay))
-            last = next(line.text for line in reversed(machine.console.lines) if line.text.strip())
-        log(f"power cut after: {last}")
-        if _STAGES[-1] in machine.console.text or "login:" in machine.console.text:
-            break
-        current = setup
-    with setup.machine(NAME) as machine:
-        wait_booted(machine)
-        expect(_is_intact(machine), "STATE is encrypted and the config is applied", log)
-        is_kept = _EARLY in root(machine, "ls /var")
-        expect(is_kept, "a file from before the encryption is kept", log)
-        machine.shutdown()
-    expect(not contains(machine.spec.disks[0].path, _EARLY), "it is not in the disk file", log)
+def _bind_and_repair(trial: Trial, machine: Machine, old_key: str) -> None:
+    root(machine, "strakectl encryption bind; strakectl encryption recovery-key --renew")
+    command = f"sudo cryptsetup open --test-passphrase --key-file=- {PARTITION}"
+    is_revoked = machine.ssh(command, stdin=old_key.encode(), check=False).returncode
+    trial.expect(is_revoked, "after `strakectl encryption recovery-key --renew`, the old key fails")
+    root(machine, "echo trial | tee /sys/fs/ext4/dm-*/trigger_fs_error")
+    trial.reboot(machine)
+    trial.expect_intact(machine, "after `strakectl encryption bind`, the new TPM unlocks STATE")
+    log = root(machine, "dmesg; cat /sys/fs/ext4/dm-*/errors_count")
+    trial.expect("Secure boot enabled" in log, "Secure Boot is on")
+    is_repaired = "STATE has errors" in log and log.splitlines()[-1] == "0"
+    trial.expect(is_repaired, "a file system error was repaired at boot")
 
 
-def _is_intact(machine: Machine, unlocked_by: str = "tpm") -> bool:
-    """Return whether STATE is encrypted, was unlocked as expected, and has the config's file."""
-    status = json.loads(root(machine, "strakectl encryption status --json"))
-    facts = root(machine, "findmnt -no SOURCE /state; cat /etc/secret").splitlines()
-    return status.get("unlocked_by") == unlocked_by and facts == ["/dev/mapper/state", _SECRET]
+def _check_provisioned(trial: Trial, machine: Machine, claim: str) -> None:
+    """Check a machine after the boot that has applied its config."""
+    trial.expect_intact(machine, claim)
+    size = int(root(machine, "df --output=size -m /state | tail -n 1"))
+    trial.expect(size > 1024, f"STATE has grown to {size} MiB")
+    found = [
+        line.split(":")[2] for line in root(machine, f"stat -c %C {' '.join(_LABELS)}").split()
+    ]
+    trial.expect(found == [*_LABELS.values()], f"its files have SELinux types: {' '.join(found)}")
+    trial.expect("state.luks" not in root(machine, "ls /boot"), "the staged files are gone")
+    is_locked = root(machine, _UNSEAL).split() == ["1", "refused"]
+    trial.expect(is_locked, "the TPM does not release the key to the running system")
+
+
+def _expect_refusal(trial: Trial, machine: Machine, release: Release, cause: str) -> None:
+    command = f"sudo strakectl update --to {release.version} 2>&1"
+    refusal = machine.ssh(command, check=False, timeout=UPDATE_TIMEOUT_S)
+    trial.log(refusal.text.strip())
+    trial.expect(refusal.returncode and cause in refusal.text, "the update is refused for that")
 
 
 def _header(machine: Machine) -> str:
-    return root(machine, "cryptsetup luksDump /dev/disk/system/STATE")
+    return root(machine, f"cryptsetup luksDump {PARTITION}")

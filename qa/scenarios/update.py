@@ -77,6 +77,8 @@ class UpdateSetup:
     disk_size: int | None = None
     """The size of the disk in MiB, if it should be larger than the image."""
     tpm: bool = False
+    secure_boot: Path | None = None
+    """The one certificate that the firmware trusts, if Secure Boot is on."""
     qemu_args: tuple[str, ...] = ()
     """Extra arguments for QEMU."""
     files: tuple[File, ...] = ()
@@ -108,6 +110,7 @@ class UpdateSetup:
             disk_size=self.disk_size,
             keep=not fresh,
             tpm=self.tpm,
+            secure_boot=self.secure_boot,
             server=server,
             extra=self.qemu_args,
             credentials=(Credential("tmpfiles.extra", lines.encode()), *credentials),
