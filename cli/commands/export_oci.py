@@ -14,13 +14,13 @@ from cli.byte_progress import DelayedProgressBar
 from cli.paths import CallerPath, resolve_from_caller
 from cli.release_options import (
     CHANNEL,
-    REPOSITORY_DEFAULT,
     complete_versions,
     keys_option,
     now,
     pinned_root,
     source_location,
 )
+from cli.repository_reader import location_option, root_option
 from release.artifacts import FORMATS_FILE
 from release.export import oci as exports
 from services.lib import trust
@@ -44,17 +44,8 @@ from tools.workspace import repo_root
     help="Leave out releases older than VERSION.",
 )
 @click.option("--updates-only", is_flag=True, help="Leave out the disk images for new machines.")
-@click.option(
-    "--repository",
-    metavar="LOCATION",
-    envvar="STRAKE_REPOSITORY",
-    help=f"The source: a directory, a URL or another export.  {REPOSITORY_DEFAULT}",
-)
-@click.option(
-    "--root",
-    type=CallerPath(dir_okay=False),
-    help="The trusted TUF root.  [default: the newest in the key directory]",
-)
+@location_option
+@root_option
 @click.option("--accept-expired", is_flag=True, help="Copy a source whose metadata has expired.")
 @click.option(
     "--authfile",
