@@ -19,7 +19,7 @@ from services.lib.version import Version
 from services.lib.version import parse_version as v
 from services.update.agent import attempt as attempts
 from services.update.agent import machine as machines
-from services.update.agent.attempt import Outcome, Repository, roll_back
+from services.update.agent.attempt import Outcome, Repository, cancel_staged, roll_back
 from services.update.agent.preview import Preview
 from services.update.agent.request import UpdateRequest
 from services.update.agent.settings import Settings
@@ -132,6 +132,13 @@ def test_withdrawn_staged_release_is_not_booted(world: World) -> None:
     withdraw(world.repository, v("326.0.0"), "it eats disks", NOW)
     withdraw(world.repository, v("325.0.0"), "this, too", NOW)
     assert world.attempt().staged is None
+    assert world.host.reboot().version == v("324.0.0")
+
+
+def test_a_cancelled_update_is_not_booted(world: World) -> None:
+    world.attempt()
+    cancel_staged(world.host.machine)
+    assert world.host.machine.next_boot_version is None
     assert world.host.reboot().version == v("324.0.0")
 
 

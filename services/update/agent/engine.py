@@ -25,7 +25,7 @@ from services.update.agent.request import UpdateRequest
 from services.update.agent.server_link import ServerAccess, ServerLink
 from services.update.agent.settings import Settings, SettingsError
 from services.update.agent.status import Operation, Result, State, Status
-from services.update.errors import UnsupportedError, UpdateError
+from services.update.errors import NotOfferedError, UnsupportedError, UpdateError
 from services.update.locksmith import host
 
 INTERVAL = datetime.timedelta(minutes=45)
@@ -228,9 +228,14 @@ class Engine:
     def roll_back(self) -> Outcome:
         """Stage a rollback to the inactive slot, and mark the running version as failed.
 
-        A failed version is not installed again automatically.
+        A failed version is not installed again automatically. A staged update has replaced the
+        previous release, so it is cancelled and marked as failed instead, and nothing is staged.
         """
         with self._operation() as installer:
+            update = installer.next_boot_version
+            if update is not None and update > installer.running:
+                return self._cancel_update(installer, update)
+            self._refuse_cancelled_update(installer.running)
             outcome = installer.roll_back()
             self._take_over()
             outcome = self._record_staged(installer, outcome)
@@ -250,6 +255,31 @@ class Engine:
             if version is not None and installer.next_boot_version not in (None, version):
                 installer.cancel_staged()
             self._update_state(pin=version)
+
+    def _cancel_update(self, installer: Installer, update: Version) -> Outcome:
+        installer.cancel_staged()
+        if installer.next_boot_version is not None:
+            raise UpdateError(
+                f"the update to {update} cannot be cancelled now",
+                "wait until the running release is marked good",
+                command="systemctl status boot-complete.target",
+            )
+        self._take_over()
+        failed = (self._state.failed | {update}) - {installer.running}
+        self._update_state(failed=failed, pin=None)
+        why = f"the update to {update} is cancelled, and the machine stays on {installer.running}"
+        return follower.Result(None, why, checked=False)
+
+    def _refuse_cancelled_update(self, running: Version) -> None:
+        """Raise if the inactive slot was last written by an update that never booted."""
+        last = self._state.history[-1] if self._state.history else None
+        if last and last.result is Result.DROPPED and last.version > running:
+            raise NotOfferedError(
+                f"the inactive slot holds no earlier release, but {last.version}, which was "
+                "cancelled before it booted",
+                "install a version from `strakectl log`",
+                command="strakectl update --to VERSION",
+            )
 
     def _attempt(self, installer: Installer, request: UpdateRequest, *, periodic: bool) -> Outcome:
         """Let the update server choose, unless there is none or the owner has chosen."""

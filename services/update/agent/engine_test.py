@@ -172,6 +172,30 @@ def test_rollback_marks_the_running_version_as_failed(world: World) -> None:
     )
 
 
+@pytest.mark.parametrize("pinned", [False, True])
+def test_rollback_cancels_a_staged_update(world: World, pinned: bool) -> None:
+    world.machine = FakeMachine(running=TWO, offered=THREE)
+    world.engine().pin(THREE if pinned else None)
+    world.engine().attempt()
+    outcome = world.engine().roll_back()
+    assert (outcome.staged, world.machine.next_boot_version) == (None, None)
+    assert outcome.why == f"the update to {THREE} is cancelled, and the machine stays on {TWO}"
+    assert (world.state.staged, world.state.failed, world.state.pin) == (None, {THREE}, None)
+
+    with pytest.raises(UpdateError, match="cancelled before it booted"):
+        world.engine().roll_back()
+    assert world.machine.next_boot_version is None
+    assert world.engine().update(THREE).staged == THREE
+    assert world.state.failed == set()
+
+
+def test_a_repeated_rollback_stays_staged_and_can_be_undone_after_the_reboot(world: World) -> None:
+    world.machine = FakeMachine(running=TWO, offered=ONE)
+    assert [world.engine().roll_back().staged for _ in range(2)] == [ONE, ONE]
+    world.reboot()
+    assert world.engine().roll_back().staged == TWO
+
+
 def test_pin_cancels_another_staged_version(world: World) -> None:
     world.machine.offered = TWO
     world.engine().update()

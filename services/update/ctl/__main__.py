@@ -116,8 +116,12 @@ def _history_command(args: argparse.Namespace) -> None:
         from services.update.ctl import rollback
 
         staged, why, lines = rollback.roll_back(with_etc=args.etc)
-        lines.append(f"{why}; reboot to roll back to {staged}: sudo systemctl reboot")
-        document = json.dumps({"staged": staged, "why": why}, indent=1)
+        lines.append(
+            f"{why}; reboot to roll back to {staged}: sudo systemctl reboot"
+            if staged
+            else f"{why}; for an earlier release, see: strakectl log"
+        )
+        document = json.dumps({"staged": staged or None, "why": why}, indent=1)
         print(document if args.json else "\n".join(lines))
 
 

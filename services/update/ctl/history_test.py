@@ -12,7 +12,7 @@ from services.update.agent import status
 from services.update.agent.preview import Preview
 from services.update.agent.status import Operation, Result, State
 from services.update.ctl import __main__ as strakectl
-from services.update.ctl import deployments, local, log, preview, rpm_ostree
+from services.update.ctl import deployments, local, log, preview, rollback, rpm_ostree
 from services.update.ctl.local import Releases
 from services.update.history import inventory
 from services.update.history.catalog import Catalog
@@ -127,6 +127,14 @@ def test_status_lists_the_next_boot_first():
 def test_commands_map_to_the_agent(calls, line, code, call):
     assert rpm_ostree.main(line.split()) == code
     assert calls == ([call] if call else [])
+
+
+def test_a_rollback_that_cancels_an_update_asks_for_no_reboot(monkeypatch, capsys):
+    monkeypatch.setattr(rollback, "roll_back", lambda with_etc: ("", "cancelled", []))
+    assert strakectl.main(["rollback"]) == 0
+    assert capsys.readouterr().out == "cancelled; for an earlier release, see: strakectl log\n"
+    assert strakectl.main(["rollback", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"staged": None, "why": "cancelled"}
 
 
 def test_booted_applies_to_json_too(calls, capsys):

@@ -15,6 +15,8 @@ from services.update.errors import UpdateError
 def roll_back(*, with_etc: bool) -> tuple[str, str, list[str]]:
     """Stage a rollback. Return the version, the reason, and the lines that report on /etc.
 
+    If an update is staged, it is cancelled instead, and the version is empty.
+
     Raises:
         StrakeError, OSError: nothing is staged, and /etc is as it was.
     """
@@ -38,6 +40,14 @@ def _reverted() -> Iterator[list[str]]:
     # These modules load TUF and cryptography, which the other commands do not need.
     from services.update.agent import attempt, machine
 
-    release = attempt.previous_release(machine.this_machine())
+    host = machine.this_machine()
+    release = attempt.previous_release(host)
+    if host.next_boot_version == release.version > host.version:
+        raise UpdateError(
+            f"the update to {release.version} is staged but has not booted, so it has not changed "
+            "/etc",
+            "cancel it without --etc",
+            command="sudo strakectl rollback",
+        )
     with etc.rolled_back(str(release.version)) as lines:
         yield lines

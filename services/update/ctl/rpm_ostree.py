@@ -182,7 +182,7 @@ def _rollback(args: argparse.Namespace) -> int:
     if not args.etc and Releases.read().at(Place.STAGED):
         return _cancel(args)
     staged, why, lines = rollback.roll_back(with_etc=args.etc)
-    _finish(args, {"staged": staged, "why": why}, [*lines, why])
+    _finish(args, {"staged": staged or None, "why": why}, [*lines, why])
     return 0
 
 
