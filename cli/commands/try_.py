@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 import tempfile
@@ -162,9 +163,9 @@ def released(directory: Path, no_machines: bool) -> None:
     Exits with status 1 if a check fails.
     """
 
-    def run_and_print(checks: list[released_suite.Check]) -> int:
+    def run_and_print(checks: list[released_suite.Check], jobs: int = 1) -> int:
         failures = 0
-        for sample, result in released_suite.run_checks(checks):
+        for sample, result in released_suite.run_checks(checks, jobs):
             failed = isinstance(result, StrakeError)
             text = result.render() if isinstance(result, StrakeError) else result
             click.echo(f"{'FAILED' if failed else 'ok':6}  {sample.relative_to(directory)}: {text}")
@@ -178,7 +179,8 @@ def released(directory: Path, no_machines: bool) -> None:
             tempfile.TemporaryDirectory(prefix="strake-try-") as scratch,
             published(image, keys, vm_programs(), Path(scratch)) as target,
         ):
-            failures += run_and_print(released_suite.machine_checks(directory, target))
+            checks = released_suite.machine_checks(directory, target)
+            failures += run_and_print(checks, jobs=min(len(checks), len(os.sched_getaffinity(0))))
     if failures:
         raise SampleError(f"{failures} of the released samples failed their check")
 

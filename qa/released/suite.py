@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import tempfile
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -49,16 +50,22 @@ def machine_checks(samples: Path, target: machines.UpdateTarget) -> list[Check]:
     ]
 
 
-def run_checks(checks: list[Check]) -> Iterator[tuple[Path, str | StrakeError]]:
-    """Run all checks, and yield each sample with its summary or its error."""
-    for sample, check in checks:
-        result: str | StrakeError
-        with tempfile.TemporaryDirectory(prefix="strake-released-") as work:
-            try:
-                result = check(Path(work))
-            except StrakeError as error:
-                result = error
-        yield sample, result
+def run_checks(checks: list[Check], jobs: int = 1) -> Iterator[tuple[Path, str | StrakeError]]:
+    """Run all checks, `jobs` at a time, and yield each sample with its summary or its error."""
+    if jobs == 1:  # In the main thread, Ctrl-C interrupts the check itself.
+        yield from map(_run_check, checks)
+        return
+    with ThreadPoolExecutor(jobs) as pool:
+        yield from pool.map(_run_check, checks)
+
+
+def _run_check(check: Check) -> tuple[Path, str | StrakeError]:
+    sample, function = check
+    with tempfile.TemporaryDirectory(prefix="strake-released-") as work:
+        try:
+            return sample, function(Path(work))
+        except StrakeError as error:
+            return sample, error
 
 
 def _find(samples: Path, pattern: str) -> list[Path]:

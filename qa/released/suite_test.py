@@ -1,4 +1,5 @@
 from pathlib import Path
+from threading import Barrier
 
 import pytest
 
@@ -11,11 +12,23 @@ def test_a_missing_sample_is_an_error_and_not_a_pass(tmp_path):
         data_checks(tmp_path)
 
 
-def test_a_failed_check_does_not_stop_the_others():
+@pytest.mark.parametrize("jobs", [1, 2])
+def test_a_failed_check_does_not_stop_the_others(jobs):
     error = SampleError("differs")
 
     def fail(work):
         raise error
 
     checks = [(Path("a"), fail), (Path("b"), lambda work: f"{len(list(work.iterdir()))} files")]
-    assert list(run_checks(checks)) == [(Path("a"), error), (Path("b"), "0 files")]
+    assert list(run_checks(checks, jobs)) == [(Path("a"), error), (Path("b"), "0 files")]
+
+
+def test_parallel_checks_overlap_and_have_their_own_directories():
+    both = Barrier(2, timeout=60)
+
+    def meet(work):
+        both.wait()
+        return str(work)
+
+    results = dict(run_checks([(Path("a"), meet), (Path("b"), meet)], jobs=2))
+    assert len(set(results.values())) == 2

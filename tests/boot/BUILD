@@ -4,16 +4,25 @@ python_test_utils(name="test_utils")
 
 python_tests(name="tests", sources=["disks_test.py"])
 
-# These tests boot VMs, which takes minutes without KVM. They run in two batches, because a boot
-# usually keeps only one CPU busy. Each batch decompresses the image once and boots its VMs in turn.
+# These tests boot VMs, which takes minutes without KVM. Each batch decompresses the image once and
+# boots its VMs in turn, which usually keeps one CPU busy. Pants starts the batches in any order, so
+# none may be much longer than the others: the last one would run alone while the other CPUs idle.
 python_tests(
     name="e2e",
     sources=["*_test.py", "!disks_test.py"],
     tags=["e2e"],
     batch_compatibility_tag="boot",
     overrides={
-        ("install_test.py", "start_test.py", "update_test.py", "vagrant_test.py"): {
-            "batch_compatibility_tag": "boot-long",
+        "update_test.py": {"batch_compatibility_tag": "boot-update"},
+        ("install_test.py", "start_test.py", "vagrant_test.py"): {
+            "batch_compatibility_tag": "boot-start",
+        },
+        ("slots_test.py", "state_test.py"): {"batch_compatibility_tag": "boot-slots"},
+        ("clouds_test.py", "etc_test.py", "screen_test.py", "secure_boot_test.py"): {
+            "batch_compatibility_tag": "boot-machines",
+        },
+        ("cluster_test.py", "fleet_state_test.py", "locksmith_test.py", "secure_cluster_test.py"): {
+            "batch_compatibility_tag": "boot-clusters",
         },
     },
     runtime_package_dependencies=[
