@@ -11,6 +11,7 @@ IMAGE_SERVICES = (
     "services/config",
     "services/config/cloud",
     "services/config/cluster",
+    "services/config/disks",
     "services/config/encryption",
     "services/containers/cli",
     "services/containers/rkt",

@@ -12,7 +12,8 @@ changing the machine. `limits` bounds all of this. `downloads` gets remote conte
 `fetching`, and `redaction` keeps credentials out of messages. `apply` compares the desired state
 with the machine and performs the missing steps. `provision` ties these stages together, and
 `predict` finds out what a config will do. `cluster` applies the configs that fleet assigns to a
-running machine. `encryption` sets up LUKS volumes and the encrypted STATE.
+running machine. `encryption` sets up LUKS volumes and the encrypted STATE. `disks` is
+`strakectl disk`.
 
 The entry points are `__main__` (at boot), `ctl` (`strakectl config`) and `cloudinit`
 (`coreos-cloudinit`).

@@ -19,7 +19,7 @@ LUKS = "crypto_LUKS"
 UNFINISHED = "unfinished"
 """The subsystem label of a volume until it has all its keys. Until then it holds no data."""
 
-_KEYS = "etc/luks"
+KEYS = "etc/luks"
 _CRYPTTAB = "etc/crypttab"
 
 
@@ -59,12 +59,12 @@ def ensure(volume: Luks, found: Volume | None, root: Path) -> None:
         _reuse(volume, found, root)
 
 
-def register(volume: Luks, root: Path) -> None:
+def register(volume: Luks, root: Path, *, required: bool = True) -> None:
     """Write the volume's line in /etc/crypttab, so that systemd opens it at boot."""
     uuid = run("cryptsetup", "luksUUID", volume.device).decode().strip()
-    key = "none" if volume.is_bound else f"/{_KEYS}/{volume.name}"
+    key = "none" if volume.is_bound else f"/{KEYS}/{volume.name}"
     # Without `headless`, a volume that stays locked would block the boot before anyone can log in.
-    options = ["luks", "headless=true"]
+    options = ["luks", "headless=true", *["nofail"] * (not required)]
     options += ["_netdev"] if volume.tang else ["tpm2-device=auto"] * volume.tpm
     path = root / _CRYPTTAB
     lines = path.read_text().splitlines() if path.exists() else []
@@ -129,7 +129,7 @@ def _create(volume: Luks, root: Path) -> None:
 
 
 def _reuse(volume: Luks, found: Volume, root: Path) -> None:
-    device, stored = volume.device, root / _KEYS / volume.name
+    device, stored = volume.device, root / KEYS / volume.name
     key = _downloaded(volume.key) or (stored.read_bytes() if stored.exists() else None)
     kind = "clevis" if volume.tang else luks.TPM_TOKEN
     is_bound = bool(luks.tokens(Path(device), kind)) and volume.is_bound
@@ -175,9 +175,9 @@ def _bind(volume: Luks, key: bytes, token: tuple[bytes, str] | None, root: Path)
             run("systemd-cryptenroll", f"--unlock-key-file={path}", *tpm, device)
         run("cryptsetup", "open", "--test-passphrase", "--token-only", device)
     else:
-        (root / _KEYS).mkdir(mode=0o700, exist_ok=True)
-        files.write(root / _KEYS / volume.name, key, mode=0o600)
-        files.sync_directory((root / _KEYS).parent)
+        (root / KEYS).mkdir(mode=0o700, exist_ok=True)
+        files.write(root / KEYS / volume.name, key, mode=0o600)
+        files.sync_directory((root / KEYS).parent)
 
 
 def _network_token(volume: Luks) -> tuple[bytes, str]:

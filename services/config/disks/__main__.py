@@ -1,0 +1,149 @@
+"""The command line of `strakectl disk`."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from services.config.disks import actions, devices
+from services.config.disks.devices import Device
+from services.config.disks.host import Host
+from services.config.disks.rules import Layout
+from services.config.encryption import cryptsetup
+from services.config.errors import ConfigError
+from services.lib.errors import StrakeError
+
+
+def main(arguments: Sequence[str], host: Host | None = None) -> int:
+    """Run a command, and return the exit status."""
+    options = _parser().parse_args(arguments or ["list"])
+    try:
+        if options.command != "list" and os.geteuid():
+            raise ConfigError("this command requires root", "run it with sudo")
+        result, lines = _dispatch(options, host or Host())
+    except OSError as error:
+        print(f"error: {error.filename or 'the disk'}: {error.strerror}", file=sys.stderr)
+        return 1
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 1
+    print(json.dumps(result, indent=1) if options.json else "\n".join(lines))
+    return 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="strakectl disk", allow_abbrev=False)
+    commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
+
+    def command(name: str, summary: str) -> argparse.ArgumentParser:
+        sub = commands.add_parser(name, help=summary, description=summary, allow_abbrev=False)
+        sub.add_argument("--json", action="store_true", help="print JSON")
+        if name != "list":
+            sub.add_argument("device", help="a disk or a partition, such as /dev/sdb")
+            text = "fail unless the device has this fingerprint from `list --json`"
+            sub.add_argument("--expect", default="", metavar="FINGERPRINT", help=text)
+        return sub
+
+    command("list", "list the disks and what is on them")
+    erase = command("format", "erase a device, and create an ext4 file system on it")
+    erase.add_argument("--mount", default="", metavar="PATH", help="mount it, also at every boot")
+    erase.add_argument("--label", default="", help="the label of the file system")
+    text = "encrypt it, and unlock it at boot with a key file or the TPM"
+    erase.add_argument("--encrypt", choices=("key", "tpm"), default="", help=text)
+    erase.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    mount = command("mount", "mount a file system, now and at every boot")
+    mount.add_argument("path", help="an empty or new directory, such as /var/mnt/data")
+    command("unmount", "unmount a file system, and no longer mount it at boot")
+    return parser
+
+
+def _dispatch(options: argparse.Namespace, host: Host) -> tuple[object, list[str]]:
+    match options.command:
+        case "list":
+            layout = host.layout()
+            disks = [as_json(layout, disk) for disk in layout.disks]
+            has_tpm = host.path(str(cryptsetup.TPM)).exists()
+            return {"disks": disks, "tpm": has_tpm}, _table(layout.disks)
+        case "format":
+            result = _format(options, host)
+            lines = [f"{result['device']} has a new ext4 file system."]
+            if result["mount"]:
+                lines.append(f"It is mounted on {result['mount']}, now and at every boot.")
+            if result["key"]:
+                lines.append(f"Store its recovery key elsewhere: {result['key']}")
+            return result, lines
+        case "mount":
+            result = actions.mount(host, options.device, options.path, options.expect)
+            return result, [f"{result['device']} is mounted on {result['mount']}, also at boot."]
+        case _:
+            result = actions.unmount(host, options.device, options.expect)
+            return result, [f"{result['device']} is no longer mounted, now or at boot."]
+
+
+def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
+    request = actions.Format(
+        options.device, options.label, options.encrypt, options.mount, options.expect
+    )
+    if not options.yes:
+        device = actions.check_format(host, request)
+        question = f"This permanently erases all data on {device.path}:"
+        print(question, *_table([device]), "Type yes to continue: ", sep="\n", file=sys.stderr)
+        if sys.stdin.readline().strip() != "yes":
+            raise ConfigError("cancelled: nothing was erased", "--yes skips the confirmation")
+        request = replace(request, expect=device.fingerprint)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a lost connection must not stop it halfway
+    return actions.format_device(host, request, lambda step: print(step, file=sys.stderr))
+
+
+def as_json(layout: Layout, device: Device) -> dict[str, Any]:
+    """Describe a device. In `refused`, each action has its obstacle, or null if it is possible."""
+    names = (
+        *("path", "type", "size", "model", "serial", "content", "label", "partition_label"),
+        *("uuid", "used", "available", "mounts", "system", "read_only", "fingerprint"),
+    )
+    return {name: getattr(device, name) for name in names} | {
+        "at_boot": [] if device.system else [e.target for e in layout.mount_entries(device)],
+        "refused": {
+            "format": layout.why_not_format(device) or None,
+            "mount": layout.why_not_mount(device) or None,
+            "unmount": layout.why_not_unmount(device) or None,
+        },
+        "children": [as_json(layout, child) for child in device.children],
+    }
+
+
+def _table(disks: Sequence[Device]) -> list[str]:
+    rows = [("DEVICE", "SIZE", "CONTENT", "LABEL", "USED", "MOUNTED ON")]
+    rows += [row for disk in disks for row in _rows(disk, 0)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+
+
+def _rows(device: Device, depth: int) -> Iterator[tuple[str, str, str, str, str, str]]:
+    content = "LUKS" if device.content == devices.LUKS else device.content
+    label = device.label or device.partition_label
+    yield (
+        "  " * depth + device.path,
+        _size(device.size),
+        "system disk" if device.system and not depth else content or "-",
+        (label if label.isprintable() else repr(label)) or "-",
+        "-" if device.used is None else _size(device.used),
+        device.mounts[0] if device.mounts else "-",
+    )
+    for child in device.children:
+        yield from _rows(child, depth + 1)
+
+
+def _size(count: int) -> str:
+    power = min(4, max(0, count.bit_length() - 1) // 10)
+    return f"{count / 1024**power:.1f}".removesuffix(".0") + "BKMGT"[power]
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,196 @@
+"""Formatting, mounting and unmounting. Everything is checked before the first change."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import uuid
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from services.config.apply.machine import Volume
+from services.config.desired import Luks
+from services.config.disks import devices, rules, tables
+from services.config.disks.devices import Device
+from services.config.disks.host import Host
+from services.config.disks.rules import Layout
+from services.config.encryption import cryptsetup, volumes
+from services.config.errors import ConfigError
+
+_MAX_LABEL_BYTES = 16
+_SELINUX_LABEL = "security.selinux"
+
+
+@dataclass(frozen=True, slots=True)
+class Format:
+    """A request to erase a device and to create an ext4 file system on it."""
+
+    device: str
+    label: str = ""
+    encrypt: str = ""
+    """What unlocks it at boot: "key" for a key file, "tpm", or "" for no encryption."""
+    mount: str = ""
+    expect: str = ""
+    """If set, the fingerprint that the device must have."""
+
+
+def check_format(host: Host, request: Format) -> Device:
+    """Return the device that a request would erase. Raises ConfigError if it is refused."""
+    layout = host.layout()
+    device = _find(layout, request.device, request.expect, layout.why_not_format)
+    if len(request.label.encode(errors="replace")) > _MAX_LABEL_BYTES:
+        raise ConfigError(f"the label is longer than {_MAX_LABEL_BYTES} bytes")
+    if not request.label.isprintable():
+        raise ConfigError("the label contains a control character")
+    if request.encrypt == "tpm" and not host.path(str(cryptsetup.TPM)).exists():
+        raise ConfigError(cryptsetup.NO_TPM, "encrypt the disk with a key file instead")
+    if request.mount:
+        _mount_point(host, layout, request.mount)
+    return device
+
+
+def format_device(host: Host, request: Format, progress: Callable[[str], None]) -> dict[str, str]:
+    """Carry out a request, and return the file system's `device`, `uuid`, `mount` and `key`."""
+    with host.locked():
+        device = check_format(host, request)
+        progress(f"Erasing {device.path}")
+        _erase(host, device)
+        target, key = device.path, ""
+        if request.encrypt:
+            progress(f"Encrypting {device.path}")
+            target, key = _encrypt(host, device, tpm=request.encrypt == "tpm")
+        progress("Creating the file system")
+        new = Device(target, target, device.type, 0, content="ext4", uuid=str(uuid.uuid4()))
+        host.run("mkfs.ext4", "-q", "-F", "-L", request.label, "-U", new.uuid, target)
+        for changed in dict.fromkeys((device.path, target)):
+            host.settle(changed)
+        path = host.resolve(request.mount) if request.mount else ""
+        if path:
+            progress(f"Mounting it on {path}")
+            _mount(host, new, path, is_new=True)
+        return {"device": target, "uuid": new.uuid, "mount": path, "key": key}
+
+
+def mount(host: Host, name: str, where: str, expect: str = "") -> dict[str, str]:
+    """Mount an existing file system, now and at every boot."""
+    with host.locked():
+        layout = host.layout()
+        device = _find(layout, name, expect, layout.why_not_mount)
+        path = _mount_point(host, layout, where)
+        _mount(host, device, path)
+        return {"device": device.path, "uuid": device.uuid, "mount": path}
+
+
+def unmount(host: Host, name: str, expect: str = "") -> dict[str, str]:
+    """Unmount a file system, and stop mounting it at boot."""
+    with host.locked():
+        layout = host.layout()
+        device = _find(layout, name, expect, layout.why_not_unmount)
+        entries = layout.mount_entries(device)
+        if device.mounts:
+            try:
+                host.run("umount", "--all-targets", device.path)
+            except ConfigError as error:
+                hint = "stop the services and containers that use it"
+                raise ConfigError(error.message, hint) from error
+        _remove(host, tables.FSTAB, entries)
+        for entry in entries:
+            if entry.origin != tables.FSTAB:
+                _disable(host, entry.origin)
+        host.run("systemctl", "daemon-reload")
+        return {"device": device.path}
+
+
+def _find(layout: Layout, name: str, expect: str, obstacle: Callable[[Device], str]) -> Device:
+    device = layout.find(name) if name.startswith("/") else None
+    if device is None:
+        raise ConfigError(f"{name} is not a block device", command="strakectl disk list")
+    if reason := obstacle(device):
+        raise ConfigError(f"{device.path} {reason}")
+    if expect and expect != device.fingerprint:
+        raise ConfigError(f"{device.path} has changed since it was listed", "look at it again")
+    return device
+
+
+def _mount_point(host: Host, layout: Layout, where: str) -> str:
+    if not where.startswith("/"):
+        raise ConfigError("the mount point must be an absolute path, such as /var/mnt/data")
+    path = host.resolve(where)
+    if reason := layout.why_not_mount_on(path):
+        raise ConfigError(f"the mount point {path!r} {reason}")
+    directory = host.path(path)
+    if not next(each for each in (directory, *directory.parents) if each.exists()).is_dir():
+        raise ConfigError(f"{path} is a file, or is below one")
+    if directory.exists() and (os.path.ismount(directory) or any(directory.iterdir())):
+        raise ConfigError(f"{path} is in use, and the disk would hide its files", "choose another")
+    return path
+
+
+def _erase(host: Host, device: Device) -> None:
+    """Close and forget the volumes that an earlier `format` made, and remove all signatures."""
+    for each in device.walk():
+        if each.type == "crypt":
+            host.run("cryptsetup", "close", each.path)
+    if host.is_busy(device.path):
+        raise ConfigError(f"{device.path} is in use, perhaps by a container", "nothing was erased")
+    for each in reversed([d for d in device.walk() if d is device or d.type == "part"]):
+        host.run("wipefs", "--all", "--quiet", each.path)
+    names = {rules.volume_name(d.uuid) for d in device.walk() if d.content == devices.LUKS}
+    # A clone has the same UUID, and still needs the key.
+    names -= {rules.volume_name(d.uuid) for d in _others(host, device)} if names else set()
+    listed = tables.table_entries(tables.CRYPTTAB, host.read(tables.CRYPTTAB))
+    _remove(host, tables.CRYPTTAB, [entry for entry in listed if entry.target in names])
+    for name in names:
+        host.path(f"/{volumes.KEYS}/{name}").unlink(missing_ok=True)
+
+
+def _others(host: Host, device: Device) -> list[Device]:
+    own = {each.node for each in device.walk()}
+    return [each for each in devices.walk(host.layout().disks) if each.node not in own]
+
+
+def _encrypt(host: Host, device: Device, *, tpm: bool) -> tuple[str, str]:
+    """Create and open a volume as a config does. Return its path and its recovery key."""
+    key, identifier = secrets.token_hex(32), str(uuid.uuid4())
+    volume = Luks(
+        rules.volume_name(identifier),
+        device.path,
+        key=key.encode(),
+        uuid=identifier,
+        options=cryptsetup.FAST_KEY_DERIVATION,
+        tpm=tpm,
+    )
+    volumes.ensure(volume, Volume(), host.root)
+    volumes.register(volume, host.root, required=False)
+    return Luks.paths(volume.name)[0], key
+
+
+def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> None:
+    """Mount a file system, and list it in fstab only if that worked."""
+    directory = host.path(path)
+    directory.mkdir(parents=True, exist_ok=True)
+    label = b""
+    with suppress(OSError):  # without SELinux there is none
+        label = os.getxattr(directory, _SELINUX_LABEL)
+    host.run("mount", "--types", device.content, device.path, path)
+    try:
+        if is_new and label:
+            os.setxattr(directory, _SELINUX_LABEL, label)
+        host.write(tables.FSTAB, tables.with_mount(host.read(tables.FSTAB), device, path))
+    except OSError:
+        host.run("umount", path)
+        raise
+    host.run("systemctl", "daemon-reload")
+
+
+def _remove(host: Host, table: str, entries: Sequence[tables.Entry]) -> None:
+    if listed := [entry for entry in entries if entry.origin == table]:
+        host.write(table, tables.without(host.read(table), listed))
+
+
+def _disable(host: Host, unit: str) -> None:
+    automount = f"{unit.removesuffix('.mount')}.automount"
+    if host.path(f"/etc/systemd/system/{automount}").exists():
+        host.run("systemctl", "disable", "--now", "--", automount)
+    host.run("systemctl", "disable", "--", unit)

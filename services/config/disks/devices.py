@@ -1,0 +1,116 @@
+"""The block devices that lsblk reports, and which of them belong to the system disk."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+COLUMNS = (
+    "PATH,KNAME,TYPE,SIZE,RO,MODEL,SERIAL,WWN,DISK-SEQ,PTUUID,PARTUUID,PARTLABEL,FSTYPE,LABEL,UUID,"
+    "FSUSED,FSAVAIL,MOUNTPOINTS"
+)
+LUKS = "crypto_LUKS"
+
+_SYSTEM_MOUNTS = frozenset(("/", "/usr", "/state", "/etc", "/var", "/boot", "/oem"))
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A disk, a partition or a mapping, with the devices that are built on it."""
+
+    path: str
+    node: str
+    """The kernel's name for it, such as /dev/dm-2 for /dev/mapper/data."""
+    type: str
+    size: int
+    read_only: bool = False
+    model: str = ""
+    serial: str = ""
+    wwn: str = ""
+    sequence: str = ""
+    """The kernel's number for this attachment of the disk."""
+    table_uuid: str = ""
+    partition_uuid: str = ""
+    partition_label: str = ""
+    content: str = ""
+    """The type of its file system or other signature, as blkid names it."""
+    label: str = ""
+    uuid: str = ""
+    used: int | None = None
+    available: int | None = None
+    mounts: tuple[str, ...] = ()
+    system: bool = False
+    children: tuple[Device, ...] = ()
+
+    def walk(self) -> Iterator[Device]:
+        """Yield this device and everything on it, parents first."""
+        yield self
+        for child in self.children:
+            yield from child.walk()
+
+    @property
+    def fingerprint(self) -> str:
+        """A digest that changes when another disk gets this name, or the contents are replaced."""
+        facts = [
+            (d.path, d.size, d.serial, d.wwn, d.sequence, d.table_uuid, d.content, d.label, d.uuid)
+            for d in self.walk()
+        ]
+        return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
+
+
+def parse(rows: Iterable[Mapping[str, Any]], system_nodes: Iterable[str] = ()) -> list[Device]:
+    """Return the disks in the output of `lsblk --json --bytes --tree --output COLUMNS`.
+
+    A whole disk is the system's if any part of it is mounted where the system lives, or is one of
+    `system_nodes`. So is a second path to the same disk.
+    """
+    disks, nodes = [_device(row) for row in rows], set(system_nodes)
+    own = [
+        disk
+        for disk in disks
+        if any(d.node in nodes or _SYSTEM_MOUNTS.intersection(d.mounts) for d in disk.walk())
+    ]
+    names = {disk.wwn for disk in own if disk.wwn}
+    return [_marked(d) if d in own or d.wwn in names else d for d in disks if d.size]
+
+
+def walk(disks: Iterable[Device]) -> Iterator[Device]:
+    """Yield all devices."""
+    for disk in disks:
+        yield from disk.walk()
+
+
+def _marked(device: Device) -> Device:
+    return replace(device, system=True, children=tuple(map(_marked, device.children)))
+
+
+def _device(row: Mapping[str, Any]) -> Device:
+    def text(column: str) -> str:
+        return str(row.get(column) or "").strip()
+
+    def number(column: str) -> int | None:
+        return None if row.get(column) is None else int(row[column])
+
+    return Device(
+        path=text("path"),
+        node=f"/dev/{text('kname')}",
+        type=text("type"),
+        size=number("size") or 0,
+        read_only=bool(row.get("ro")),
+        model=text("model"),
+        serial=text("serial"),
+        wwn=text("wwn"),
+        sequence=text("disk-seq"),
+        table_uuid=text("ptuuid"),
+        partition_uuid=text("partuuid"),
+        partition_label=text("partlabel"),
+        content=text("fstype"),
+        label=text("label"),
+        uuid=text("uuid"),
+        used=number("fsused"),
+        available=number("fsavail"),
+        mounts=tuple(sorted(filter(None, row.get("mountpoints") or ()), key=len)),
+        children=tuple(map(_device, row.get("children") or ())),
+    )

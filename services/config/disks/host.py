@@ -1,0 +1,93 @@
+"""The machine's block devices, tables and programs, for `actions`."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import json
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from services.config.disks import devices, tables
+from services.config.disks.rules import Layout
+from services.config.errors import ConfigError
+from services.lib import files, proc
+
+
+class Host:
+    """The running machine. Its files are below `root`."""
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self.root = root
+
+    def path(self, path: str) -> Path:
+        return self.root / path.lstrip("/")
+
+    def resolve(self, path: str) -> str:
+        """Return an absolute path without symlinks."""
+        real = Path(os.path.realpath(self.path(path)))
+        return str("/" / real.relative_to(self.root))
+
+    def run(self, *argv: str) -> str:
+        """Run a program and return its output. Raises ConfigError with its first message."""
+        try:
+            return proc.run(argv).text
+        except proc.ProgramFailed as error:
+            raise ConfigError(error.tail.strip().partition("\n")[0] or error.message) from error
+
+    def layout(self) -> Layout:
+        """Read the devices and the tables. This needs no root, but only root can read crypttab."""
+        listing = self.run("lsblk", "--json", "--bytes", "--tree", "--output", devices.COLUMNS)
+        links = (*self.path("/dev/disk/system").glob("*"), *self._root_slots())
+        nodes = [f"/dev/{link.resolve().name}" for link in links]
+        disks = devices.parse(json.loads(listing)["blockdevices"], nodes)
+        return Layout(disks, list(self._entries()), self.resolve)
+
+    def read(self, table: str) -> str:
+        try:
+            return self.path(table).read_bytes().decode(errors="surrogateescape")
+        except (FileNotFoundError, PermissionError):
+            return ""
+
+    def write(self, table: str, text: str) -> None:
+        path = self.path(table)
+        mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644
+        files.write(path, text.encode(errors="surrogateescape"), mode=mode)
+
+    def is_busy(self, device: str) -> bool:
+        """Ask the kernel, which also knows the mounts of other namespaces and of partitions."""
+        try:
+            os.close(os.open(self.path(device), os.O_RDONLY | os.O_EXCL))
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+            return True
+        return False
+
+    def settle(self, device: str) -> None:
+        """Wait until udev has seen a device's new contents, because lsblk reports what it knows."""
+        if self.path("/run/udev/control").exists():
+            self.run("udevadm", "trigger", "--settle", "--action=change", device)
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep other changes out between a check and the action that relies on it."""
+        with open(os.open(self.path("/run/disk.lock"), os.O_CREAT | os.O_RDONLY, 0o600)) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
+    def _root_slots(self) -> Iterator[Path]:
+        """Yield the devices below the root's dm-verity mapping, which the kernel creates first."""
+        return self.path("/sys/block/dm-0/slaves").glob("*")
+
+    def _entries(self) -> Iterator[tables.Entry]:
+        for table in (tables.FSTAB, tables.CRYPTTAB):
+            yield from tables.table_entries(table, self.read(table))
+        links = self.path("/etc/systemd/system").glob("*.*/*")
+        enabled = {link.name for link in links if link.parent.suffix in (".wants", ".requires")}
+        for name in sorted({name.replace(".automount", ".mount") for name in enabled}):
+            if name.endswith((".mount", ".swap")):
+                yield tables.unit_entry(name, self.read(f"/etc/systemd/system/{name}"))

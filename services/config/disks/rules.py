@@ -1,0 +1,116 @@
+"""What may be done with a device. Each `why_not_` method returns an obstacle, or ""."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from services.config.disks import devices
+from services.config.disks.devices import Device
+from services.config.disks.tables import CRYPTTAB, Entry
+from services.config.ignition.unsupported import escape_path
+from services.config.writable_paths import within
+
+MOUNTABLE = ("ext2", "ext3", "ext4", "xfs", "vfat", "exfat")
+
+_SYSTEM = "belongs to the system disk"
+_MIN_BYTES = 32 << 20
+"""A LUKS2 header alone takes 16 MiB."""
+_MOUNT_PARENTS = ("/var", "/mnt", "/media")
+_RESERVED = "/var/lib/strake"
+_MAX_UNIT_NAME = 255 - len(".mount")
+
+
+def volume_name(uuid: str) -> str:
+    """Return the name under which `format` unlocks the LUKS volume with this UUID."""
+    return f"luks-{uuid}"
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The disks of a machine, and the entries that use them at boot."""
+
+    disks: Sequence[Device]
+    entries: Sequence[Entry] = ()
+    resolve: Callable[[str], str] = str
+    """Follows the symlinks in a path."""
+
+    def find(self, path: str) -> Device | None:
+        """Return a device by any of its names. It is the system's if any path to it is."""
+        real = self.resolve(path)
+        found = [d for d in devices.walk(self.disks) if real in (d.path, d.node)]
+        return max(found, key=lambda device: device.system, default=None)
+
+    def entries_of(self, device: Device) -> list[Entry]:
+        return [entry for entry in self.entries if entry.names(device, self.resolve)]
+
+    def mount_entries(self, device: Device) -> list[Entry]:
+        return [entry for entry in self.entries_of(device) if entry.origin != CRYPTTAB]
+
+    def why_not_format(self, device: Device) -> str:
+        if device.system:
+            return _SYSTEM
+        if device.type not in ("disk", "part", "loop"):
+            return "is not a disk or a partition"
+        if device.read_only:
+            return "is read-only"
+        if device.size < _MIN_BYTES:
+            return f"is smaller than {_MIN_BYTES >> 20} MiB"
+        own = {volume_name(each.uuid) for each in device.walk() if each.content == devices.LUKS}
+        for each in device.walk():
+            subject = "is" if each is device else f"holds {each.path}, which is"
+            if each.mounts:
+                return f"{subject} {_use(each.mounts[0])}"
+            if each is not device and each.type != "part" and _base_name(each) not in own:
+                return f"is in use by {each.path}"
+            for entry in self.entries_of(each):
+                if not (entry.origin == CRYPTTAB and entry.target in own):
+                    return f"{subject} set up at boot by {entry.origin}"
+        return ""
+
+    def why_not_mount(self, device: Device) -> str:
+        if device.system:
+            return _SYSTEM
+        if device.mounts:
+            return f"is already {_use(device.mounts[0])}"
+        if device.content not in MOUNTABLE or not device.uuid:
+            return f"has no file system of the types {', '.join(MOUNTABLE)}"
+        for other in devices.walk(self.disks):
+            if other.uuid == device.uuid and other.node != device.node:
+                return f"has the same UUID as {other.path}, so a boot could mount the wrong one"
+        if entries := self.mount_entries(device):
+            return f"is already set up at boot by {entries[0].origin}"
+        return ""
+
+    def why_not_unmount(self, device: Device) -> str:
+        if device.system:
+            return _SYSTEM
+        if device.content == "swap":
+            return "is swap space"
+        return "" if device.mounts or self.mount_entries(device) else "is not mounted"
+
+    def why_not_mount_on(self, path: str) -> str:
+        """Judge a mount point whose symlinks have been resolved."""
+        if not path.isprintable() or "\\" in path or path != path.strip():
+            return "contains a control character or a backslash, or ends with a space"
+        if len(escape_path(path)) > _MAX_UNIT_NAME:
+            return "is too long for the name of a mount unit"
+        if path in _MOUNT_PARENTS or not any(within(path, top) for top in _MOUNT_PARENTS):
+            return "is not below /var, /mnt, /media, /srv, /opt or /home"
+        if within(path, _RESERVED):
+            return "is reserved for the system"
+        for device in devices.walk(self.disks):
+            if path in device.mounts:
+                return f"is the mount point of {device.path}"
+        for entry in self.entries:
+            if entry.origin != CRYPTTAB and self.resolve(entry.target) == path:
+                return f"is already a mount point in {entry.origin}"
+        return ""
+
+
+def _base_name(device: Device) -> str:
+    return device.path.rpartition("/")[2]
+
+
+def _use(mount: str) -> str:
+    return "used as swap space" if mount == "[SWAP]" else f"mounted on {mount}"

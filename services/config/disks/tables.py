@@ -1,0 +1,70 @@
+"""What uses a device at boot: lines of fstab(5) and crypttab(5), and mount and swap units."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+
+from services.config.disks.devices import Device
+from services.lib.systemd import unit_file
+
+FSTAB = "/etc/fstab"
+CRYPTTAB = "/etc/crypttab"
+
+_OPTIONS = "nofail,x-systemd.before=local-fs.target,x-systemd.device-timeout=30s"
+"""Services start after the disk is mounted, but a missing disk only delays the boot."""
+_CHECKED = ("ext2", "ext3", "ext4", "vfat")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A line of a table, or an enabled unit."""
+
+    origin: str
+    """FSTAB, CRYPTTAB or the name of a unit."""
+    source: str
+    target: str
+    """The mount point, or the name of the unlocked volume."""
+    line: str = ""
+
+    def names(self, device: Device, resolve: Callable[[str], str]) -> bool:
+        """Return whether the entry refers to a device. `resolve` follows symlinks."""
+        tag, _, value = self.source.partition("=")
+        tags = {
+            "UUID": device.uuid,
+            "LABEL": device.label,
+            "PARTUUID": device.partition_uuid,
+            "PARTLABEL": device.partition_label,
+        }
+        if tag in tags:
+            return bool(tags[tag]) and tags[tag].lower() == value.strip("\"'").lower()
+        return self.source.startswith("/") and resolve(self.source) in (device.path, device.node)
+
+
+def table_entries(origin: str, text: str) -> Iterator[Entry]:
+    """Yield the entries of FSTAB or CRYPTTAB."""
+    for line in text.split("\n"):
+        words = [re.sub(r"\\([0-7]{3})", lambda m: chr(int(m[1], 8)), w) for w in line.split()]
+        if len(words) > 1 and not words[0].startswith("#"):
+            source, target = words[:2] if origin == FSTAB else words[1::-1]
+            yield Entry(origin, source, target, line)
+
+
+def unit_entry(name: str, text: str) -> Entry:
+    """Return the entry of a mount or swap unit."""
+    values = {entry.key: entry.value for entry in unit_file.entries(text)}
+    return Entry(name, values.get("What", ""), values.get("Where", "swap"))
+
+
+def with_mount(text: str, device: Device, path: str) -> str:
+    """Return an fstab with a further line that mounts a file system."""
+    where, order = path.replace(" ", r"\040"), 2 if device.content in _CHECKED else 0
+    line = f"UUID={device.uuid} {where} {device.content} {_OPTIONS} 0 {order}\n"
+    return text + "\n" * (text[-1:] not in ("", "\n")) + line
+
+
+def without(text: str, entries: Iterable[Entry]) -> str:
+    """Return a table without the lines of some entries. All other text stays as it is."""
+    lines = {entry.line for entry in entries}
+    return "\n".join(line for line in text.split("\n") if line not in lines)
