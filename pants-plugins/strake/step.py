@@ -21,6 +21,7 @@ from pants.core.goals.package import (
     OutputPathField,
     PackageFieldSet,
 )
+from pants.core.target_types import ResourceSourceField
 from pants.core.util_rules.source_files import SourceFiles, SourceFilesRequest
 from pants.engine.addresses import Address, Addresses, UnparsedAddressInputs
 from pants.engine.fs import (
@@ -171,7 +172,7 @@ async def collect_python(request: TransitiveSourcesRequest) -> TransitiveSources
         SourceFiles,
         SourceFilesRequest(
             (target.get(SourcesField) for target in closure.closure),
-            for_sources_types=(PythonSourceField,),
+            for_sources_types=(PythonSourceField, ResourceSourceField),
             enable_codegen=True,
         ),
     )

@@ -50,7 +50,7 @@ class StepPayloadField(SpecialCasedDependencies):
     alias = "payload"
     help = (
         "Python targets. Their sources and transitive first-party imports, including generated "
-        "modules, form the input directory `python`."
+        "modules and resources, form the input directory `python`."
     )
 
 

@@ -32,7 +32,7 @@ PACKAGES = (
 )
 """These packages are included in full, because they import submodules by computed names."""
 
-DATA = ("services/update/server/web/static",)
+DATA = ("services/fleet/api/static", "services/update/server/web/static")
 """The directories with data files that the programs read from their packages."""
 
 _GLIBC = 17

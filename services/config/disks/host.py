@@ -49,7 +49,11 @@ class Host:
     def read(self, table: str) -> str:
         try:
             return self.path(table).read_bytes().decode(errors="surrogateescape")
-        except (FileNotFoundError, PermissionError):
+        except FileNotFoundError:
+            return ""
+        except PermissionError:
+            if not os.geteuid():
+                raise
             return ""
 
     def write(self, table: str, text: str) -> None:

@@ -1,4 +1,9 @@
-python_sources(sources=["*.py", "!*_test.py", "!testkit.py"])
+python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py"],
+    overrides={"web_page.py": {"dependencies": [":static"]}},
+)
+
+resources(name="static", sources=["static/*"])
 
 python_test_utils(name="kit", sources=["testkit.py"])
 

@@ -2,7 +2,7 @@
 
 It is a single page that calls the API like any other client, and inserts all data as plain text.
 Its Content Security Policy allows only the embedded script and style, and only same-origin
-requests.
+requests. `static/dashboard.js` follows the cluster and words its rows, also for the web console.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 from base64 import b64encode
 from functools import cache
 from hashlib import sha256
+from importlib.resources import files
 
 from services.lib.transport.http import HttpResponse
 
@@ -30,9 +31,9 @@ td button { background: none; border: 0; color: inherit; cursor: pointer; paddin
   text-align: left; text-decoration: underline dotted; }
 pre { border: 1px solid var(--line); margin: .3rem 0; max-height: 24rem; overflow: auto;
   padding: .6rem; white-space: pre-wrap; }
-.bad { color: #c33; font-weight: 600; }
-.pending { color: #b70; font-weight: 600; }
-.good { color: #283; }
+.danger { color: #c33; font-weight: 600; }
+.warning { color: #b70; font-weight: 600; }
+.success { color: #283; }
 meter { margin-right: .4rem; width: 3.5rem; }
 #notice { border: 1px solid #b70; margin-top: 1rem; padding: .6rem; }
 .wide { overflow-x: auto; }
@@ -43,80 +44,29 @@ meter { margin-right: .4rem; width: 3.5rem; }
 """
 
 SCRIPT = """
-'use strict';
-const MAX_ROWS = 500, MAX_EXPLAINED = 20, REFRESH_MS = 5000, API = 'fleet/v1/';
+const MAX_ROWS = 500, REFRESH_MS = 5000, API = 'fleet/v1/';
 const find = (id) => document.getElementById(id);
-const machines = new Map(), units = new Map(), states = new Map();
-const waitReasons = new Map();
 let token = sessionStorage.getItem('token') || '';
-let selected = '', drawTimer = 0, retryNow = () => {};
+let selected = '';
 
-async function request(path) {
+async function request(path, signal) {
   const headers = token ? {Authorization: `Bearer ${token}`} : {};
-  const response = await fetch(API + path, {headers, cache: 'no-store'});
+  const response = await fetch(API + path, {headers, signal, cache: 'no-store'});
   find('login').hidden = response.status !== 401;
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
   throw new Error(body.error?.message || `the server returned status ${response.status}`);
 }
 
-async function load(path, field, rows, key) {
-  const found = [];
-  for (let next = ''; ;) {
-    const page = await (await request(`${path}?pageSize=10000${next}`)).json();
-    found.push(...page[field] || []);
-    if (!page.nextPageToken) break;
-    next = `&nextPageToken=${encodeURIComponent(page.nextPageToken)}`;
-  }
-  rows.clear();
-  for (const row of found) rows.set(key(row), row);
-}
-
-const stateKey = (name, machine) => `${machine}/${name}`;
-
-function applyEvent(event) {
-  const [rows, key] = {
-    unit: [units, event.name],
-    machine: [machines, event.name],
-    state: [states, stateKey(event.name, event.machineID)],
-  }[event.kind];
-  if (event[event.kind]) rows.set(key, event[event.kind]); else rows.delete(key);
-}
-
-async function watch() {
-  const stream = (await request('events')).body.pipeThrough(new TextDecoderStream()).getReader();
-  await load('machines', 'machines', machines, (row) => row.id);
-  await load('units', 'units', units, (row) => row.name);
-  await load('state', 'states', states, (row) => stateKey(row.name, row.machineID));
-  showError('');
-  draw();
-  explainWaiting();
-  window.onhashchange();
-  for (let rest = ''; ;) {
-    const {value, done} = await stream.read();
-    if (done) return;
-    const lines = (rest + value).split('\\n');
-    rest = lines.pop();
-    const events = lines.filter((line) => line.startsWith('data: '));
-    events.forEach((line) => applyEvent(JSON.parse(line.slice(6))));
-    if (events.length) drawSoon();
-  }
-}
-
-async function run() {
-  for (;;) {
-    try {
-      await watch();
-    } catch (error) {
-      showError(error.message);
-    }
-    await new Promise((done) => { retryNow = done; setTimeout(done, 2000); });
-  }
-}
-
-function showError(text) { find('error').textContent = text; }
-
-function drawSoon() { drawTimer = drawTimer || setTimeout(() => { drawTimer = 0; draw(); }, 100); }
+const dashboard = new Dashboard({
+  get: async (path) => (await request(path)).text(),
+  stream(path, write) {
+    const abort = new AbortController();
+    const done = request(path, abort.signal).then(({body}) =>
+      body.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({write})));
+    return {done, stop: () => abort.abort()};
+  },
+}, draw);
 
 function cell(text, style) {
   const element = document.createElement('td');
@@ -126,197 +76,90 @@ function cell(text, style) {
 }
 
 function fill(body, rows, hidden) {
-  const lines = rows.map((cells) => {
+  if (hidden > 0) rows.push([cell(`and ${hidden} more: use the filter above`, 'quiet')]);
+  find(body).replaceChildren(...rows.map((cells) => {
     const line = document.createElement('tr');
     line.append(...cells);
     return line;
-  });
-  if (hidden > 0) {
-    const line = document.createElement('tr');
-    line.append(cell(`and ${hidden} more: use the filter above`, 'quiet'));
-    lines.push(line);
-  }
-  find(body).replaceChildren(...lines);
-}
-
-function label(machineId) {
-  const machine = machines.get(machineId);
-  return `${machineId.slice(0, 8)} ${machine?.hostname || machine?.primaryIP || ''}`.trim();
-}
-
-const isLooping = (state) => state.outcome === 'crash-loop';
-const hasFailed = (state) => state.systemdActiveState === 'failed' || isLooping(state) ||
-  ['refused', 'not-started'].includes(state.outcome);
-const isWanted = (unit) => ['loaded', 'launched'].includes(unit.desiredState);
-const distinct = (values) => [...new Set(values.filter(Boolean))].sort();
-const plural = (count, noun) => `${count} ${noun}${count === 1 ? '' : 's'}`;
-
-function groupBy(rows, key) {
-  const groups = new Map();
-  for (const row of rows) {
-    if (!groups.has(row[key])) groups.set(row[key], []);
-    groups.get(row[key]).push(row);
-  }
-  return groups;
-}
-
-function waitingUnits() {
-  const placed = new Set([...states.values()].map((state) => state.name));
-  return [...units.values()].filter((unit) => isWanted(unit) && !placed.has(unit.name));
+  }));
 }
 
 function draw() {
-  const byMachine = groupBy(states.values(), 'machineID');
-  const byUnit = groupBy(states.values(), 'name');
-  fill('machines', [...machines.values()].sort((a, b) => a.id.localeCompare(b.id))
-    .map((machine) => machineRow(machine, byMachine.get(machine.id) || [])));
-  const waiting = new Set(waitingUnits().map((unit) => unit.name));
-  const failed = new Set([...states.values()].filter(hasFailed).map((state) => state.name));
-  const rank = (name) => (failed.has(name) ? 0 : waiting.has(name) ? 1 : 2);
+  find('error').textContent = dashboard.error;
+  if (!dashboard.loaded) return;
+  const {machines, units, summary, notice} = dashboard.rows();
   const query = find('filter').value.toLowerCase();
-  const matching = distinct([...units.keys(), ...byUnit.keys()])
-    .filter((name) => name.toLowerCase().includes(query)).sort((a, b) => rank(a) - rank(b));
-  const rows = matching.slice(0, MAX_ROWS)
-    .map((name) => unitRow(name, byUnit.get(name) || [], waiting.has(name)));
-  fill('units', rows, matching.length - rows.length);
-  find('summary').textContent = `${plural(machines.size, 'machine')}, ` +
-    `${plural(units.size, 'unit')}, ${failed.size} failed, ${waiting.size} pending`;
-  const kept = distinct([...machines.values()].flatMap((machine) => machine.kept || []));
-  find('notice').hidden = !kept.length;
-  find('notice').textContent = 'The registry is new or was restored. The machines keep ' +
-    `${plural(kept.length, 'unit')} that it would stop. Run "fleetctl recover" to decide.`;
+  const matching = units.filter(({name}) => name.toLowerCase().includes(query));
+  fill('machines', machines.map(machineCells));
+  fill('units', matching.slice(0, MAX_ROWS).map(unitCells), matching.length - MAX_ROWS);
+  find('summary').textContent = summary;
+  find('notice').hidden = !notice;
+  find('notice').textContent = notice;
+  window.onhashchange();
 }
 
-function size(bytes) {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  return `${+(bytes / 1024 ** power).toPrecision(3)}${['', 'K', 'M', 'G', 'T'][power]}`;
-}
-
-function usageCell(machine, found, resource, format) {
-  const used = found.reduce((sum, state) => sum + (state.used?.[resource] || 0), 0);
-  const capacity = machine.room?.[resource];
-  const element = cell(`${format(used)}${capacity ? ` of ${format(capacity)}` : ''}`, 'brief');
-  if (capacity) {
-    const meter = document.createElement('meter');
-    element.prepend(Object.assign(meter, {max: capacity, value: used}));
-  }
+function usageCell({used, capacity, text}) {
+  const element = cell(text, 'brief'), meter = document.createElement('meter');
+  if (capacity) element.prepend(Object.assign(meter, {max: capacity, value: used}));
   return element;
 }
 
-function machineRow(machine, found) {
-  const status = machine.cordoned ? cell('cordoned: gets no new units', 'pending')
-    : cell('ready', 'good');
-  if (machine.diskFull) {
-    status.textContent = `disk full${machine.cordoned ? `, ${status.textContent}` : ''}`;
-    status.className = 'bad';
-  }
+function machineCells(row) {
   return [
-    cell(machine.id.slice(0, 8), 'brief'), cell(machine.hostname || ''),
-    cell(machine.primaryIP || '', 'brief'),
-    cell(Object.entries(machine.metadata || {}).map((pair) => pair.join('=')).sort().join(' ')),
-    cell(found.length), usageCell(machine, found, 'cpu', String),
-    usageCell(machine, found, 'memory', size), status,
+    cell(row.id.slice(0, 8), 'brief'), cell(row.hostname), cell(row.address, 'brief'),
+    cell(row.metadata), cell(row.units), usageCell(row.cpu), usageCell(row.memory),
+    cell(row.status, row.level),
   ];
 }
 
-function age(found) {
-  const since = found.reduce((latest, state) => Math.max(latest, state.since || 0), 0);
-  const seconds = Math.max(0, Date.now() / 1000 - since);
-  const [length, name] = [[86400, 'd'], [3600, 'h'], [60, 'min']]
-    .find(([step]) => seconds >= step) || [1, 's'];
-  return since ? `${Math.floor(seconds / length)} ${name}` : '';
-}
-
-function unitRow(name, found, isWaiting) {
-  const button = document.createElement('button');
-  button.textContent = name;
-  button.onclick = () => select(name);
-  const first = cell('');
-  first.append(button);
-  const active = distinct(found.map((s) => (isLooping(s) ? 'crash loop' : s.systemdActiveState)));
-  const isDown = found.some((state) => ['stopped', 'exited'].includes(state.outcome));
-  const style = found.some(hasFailed) ? 'bad' : (isWaiting || isDown) && 'pending';
-  const where = found.length > 3 ? `${found.length} machines`
-    : found.map((state) => label(state.machineID)).join(', ');
+function unitCells(row) {
+  const first = cell(''), button = document.createElement('button');
+  first.append(Object.assign(button, {textContent: row.name, onclick: () => select(row.name)}));
   return [
-    first, cell(units.get(name)?.desiredState || 'not in the registry', 'brief'),
-    cell(isWaiting ? 'pending' : active.join(', '), `brief ${style || ''}`),
-    cell(distinct(found.map((state) => state.systemdSubState)).join(', '), 'brief'),
-    cell(age(found), 'brief'), cell(where),
-    cell(isWaiting ? waitReasons.get(name) || '' : distinct(found.map((s) => s.cause)).join('; ')),
+    first, cell(row.desired, 'brief'), cell(row.active, `brief ${row.level}`),
+    cell(row.sub, 'brief'), cell(row.age, 'brief'), cell(row.where), cell(row.cause),
   ];
-}
-
-async function explainWaiting() {
-  for (const {name} of waitingUnits().slice(0, MAX_EXPLAINED)) {
-    const found = await request(`units/${encodeURIComponent(name)}/reasons`)
-      .then((response) => response.json()).catch(() => ({}));
-    waitReasons.set(name, (found.reasons || []).join('; ').replace(`${name} is`, 'it is'));
-  }
-  drawSoon();
 }
 
 async function checkEtcd() {
   const {members} = await request('etcd').then((response) => response.json()).catch(() => ({}));
   fill('members', (members || []).map((member) => [
     cell(member.name), cell(member.url),
-    member.healthy ? cell('healthy', 'good') : cell(`unhealthy: ${member.error}`, 'bad'),
+    member.healthy ? cell('healthy', 'success') : cell(`unhealthy: ${member.error}`, 'danger'),
   ]));
   const healthy = (members || []).filter((member) => member.healthy).length;
   find('etcd').textContent = members?.length ? `etcd: ${healthy} of ${members.length} healthy` : '';
-  find('etcd').className = healthy === members?.length ? 'good' : 'bad';
+  find('etcd').className = healthy === members?.length ? 'success' : 'danger';
+  setTimeout(checkEtcd, REFRESH_MS);
 }
 
-async function refreshForever() {
-  for (;;) {
-    await Promise.all([checkEtcd(), explainWaiting()]);
-    await new Promise((done) => setTimeout(done, REFRESH_MS));
+function select(name) {
+  const details = dashboard.details(name);
+  find('details').hidden = !details;
+  selected = details ? name : '';
+  if (!details) return;
+  location.hash = encodeURIComponent(name);
+  find('name').textContent = name;
+  for (const [id, text] of Object.entries(details)) {
+    find(id).textContent = '…';
+    Promise.resolve(text).then((found) => { if (selected === name) find(id).textContent = found; });
   }
 }
 
-async function select(name) {
-  selected = name;
-  location.hash = encodeURIComponent(name);
-  const unitStates = [...states.values()].filter((row) => row.name === name);
-  const unit = units.get(name) || (unitStates.length ? {} : null);
-  find('details').hidden = !unit;
-  if (!unit) return;
-  find('name').textContent = name;
-  let section = '';
-  find('contents').textContent = (unit.options || []).map((row) => {
-    const header = row.section === section ? '' : `${section && '\\n'}[${row.section}]\\n`;
-    section = row.section;
-    return `${header}${row.name}=${row.value || ''}`;
-  }).join('\\n');
-  const path = `units/${encodeURIComponent(name)}/`;
-  const put = (id, text) => { if (selected === name) find(id).textContent = text; };
-  put('reasons', '…');
-  put('journal', '…');
-  request(`${path}reasons`).then((response) => response.json())
-    .then((found) => put('reasons', (found.reasons || []).join('\\n')))
-    .catch((error) => put('reasons', error.message));
-  const logs = await Promise.all(unitStates.slice(0, 5).map(async (row) => {
-    const text = await request(`${path}journal?machineID=${encodeURIComponent(row.machineID)}`)
-      .then((response) => response.text()).catch((error) => error.message);
-    return unitStates.length > 1 ? `${label(row.machineID)}:\\n${text}` : text;
-  }));
-  put('journal', logs.join('\\n') || 'The unit is not on any machine.');
-}
-
-find('filter').oninput = drawSoon;
+find('filter').oninput = draw;
 find('refresh').onclick = () => select(selected);
 find('login').onsubmit = (event) => {
   event.preventDefault();
   token = find('token').value.trim();
   sessionStorage.setItem('token', token);
-  retryNow();
+  dashboard.retry();
 };
 window.onhashchange = () => {
   const name = decodeURIComponent(location.hash.slice(1));
   if (name && name !== selected) select(name);
 };
-run();
-refreshForever();
+dashboard.run();
+checkEtcd();
 """
 
 HTML = """<!doctype html>
@@ -329,7 +172,7 @@ HTML = """<!doctype html>
 <h1>fleet</h1>
 <span id="summary"></span>
 <span id="etcd"></span>
-<span id="error" class="bad" role="status"></span>
+<span id="error" class="danger" role="status"></span>
 </header>
 <p id="notice" role="alert" hidden></p>
 <form id="login" hidden>
@@ -360,7 +203,7 @@ HTML = """<!doctype html>
 <thead><tr><th>Member<th>URL<th>Health</thead>
 <tbody id="members"></tbody>
 </table>
-<script>{script}</script>
+<script type="module">{script}</script>
 </html>
 """
 
@@ -368,9 +211,10 @@ HTML = """<!doctype html>
 @cache
 def response() -> HttpResponse:
     """Return the dashboard page with its security headers."""
+    script = (files(__package__) / "static/dashboard.js").read_text("utf-8") + SCRIPT
     allowed = (
         "default-src 'none'",
-        f"script-src '{_digest(SCRIPT)}'",
+        f"script-src '{_digest(script)}'",
         f"style-src '{_digest(STYLE)}'",
         "connect-src 'self'",
         "base-uri 'none'",
@@ -384,7 +228,7 @@ def response() -> HttpResponse:
         ("referrer-policy", "no-referrer"),
         ("cache-control", "no-cache"),
     )
-    body = HTML.replace("{style}", STYLE).replace("{script}", SCRIPT)
+    body = HTML.replace("{style}", STYLE).replace("{script}", script)
     return HttpResponse(200, headers, body.encode())
 
 
