@@ -1,0 +1,124 @@
+"""Lists keys as folders, and changes a key only if nobody else has changed it meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from typing import Any
+
+from services.console.cluster import text
+from services.console.cluster.rights import Range
+from services.etcd.client import Client, Compare, Delete, Get, KeyValue, Put, Txn
+from services.etcd.client.ops import prefix_end
+from services.lib.errors import StrakeError
+
+Json = dict[str, Any]
+
+PAGE_SIZE = 50
+_BATCH = 200
+
+
+class ConflictError(StrakeError):
+    """A key is no longer what the user saw."""
+
+
+async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: bytes) -> Json:
+    """Return a page of the keys and folders that have a prefix, from the key `start` on.
+
+    A folder stands for all keys that share the text up to the next slash. Its keys are skipped and
+    not read, so the number of requests does not depend on the size of the store.
+    """
+    total = revision = 0
+    for each in ranges:
+        counted = await etcd.kv.do(Get(*each, count_only=True, revision=revision))
+        total, revision = total + counted.count, revision or counted.header.revision
+    entries: dict[bytes, Json] = {}
+    following = None
+    async with aclosing(_scan(etcd, prefix, ranges, start, revision)) as scan:
+        async for kv, count in scan:
+            folder = _folder(prefix, kv.key)
+            if (name := folder or kv.key) not in entries and len(entries) == PAGE_SIZE:
+                following = text.show_key(kv.key)
+                break
+            if folder:
+                entries.setdefault(name, {"key": text.show_key(name), "keys": 0})["keys"] += count
+            else:
+                entries[name] = _metadata(kv)
+    return {
+        "entries": list(entries.values()),
+        "next": following,
+        "total": total,
+        "revision": revision,
+        "partial": list(ranges) != [Range.under(prefix)],
+    }
+
+
+async def _scan(
+    etcd: Client, prefix: bytes, ranges: Sequence[Range], start: bytes, revision: int
+) -> AsyncGenerator[tuple[KeyValue, int], None]:
+    """Yield keys, each with the number of keys that it stands for."""
+    for each in ranges:
+        position, last, unread = max(start, each.start), None, 0
+        while each.ends_after(position):
+            get = Get(position, each.end, limit=_BATCH, keys_only=True, revision=revision)
+            found = await etcd.kv.do(get)
+            if last and unread > found.count:
+                yield last, unread - found.count
+            for kv in found.kvs:
+                yield kv, 1
+            unread = found.count - len(found.kvs)
+            if not found.more:
+                break
+            last = found.kvs[-1]
+            folder = _folder(prefix, last.key)
+            position = prefix_end(folder) if folder else last.key + b"\0"
+        if last and unread:
+            yield last, unread
+
+
+def _folder(prefix: bytes, key: bytes) -> bytes:
+    """Return the folder below `prefix` that a key is in, or b""."""
+    return key[: key.find(b"/", len(prefix)) + 1]
+
+
+def _metadata(kv: KeyValue) -> Json:
+    return {
+        "key": text.show_key(kv.key),
+        "version": kv.version,
+        "revision": kv.mod_revision,
+        "lease": f"{kv.lease:x}" if kv.lease else None,
+    }
+
+
+async def read(etcd: Client, key: bytes) -> Json:
+    """Return a key with its value. Raises ConflictError if it does not exist."""
+    if (kv := (await etcd.kv.get(key)).first) is None:
+        raise ConflictError("the key no longer exists")
+    value, encoding = text.show_value(kv.value)
+    return _metadata(kv) | {"value": value, "encoding": encoding, "size": len(kv.value)}
+
+
+async def write(etcd: Client, key: bytes, value: bytes, revision: int) -> None:
+    """Replace a key that was last changed at `revision`, or create it for 0. Its lease stays."""
+    if not key:
+        raise text.InputError("the key is empty")
+    put = Put(key, value, ignore_lease=bool(revision))
+    txn = Txn().when(Compare.mod_revision(key).equals(revision)).then(put)
+    if not (await etcd.kv.do(txn)).succeeded:
+        if not revision:
+            raise ConflictError("the key already exists", "edit it instead")
+        raise ConflictError(
+            "the key was changed or deleted while you edited it, so nothing was saved",
+            "copy your text, and open the key again",
+        )
+
+
+async def delete(etcd: Client, key: bytes, revision: int, *, folder: bool) -> None:
+    """Delete a key or a folder, unless anything in it was written after `revision`."""
+    if not key or (folder and not key.endswith(b"/")):
+        raise text.InputError("only a key or a folder can be deleted")
+    end = prefix_end(key) if folder else b""
+    txn = Txn().when(Compare.mod_revision(key, end).less(revision + 1)).then(Delete(key, end))
+    if not (await etcd.kv.do(txn)).succeeded:
+        what = "a key in the folder" if folder else "the key"
+        raise ConflictError(f"{what} has just changed, so nothing was deleted", "look at it again")

@@ -1,0 +1,76 @@
+"""Chooses the endpoints and credentials, with the same defaults as the machine's etcdctl."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+from services.etcd.client import ClientConfig, ConfigError, Credentials, Tls
+
+FIELDS = ("endpoints", "cacert", "cert", "key", "user", "password")
+CLUSTER = Path("/var/lib/fleet/cluster")
+
+
+def client_config(
+    given: Mapping[str, str], environ: Mapping[str, str], cluster: Path = CLUSTER
+) -> ClientConfig:
+    """Combine the page's FIELDS with `ETCDCTL_*` and with the machine's secure cluster.
+
+    The machine's certificate is offered only to its own cluster, and only if the user can read it.
+
+    Raises:
+        ConfigError: the settings are incomplete.
+    """
+    chosen = {name: given.get(name, "") for name in FIELDS}
+    if not chosen["endpoints"]:
+        chosen = {
+            name: chosen[name] or environ.get(f"ETCDCTL_{name.upper()}", "") for name in FIELDS
+        }
+    endpoints = _split(chosen["endpoints"])
+    if (cluster / "cluster.json").exists():
+        known = _split((cluster / "etcd-endpoints").read_text())
+        if set(endpoints) <= set(known):
+            endpoints = endpoints or known
+            chosen["cacert"] = chosen["cacert"] or str(cluster / "ca.crt")
+            if not (chosen["cert"] or chosen["key"]):
+                chosen |= _machine_certificate(cluster)
+    ca, certificate, key = (
+        Path(chosen[n]) if chosen[n] else None for n in ("cacert", "cert", "key")
+    )
+    user, password = chosen["user"], chosen["password"]
+    if not password:
+        user, _, password = user.partition(":")
+    return ClientConfig(
+        endpoints=endpoints or ClientConfig().endpoints,
+        tls=Tls(ca, certificate, key) if ca or certificate or key else None,
+        credentials=Credentials(user, password) if user else None,
+    )
+
+
+def user_name(config: ClientConfig) -> str:
+    """Return the name under which etcd knows the client, or ""."""
+    if config.credentials:
+        return config.credentials.user
+    if not (config.tls and config.tls.certificate):
+        return ""
+    from cryptography import x509  # Imported lazily: it is large.
+
+    try:
+        subject = x509.load_pem_x509_certificate(config.tls.certificate.read_bytes()).subject
+    except ValueError:
+        raise ConfigError(f"{config.tls.certificate} is not a certificate in PEM format") from None
+    return "".join(str(n.value) for n in subject.get_attributes_for_oid(x509.OID_COMMON_NAME)[:1])
+
+
+def _machine_certificate(cluster: Path) -> dict[str, str]:
+    if not os.access(cluster / "machine.key", os.R_OK):
+        raise ConfigError(
+            "only root can use this machine's certificate for etcd",
+            "turn on administrative access, or connect with a certificate of your own",
+        )
+    return {"cert": str(cluster / "machine.crt"), "key": str(cluster / "machine.key")}
+
+
+def _split(text: str) -> tuple[str, ...]:
+    return tuple(text.replace(",", " ").split())

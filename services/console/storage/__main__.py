@@ -1,0 +1,48 @@
+"""The commands of the Storage page. Each prints JSON."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from services.console.storage import images, usage
+from services.lib.errors import StrakeError
+
+_VAR = Path("/var")
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run a command, and return the exit status."""
+    parser = argparse.ArgumentParser(prog="console storage")
+    parser.add_argument("command", choices=("state", "usage", "unused-images", "remove-images"))
+    parser.add_argument("images", nargs="*", help="the IDs for remove-images")
+    options = parser.parse_args(arguments)
+    try:
+        print(json.dumps(_run(options.command, options.images)))
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 1
+    return 0
+
+
+def _run(command: str, identifiers: Sequence[str]) -> object:
+    match command:
+        case "state":
+            volatile = Path("/run/strake/volatile")
+            return usage.capacity(_VAR) | {
+                "encrypted": Path("/run/strake/encrypted").exists(),
+                "volatile": volatile.read_text().strip() if volatile.exists() else None,
+            }
+        case "usage":
+            return usage.measure(_VAR)
+        case "unused-images":
+            return images.find()
+        case _:
+            return images.remove(identifiers)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
