@@ -33,6 +33,11 @@ IMAGE_SERVICES = (
 )
 """The Python packages that every brand's image ships, together with their imports."""
 
+CONSOLE_SERVICES = (
+    "services/console/login",
+)  # fmt: skip
+"""The Python packages that the web console's extension ships, together with their imports."""
+
 IMAGE_WHEELS = ("protobuf", "securesystemslib", "tuf", "urllib3")
 """Dependencies of the services that Debian does not provide in the required version."""
 
@@ -212,13 +217,13 @@ def image_steps(base, kernel, debs):
     release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)
 
 
-def disk_steps(base, tree, kernel, brand, image="image", docker="docker"):
+def disk_steps(base, tree, kernel, brand, image="image", docker="docker", cockpit="cockpit"):
     """Define the steps from a root tree to a bootable disk, and the optional downloads.
 
     The targets are `slot` (the root file system with its dm-verity hash tree), `uki` (the signed
-    unified kernel image), the disk, the Docker Engine extension, and `toolbox` (a container image
-    with debugging tools). `image` and `docker` name the targets of the disk and the extension. The
-    other arguments are target addresses.
+    unified kernel image), the disk, the extensions with Docker Engine and the web console, and
+    `toolbox` (a container image with debugging tools). `image`, `docker` and `cockpit` name the
+    targets of the disk and the extensions. The other arguments are target addresses.
     """
     strake_step(  # noqa: F821
         name="slot",
@@ -271,6 +276,24 @@ def disk_steps(base, tree, kernel, brand, image="image", docker="docker"):
         ],
         params={"name": "docker"},
         outputs=["docker.raw", "docker.json"],
+    )
+    strake_step(  # noqa: F821
+        name=cockpit,
+        program="tools.image.console_step",
+        tools="os/packages:mkimage",
+        debs=["os/packages:cockpit"],
+        dependencies=[
+            base,
+            brand,
+            "release:version",
+            "os/image:cockpit",
+            "os/image:layout.toml",
+            "os/packages:packages.toml",
+            "services/console:pages",
+        ],
+        payload=CONSOLE_SERVICES,
+        params={"name": "cockpit"},
+        outputs=["cockpit.raw", "cockpit.json", "cockpit.tar"],
     )
     strake_step(  # noqa: F821
         name="toolbox",

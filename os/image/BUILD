@@ -9,6 +9,7 @@ file(name="cmdline.toml", source="cmdline.toml")
 file(name="loader.conf", source="loader.conf")
 file(name="startup.nsh", source="startup.nsh")
 files(name="docker", sources=["docker/**"])
+files(name="cockpit", sources=["cockpit/**"])
 
 # The merged packages. This takes about a minute and reruns only when the packages change.
 strake_step(
@@ -27,4 +28,5 @@ disk_steps(
     brand="os/brands/strake:brand",
     image="strake",
     docker="docker-sysext",
+    cockpit="cockpit-sysext",
 )

@@ -8,6 +8,7 @@ Each `*_step` module is a build step that runs in the sandbox:
     uki_step       kernel + root hash → strake.efi, a signed unified kernel image (UKI)
     disk_step      slot + UKI + partition layout → disk.raw.zst, image.json
     sysext_step    packages → a system extension, as a discoverable disk image with dm-verity
+    console_step   Cockpit's packages + pages, backends, brand → the extension `cockpit`
     toolbox_step   packages → toolbox.tar, a container image with debugging tools
 
 The steps are built from these modules:

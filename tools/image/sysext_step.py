@@ -17,7 +17,7 @@ any library of the OS image, so its SYSEXT_LEVEL ties it to the release that it 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from uuid import UUID
@@ -42,13 +42,17 @@ _USR_VERITY = UUID("77ff5f63-e7b6-4633-acf4-1565b864c0e6")
 _ANY_FILE_NAME = ("user.extension-release.strict", b"0")
 _ALIGN = layout.MIB // gpt.SECTOR
 
+ARCHIVE = "usr.tar"
+"""The extension's /usr, which `build` leaves in the step's scratch directory."""
+Customize = Callable[[dict[str, Node], guest.Step], None]
 
-def build(step: guest.Step) -> None:
-    """Build the extension image and its metadata."""
+
+def build(step: guest.Step, customize: Customize | None = None) -> None:
+    """Build the extension image and its metadata. `customize` may change the tree first."""
     name = str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
-    tree = compose(step, name, step.build / "debs")
-    tar = step.build / "usr.tar"
+    tree = compose(step, name, step.build / "debs", customize)
+    tar = step.build / ARCHIVE
     tarball.write(labelled(subtree(tree, "usr")), tar, step.epoch)
     data = step.build / "usr.erofs"
     guest.progress(f"compress {len(tree)} paths of {name}")
@@ -68,7 +72,9 @@ def build(step: guest.Step) -> None:
     (step.out / f"{name}.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
 
-def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
+def compose(
+    step: guest.Step, name: str, spool: Path, customize: Customize | None
+) -> dict[str, Node]:
     """Return the extension's file tree, after checking it against the OS image."""
     rules = config.parse_package_rules(textfile.read(step.inputs["packages.toml"]), "packages.toml")
     versions = {package["name"]: package["version"] for package in step.packages}
@@ -83,15 +89,23 @@ def compose(step: guest.Step, name: str, spool: Path) -> dict[str, Node]:
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
         if (links := source / "tree.toml").exists():
-            apply.apply_tree_config(tree, config.parse(textfile.read(links), f"{name}/tree.toml"))
+            changes = config.parse(textfile.read(links), f"{name}/tree.toml")
+            merge.drop(tree, changes.remove)
+            apply.apply_tree_config(tree, changes)
+    if customize is not None:
+        customize(tree, step)
     brand = load_brand(step.inputs["brand"])
     apply.overlay(tree, [release_file(name, brand.id, load_version(step.inputs["version"]).build)])
     base = step.inputs["base"]
     present = tarball.load_index(base / "base.json", base / "base.tar").members
+    # A brand may have added one of the extension's packages to its image.
     duplicates = sorted(
         path
         for path, node in tree.items()
-        if node.kind is not Kind.DIRECTORY and path in present and node.origin != "overlay"
+        if node.kind is not Kind.DIRECTORY
+        and path in present
+        and node.origin != "overlay"
+        and not (node.origin in versions and node.origin == present[path].node.origin)
     )
     if duplicates:
         raise ImageError(

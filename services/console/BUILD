@@ -1,0 +1,5 @@
+python_sources()
+
+files(name="pages", sources=["pages/**"])
+
+python_tests(name="tests")

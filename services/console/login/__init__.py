@@ -1,0 +1,10 @@
+"""Logins to the web console with one-time tokens, for accounts that have only an SSH key.
+
+A token is a password that works once. Cockpit checks it through PAM, so the account checks and the
+session are those of any other login.
+
+    tokens     issue and redeem tokens
+    link       the login link, and where the console listens
+    pam        the program that pam_exec(8) runs
+    __main__   `strakectl console`
+"""

@@ -1,0 +1,85 @@
+"""Build step that creates the system extension `cockpit`, which is the web console.
+
+Inputs: those of `sysext_step`, with `cockpit` for os/image/cockpit. `pages` holds further Cockpit
+packages, and `python` the sources of their backends and of the token login.
+
+Outputs: those of `sysext_step`, and cockpit.tar, the extension's /usr for systems that cannot mount
+a disk image.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import string
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from services.lib import colours, textfile
+from tools.brand import Brand, load_brand, rebrand
+from tools.image import apply, bytecode, sysext_step
+from tools.image.nodes import Blob, Node, content, file, from_directory
+from tools.sandbox import guest
+
+PACKAGES = "usr/share/cockpit"
+PAYLOAD = "usr/lib/strake/console-python"
+"""The backends and their imports. They are apart from the image's, so that they replace none."""
+
+_BRIDGE = "usr/lib/python3/dist-packages"
+_PAGE = re.compile(rf"{PACKAGES}/(?!static/)[^/]+/[^/]+\.html")
+_STYLESHEET = b'<link rel="stylesheet" href="../../static/branding.css" />\n'
+_DEFAULT_COLOUR = "#0066cc"
+_BACKGROUNDS = {"light": ("#f2f2f2", "#c7c7c7"), "dark": ("#383838", "#5a5a5a")}
+"""For each theme, the page background with the least contrast, and a shade that demands more."""
+
+
+def build(step: guest.Step) -> None:
+    """Build the extension image, its metadata and the archive."""
+    sysext_step.build(step, _add_console)
+    shutil.copyfile(step.build / sysext_step.ARCHIVE, step.out / "cockpit.tar")
+
+
+def _add_console(tree: dict[str, Node], step: guest.Step) -> None:
+    brand = load_brand(step.inputs["brand"])
+    template = textfile.read(step.inputs["cockpit"] / "branding.css")
+    apply.overlay(tree, _below(PACKAGES, step.inputs["pages"]))
+    apply.overlay(tree, _below(PAYLOAD, step.inputs["python"]))
+    apply.overlay(tree, list(bytecode.nodes(tree, (_BRIDGE, PAYLOAD), strict_below=PAYLOAD)))
+    apply.overlay(tree, list(branded(tree, brand, template)))
+
+
+def _below(directory: str, source: Path) -> Iterator[Node]:
+    for node in from_directory(source, "services"):
+        if not node.path.endswith((".pyi", "_pb2_grpc.py")):
+            yield replace(node, path=f"{directory}/{node.path}")
+
+
+def branded(tree: Mapping[str, Node], brand: Brand, template: str) -> Iterator[Node]:
+    """Yield the brand's logo and style sheet, pages that load it, and units with the brand's URL.
+
+    Cockpit looks for them in a directory that is named after the ID in os-release.
+    """
+    directory = f"{PACKAGES}/branding/{brand.id}"
+    yield file(f"{directory}/logo.svg", brand.logo.read_bytes(), "brand")
+    yield file(f"{directory}/branding.css", stylesheet(template, brand).encode(), "brand")
+    for path, node in tree.items():
+        if _PAGE.fullmatch(path) and b"/branding.css" not in (page := content(tree, path)):
+            yield replace(node, blob=Blob.of(page.replace(b"</head>", _STYLESHEET + b"</head>", 1)))
+        elif path.startswith("usr/lib/systemd/") and node.blob is not None:
+            yield replace(node, blob=Blob.of(rebrand(node.blob.read(), brand)))
+
+
+def stylesheet(template: str, brand: Brand) -> str:
+    """Fill in the brand's name, and shades of its colour that are readable in each theme."""
+    colour = colours.from_ansi(brand.colour) or colours.parse(_DEFAULT_COLOUR)
+    # The login page reads the name from a CSS string, and inserts it as HTML.
+    values = {"name": re.sub(r"[^\w ]", lambda match: f"&#{ord(match[0])};", brand.name)}
+    for theme, backgrounds in _BACKGROUNDS.items():
+        for key, background in zip((theme, f"{theme}_hover"), backgrounds, strict=True):
+            values[key] = colours.to_hex(colours.with_contrast(colour, colours.parse(background)))
+    return string.Template(template).substitute(values)
+
+
+if __name__ == "__main__":
+    guest.main(build)
