@@ -97,13 +97,18 @@ def release_sbom(tree, kernel, brand, debs, version="release:version"):
         name="papers",
         program="release.sbom.step",
         tools="os/packages:mkimage",
-        debs=[*debs, "os/packages:source"],
+        debs=["os/packages:cockpit", *debs, "os/packages:source"],
         dependencies=[tree, kernel, brand, version, "3rdparty/python:locks"],
         # The compiled modules contain mypyc's runtime library, which is part of mypy.
-        params={"shipped": {"default.lock": IMAGE_WHEELS, "mypyc.lock": ["mypy"]}},
+        params={
+            "shipped": {"default.lock": IMAGE_WHEELS, "mypyc.lock": ["mypy"]},
+            "extensions": ["cockpit"],
+        },
         outputs=[
             "sbom.spdx.json",
             "sbom.cdx.json",
+            "cockpit.spdx.json",
+            "cockpit.cdx.json",
             "packages.json",
             "packages.json.xz",
             "files.json.xz",

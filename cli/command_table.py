@@ -30,6 +30,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("build", "build", "Build a target, by default the disk image."),
                 ("boot", "boot", "Build the image and boot it in a virtual machine."),
                 ("ssh", "boot", "Log in to the running machine as core."),
+                ("console", "console", "Open the web console of a machine in the browser."),
                 ("try", "try_", "Run an end-to-end scenario, such as an update."),
                 ("config", "config", "Validate a cloud-config, Ignition or Butane file."),
                 ("cluster", "cluster", "Create a secure cluster's configs and credentials."),

@@ -367,6 +367,7 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
     assert not any("strake" in each.name for each in acme.specs)
     extended = artifact_set(tree.root, replace(load_brand(other), extensions=("gpu",)), version)
     assert {each.name: each.address for each in extended.specs if each.kind == "sysext"} == {
+        "acme_324.0.0-cockpit.raw": "os/brands/acme:cockpit",
         "acme_324.0.0-docker.raw": "os/brands/acme:docker",
         "acme_324.0.0-gpu.raw": "os/brands/acme:extension-gpu",
     }

@@ -37,8 +37,8 @@ _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
 _EXTENSION = StringFormat(
-    r"(?!docker$)[a-z][a-z0-9-]{0,31}",
-    "up to 32 lowercase letters, digits and -, other than docker",
+    r"(?!(cockpit|docker)$)[a-z][a-z0-9-]{0,31}",
+    "up to 32 lowercase letters, digits and -, other than cockpit and docker",
 )
 _KEY_URI = re.compile(r"(file|env|pkcs11):")
 _LICENCE = StringFormat(

@@ -170,7 +170,7 @@ def ssh(name: str, command: tuple[str, ...]) -> None:
     """
     machine = running(vm_dir(), name)
     programs = vm_programs()
-    _wait_for_ssh(machine)
+    wait_for_ssh(machine)
     terminal = not command and os.isatty(0)
     argv = programs.argv("ssh", *machine.login.arguments(command, terminal=terminal))
     env = {**programs.env, "TERM": os.environ.get("TERM", "dumb")}
@@ -220,7 +220,8 @@ def render(report: BootReport) -> str:
     return "\n".join([*lines, "healthy" if report.ok else "NOT healthy"])
 
 
-def _wait_for_ssh(machine: VmState) -> None:
+def wait_for_ssh(machine: VmState) -> None:
+    """Wait until a machine that is booting accepts SSH connections. Raises VmTimeout."""
     if wait_for_banner(machine.ssh_port, 0):
         return
     with spinner(f"waiting for the ssh server of machine {machine.name}"):

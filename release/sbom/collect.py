@@ -31,9 +31,13 @@ def packages(
     package_info: Mapping[str, PackageInfo],
     locked: Iterable[Mapping[str, object]],
     files: Mapping[str, tuple[File, ...]],
+    system: Component | None = None,
 ) -> Iterator[Component]:
-    """Yield a component for each locked package. `files` has each package's files in the image."""
-    system = distribution(package_info)
+    """Yield a component for each locked package. `files` has each package's files in the image.
+
+    `system` is the distribution, for packages that do not include base-files.
+    """
+    system = system or distribution(package_info)
     for entry in locked:
         name = str(entry["name"])
         metadata = package_info[name].metadata

@@ -2,12 +2,15 @@
 
 Inputs: `tree` (root.tar, tree.json), `kernel` (kernel.json, bzImage), `brand`, `version`, and
 `locks` (hashed pip requirements and their licences). Debs: the image's packages and the kernel
-source package. Parameter: `shipped`, the Python packages that are in the image, by lock file.
+source package. Parameters: `shipped`, the Python packages that are in the image, by lock file, and
+`extensions`, the package sets among the debs that are system extensions.
 
 Outputs:
 
     sbom.spdx.json       SPDX 2.3
     sbom.cdx.json        CycloneDX 1.6
+    NAME.spdx.json       the packages of each extension, in SPDX
+    NAME.cdx.json        the same in CycloneDX
     packages.json        the version, licence and changelog security fixes of every package,
                          including the kernel as `linux`
     packages.json.xz     a compressed copy, which machines use to show what an update changes
@@ -20,7 +23,7 @@ from __future__ import annotations
 import json
 import lzma
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -45,7 +48,14 @@ _OWN_LICENCE = "Apache-2.0"
 def build(step: guest.Step) -> None:
     """Write the output files."""
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
-    locked = [p for p in step.packages if not p["name"].startswith(_SOURCE)]
+    extensions = {
+        name: [p for p in step.packages if p["sets"] == [name]]
+        for name in step.params.get("extensions", ())
+    }
+    optional = {p["name"] for packages in extensions.values() for p in packages}
+    locked = [
+        p for p in step.packages if not p["name"].startswith(_SOURCE) and p["name"] not in optional
+    ]
     guest.progress(f"read licences and changelogs of {len(locked)} packages")
     package_info = debs.describe({p["name"]: step.debs[p["name"]] for p in locked}, step.jobs)
     guest.progress("hash the files of the image")
@@ -72,6 +82,11 @@ def build(step: guest.Step) -> None:
     )
     (step.out / "sbom.spdx.json").write_text(spdx.render(bom))
     (step.out / "sbom.cdx.json").write_text(cyclonedx.render(bom))
+    for name, own in extensions.items():
+        described = debs.describe({p["name"]: step.debs[p["name"]] for p in own}, step.jobs)
+        extension = extension_bom(bom, name, described, own, distribution)
+        (step.out / f"{name}.spdx.json").write_text(spdx.render(extension))
+        (step.out / f"{name}.cdx.json").write_text(cyclonedx.render(extension))
     packages = _packages(package_info, source).encode()
     (step.out / "packages.json").write_bytes(packages)
     (step.out / "packages.json.xz").write_bytes(lzma.compress(packages, preset=9))
@@ -81,6 +96,31 @@ def build(step: guest.Step) -> None:
     with tarfile.open(archive) as tar:
         found = symbols_of(tar)
     (step.out / "symbols.json").write_text(json.dumps(found, indent=0, sort_keys=True) + "\n")
+
+
+def extension_bom(
+    image: Bom,
+    name: str,
+    package_info: Mapping[str, debs.PackageInfo],
+    locked: Sequence[Mapping[str, Any]],
+    distribution: Component | None,
+) -> Bom:
+    """Return the SBOM of a system extension: its packages, and one component for its own files."""
+    identifier = f"{image.id}-{name}"
+    own = Component(
+        identifier, image.version, Role.OWN, licence=_OWN_LICENCE, supplier=image.vendor
+    )
+    return replace(
+        image,
+        id=identifier,
+        name=f"{image.name}, extension {name}",
+        components=(
+            own,
+            *([distribution] if distribution else []),
+            *collect.packages(package_info, locked, {}, distribution),
+        ),
+        texts={k: v for one in package_info.values() for k, v in one.licences.texts.items()},
+    )
 
 
 def own_files(

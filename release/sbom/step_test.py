@@ -20,7 +20,9 @@ _SHA = "ab" * 32
 _COPYRIGHT = b"Format: x/1.0/\n\nFiles: *\nLicense: ISC\n"
 
 
-def _package(directory: Path, name: str, version: str, source: str) -> dict[str, str]:
+def _package(
+    directory: Path, name: str, version: str, source: str, into: str = "image"
+) -> dict[str, Any]:
     text = f"{source} ({version}) stable; urgency=low\n\n  * CVE-2026-0001\n\n -- A <a@b.c>  Mon\n"
     control = {"Package": name, "Version": version, "Source": source, "Description": "A thing"}
     members = (
@@ -28,7 +30,7 @@ def _package(directory: Path, name: str, version: str, source: str) -> dict[str,
         Member(f"./usr/share/doc/{name}/changelog.Debian.gz", gzip.compress(text.encode())),
     )
     (directory / f"{name}.deb").write_bytes(deb(control, members))
-    return {"name": name, "version": version, "arch": "amd64", "sha256": _SHA}
+    return {"name": name, "version": version, "arch": "amd64", "sha256": _SHA, "sets": [into]}
 
 
 @pytest.fixture
@@ -49,13 +51,14 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
     packages = (
         _package(tmp_path / "debs", "bash", "5.2-1", "bash"),
         _package(tmp_path / "debs", "linux-source-6.12", "6.12.117-1", "linux"),
+        _package(tmp_path / "debs", "cockpit-ws", "337-1", "cockpit", "cockpit"),
     )
     inputs = {name: tmp_path / name for name in ("tree", "kernel", "locks")}
     inputs["brand"] = ROOT / "os/brands/strake"
     inputs["version"] = ROOT / "release/version.toml"
     debs = {each["name"]: tmp_path / f"debs/{each['name']}.deb" for each in packages}
     folders = (tmp_path / "out", tmp_path / "build")
-    params = {"shipped": {"compiler.lock": ["mypy"]}}
+    params = {"shipped": {"compiler.lock": ["mypy"]}, "extensions": ["cockpit"]}
     build(Step("t", params, inputs, debs, packages, *folders, 1, 1))
     unpack = {".xz": lzma.decompress}
     return {
@@ -78,6 +81,16 @@ def test_kernel_is_listed_with_its_security_fixes(outputs: dict[str, Any]) -> No
     for file_name, field in (("sbom.spdx.json", "packages"), ("sbom.cdx.json", "components")):
         names = [each["name"] for each in outputs[file_name][field]]
         assert names.count("linux") == names.count("bash") == 1
+
+
+def test_an_extension_has_its_own_sboms(outputs: dict[str, Any]) -> None:
+    for suffix, field in (("spdx", "packages"), ("cdx", "components")):
+        image, extension = (
+            {each["name"] for each in outputs[f"{name}.{suffix}.json"][field]}
+            for name in ("sbom", "cockpit")
+        )
+        assert "cockpit-ws" in extension - image
+        assert {"bash", "linux"} <= image - extension
 
 
 def test_wheels_are_listed_with_licence_and_digest(outputs: dict[str, Any]) -> None:

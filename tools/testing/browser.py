@@ -6,8 +6,8 @@
         browser.wait_for_text("#result", "done")
         assert browser.errors == []
 
-The browser can reach only 127.0.0.1. Tests that use it need HOME and XDG_CACHE_HOME to find the
-package cache.
+The browser can reach only 127.0.0.1 and names under .localhost. Tests that use it need HOME and
+XDG_CACHE_HOME to find the package cache.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _COMMAND = (
     "dash", "-c", 'exec "$@" 3<&0 4<&0', "-",
     "/usr/lib/chromium/chromium-headless-shell",
     "--remote-debugging-pipe",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost",
     "--disable-background-networking",
     "--no-sandbox",  # It already runs in the project's sandbox, as root.
     "--disable-gpu",

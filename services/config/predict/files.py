@@ -10,7 +10,7 @@ from services.config import writable_paths
 from services.config.apply import quadlets
 from services.config.apply.reloads import EXTENSION_LISTS
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import ProvisionedMachine
+from services.config.predict.setup import STANDARD_EXTENSIONS, ProvisionedMachine
 from services.config.predict.unit_files import TYPES
 
 _TIME = "systemd-timesyncd sets the time; use /etc/systemd/timesyncd.conf"
@@ -23,6 +23,7 @@ _READERS = {
     "auditd": ("/etc/audit", ""),
     "chronyd": ("/etc/chrony /etc/chrony.conf /etc/chrony.d /etc/chrony.keys", _TIME),
     "cloud-init": ("/etc/cloud /var/lib/cloud", "put the settings in this config"),
+    "cockpit-bridge": ("/etc/cockpit", "list cockpit in /etc/strake/extensions.conf"),
     "containerd": ("/etc/containerd", _PODMAN),
     "crio": ("/etc/crio", "podman runs the containers and reads /etc/containers"),
     "cron": (
@@ -174,12 +175,12 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
     for path in (path for path in EXTENSION_LISTS if path in setup.texts):
-        for name in sorted(setup.extensions - {"docker"}):
+        for name in sorted(setup.extensions.difference(STANDARD_EXTENSIONS)):
             if name in setup.texts[path]:
-                advice = did_you_mean(misspelling_of(name, ["docker"]))
+                advice = did_you_mean(misspelling_of(name, STANDARD_EXTENSIONS))
                 text = (
                     f"{name} in {path} has no effect, unless your release repository publishes "
-                    f"such an extension; the standard one is docker{advice}"
+                    f"such an extension; the standard ones are cockpit and docker{advice}"
                 )
                 yield about_file(path, text, name)
         settings = setup.machine.text("/etc/coreos/update.conf")

@@ -346,6 +346,23 @@ def test_a_correct_config_has_no_findings(name):
     assert ["the cluster is open" in line for line in found] == [True] * (name == "an open cluster")
 
 
+def test_the_web_console_needs_its_extension():
+    settings = [file("/etc/cockpit/cockpit.conf", "[Session]\nIdleTimeout=15\n")]
+    units = [{"name": "cockpit.socket", "dropins": [{"name": "a.conf", "contents": "[Socket]"}]}]
+    found = messages(butane(files=settings, units=units))
+    assert "cockpit.socket does not exist on this system: it comes with the cockpit" in found
+    assert "/etc/cockpit/cockpit.conf has no effect" in found
+    enabled = file("/etc/strake/extensions.conf", "cockpit\n")
+    assert messages(butane(files=[*settings, enabled], units=units)) == ""
+    assert "did you mean cockpit" in messages(with_file("/etc/strake/extensions.conf", "cokpit"))
+
+
+def test_the_web_console_does_not_excuse_other_missing_units():
+    enabled = file("/etc/strake/extensions.conf", "cockpit\n")
+    config = butane(files=[enabled], units=[{"name": "nginx.service", "enabled": True}])
+    assert "nginx.service does not exist" in messages(config)
+
+
 @pytest.mark.parametrize("text", SSHD_LINES)
 def test_the_syntax_of_sshd_config(text):
     assert ("sshd does not start" not in messages(sshd(text))) is SSHD_LINES[text]

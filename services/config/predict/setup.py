@@ -25,6 +25,9 @@ _USE = re.compile(
 """Text that needs something to exist, and so does not create it."""
 _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|\bunzip\s")
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
+STANDARD_EXTENSIONS = ("cockpit", "docker")
+"""The extensions that every brand publishes."""
+_FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
 _BUILT_IN = frozenset({"podman", "python"})
 _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.*")
 
@@ -133,13 +136,17 @@ class ProvisionedMachine:
     @cached_property
     def has_unknown_extension(self) -> bool:
         """Whether the machine gets an extension whose contents cannot be known in advance."""
-        others = (self.extensions - {"docker"}) | (self._images - {"docker.raw"})
+        names = self.extensions | {image.removesuffix(".raw") for image in self._images}
+        others = names.difference(STANDARD_EXTENSIONS)
         return bool(others) or any(d.rstrip("/") in self.everything for d in EXTENSION_DIRECTORIES)
 
     def extension_may_have(self, name: str) -> bool:
         """Return whether an extension may provide the program or unit `name`."""
-        return self.has_unknown_extension or (
-            self.has_docker and _FROM_DOCKER.fullmatch(name) is not None
+        has_cockpit = "cockpit" in self.extensions or "cockpit.raw" in self._images
+        return (
+            self.has_unknown_extension
+            or (self.has_docker and _FROM_DOCKER.fullmatch(name) is not None)
+            or (has_cockpit and _FROM_COCKPIT.fullmatch(name) is not None)
         )
 
 

@@ -25,6 +25,7 @@ _ALTERNATIVES = {
     "NetworkManager": "systemd-networkd manages the network",
     "chrony": "systemd-timesyncd sets the time",
     "chronyd": "systemd-timesyncd sets the time",
+    "cockpit": "it comes with the cockpit extension",
     "containerd": "it comes with the docker extension",
     "cron": "use a timer unit",
     "crond": "use a timer unit",

@@ -1,17 +1,20 @@
-"""Make systemd load the enabled extensions now, and switch between podman and Docker Engine."""
+"""Make systemd load the enabled extensions now, and start or stop the standard ones' services."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from services.lib.errors import StrakeError
 from services.update.extensions.follow import SELECT_UNIT
-from services.update.extensions.host import DOCKER, RUN, SYSEXT, ExtensionError, Host
+from services.update.extensions.host import COCKPIT, DOCKER, RUN, SYSEXT, ExtensionError, Host
 from services.update.extensions.store import Store
 from services.update.extensions.survey import ExtensionInventory
 
 _CHECK = "/usr/lib/strake/check-extensions"
 _SERVICE, _SOCKET = "docker.service", "docker.socket"
+_CONSOLE = "cockpit.socket"
+_CONSOLE_UNITS = (_CONSOLE, "cockpit.service", "cockpit-session*", "cockpit-wsinstance-*")
 _BOOT_CHECKS = {
     "strake-health.service": "boot-complete.target",
     "strake-units.service": "strake-units.service",
@@ -35,6 +38,7 @@ def activate(host: Host, *, replaced: bool = False) -> None:
     keeps_engine = DOCKER in survey.managed or any(
         image.release and image.release.name == DOCKER for image in own
     )
+    had_console = host.is_loaded(COCKPIT)
     with ExitStack() as stack:
         stack.callback(host.run, _CHECK, check=False)
         if DOCKER in lacking and not host.path("/usr/sbin/dockerd").exists():
@@ -44,6 +48,9 @@ def activate(host: Host, *, replaced: bool = False) -> None:
         host.run("systemctl", "restart", SELECT_UNIT)
         if lacking or surplus or replaced:
             _merge(host)
+    if had_console and not host.is_loaded(COCKPIT):
+        # Units keep running when their files disappear, and so would the open sessions.
+        host.run("systemctl", "stop", *_CONSOLE_UNITS, check=False)
     for name in sorted(ready):
         if not host.is_loaded(name):
             raise ExtensionError(
@@ -55,6 +62,22 @@ def activate(host: Host, *, replaced: bool = False) -> None:
         host.is_loaded(name) or store.has(survey.running, name, "absent") for name in survey.managed
     ):
         _start(host, [unit for failed, unit in _BOOT_CHECKS.items() if _has_failed(host, failed)])
+    if COCKPIT in lacking:
+        _open_console(host)
+
+
+def _open_console(host: Host) -> None:
+    """Start the web console's socket, unless it is masked. Raises ExtensionError."""
+    if _property(host, _CONSOLE, "LoadState") == "masked":
+        return
+    try:
+        host.run("systemctl", "start", _CONSOLE)
+    except StrakeError as error:
+        raise ExtensionError(
+            f"the extension {COCKPIT} is loaded, but the web console cannot listen",
+            "see whether another program has its port",
+            command=f"systemctl status {_CONSOLE}",
+        ) from error
 
 
 def _merge(host: Host) -> None:

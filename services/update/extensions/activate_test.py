@@ -2,7 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
+
+from services.lib.errors import StrakeError
 from services.update.extensions import lists, manage
+from services.update.extensions.host import ExtensionError
+from services.update.extensions.testkit import ONE, World
 
 MERGE = "systemctl reload-or-restart systemd-sysext.service"
 
@@ -29,6 +34,38 @@ def test_running_users_of_docker_move_to_the_engine_and_back(world):
         order = [world.calls.index(c) for c in ("systemctl stop docker.service", MERGE, start)]
         assert order == sorted(order)
     assert str(world.host.path("/run/docker.sock").readlink()) == "/run/podman/podman.sock"
+
+
+@pytest.fixture
+def console(tmp_path):
+    """A machine whose release publishes the web console."""
+    (tmp_path / "console").mkdir()
+    return World(tmp_path / "console", {ONE: ("cockpit",)})
+
+
+def test_the_web_console_listens_only_while_it_is_enabled(console):
+    console.enable("cockpit")
+    assert console.calls[-1] == "systemctl start cockpit.socket"
+    console.calls.clear()
+    manage.disable(console.host, "cockpit")
+    (stop,) = (call for call in console.calls if "stop cockpit.socket cockpit.service" in call)
+    assert console.calls.index(MERGE) < console.calls.index(stop)
+
+
+def test_a_web_console_that_cannot_listen_is_an_error_unless_it_is_masked(console):
+    run = console.host.run
+
+    def failing(*argv, **options):
+        if argv == ("systemctl", "start", "cockpit.socket"):
+            raise StrakeError("systemctl failed")
+        return run(*argv, **options)
+
+    console.host = replace(console.host, run=failing)
+    with pytest.raises(ExtensionError, match="cannot listen"):
+        console.enable("cockpit")
+    manage.disable(console.host, "cockpit")
+    with_units(console, {("cockpit.socket", "LoadState"): "masked"})
+    assert console.enable("cockpit").changed
 
 
 def test_the_start_job_that_waits_at_boot_is_not_cancelled(world):

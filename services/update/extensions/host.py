@@ -14,7 +14,7 @@ from services.update.errors import UpdateError
 
 RUN = "/run/strake/extensions"
 """The flags of this boot, which the shell scripts in /usr/lib/strake read."""
-DOCKER = "docker"
+COCKPIT, DOCKER = "cockpit", "docker"
 
 
 class ExtensionError(UpdateError):

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from services.lib import files, textfile
-from services.update.extensions.host import DOCKER, ExtensionError, Host
+from services.update.extensions.host import COCKPIT, DOCKER, ExtensionError, Host
 
 ADOPTED = "/var/lib/strake/extensions/adopted.conf"
 """Adopted extensions are not listed in /etc, where a config may replace the file at each boot."""
@@ -20,7 +20,7 @@ OWN = "/etc/strake/extensions.conf"
 FILES = ("/usr/lib/strake/extensions.conf", ADOPTED, "/etc/flatcar/enabled-sysext.conf", OWN)
 """In order of increasing precedence."""
 PUBLISHED = "/usr/lib/strake/published-extensions"
-"""The names of the extensions that the brand publishes in addition to Docker Engine."""
+"""The names of the extensions that the brand publishes in addition to the standard ones."""
 BUILT_IN = frozenset({"podman", "python"})
 """Extensions of Flatcar whose programs are part of this image."""
 
@@ -81,7 +81,7 @@ def load(host: Host) -> EnabledLists:
 
 def published(host: Host) -> frozenset[str]:
     """Return the names of the extensions that were built with the running release."""
-    return frozenset({DOCKER, *host.text(PUBLISHED).split()})
+    return frozenset({COCKPIT, DOCKER, *host.text(PUBLISHED).split()})
 
 
 def add(host: Host, name: str, path: str = OWN) -> None:

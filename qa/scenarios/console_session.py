@@ -1,0 +1,125 @@
+"""A browser that is logged in to the web console of a system under test."""
+
+from __future__ import annotations
+
+import json
+import time
+from base64 import b64decode
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from tools.testing.browser import Browser, BrowserError
+
+_TIMEOUT_S = 300.0
+"""An emulated machine on a busy host can take minutes."""
+_POLL_S = 0.2
+_FRAME = (
+    "[...document.querySelectorAll('iframe.container-frame')]"
+    ".find(frame => frame.checkVisibility())?.contentWindow"
+)
+
+
+@dataclass
+class Console:
+    """Cockpit in a browser tab. Expressions and selectors apply to the frame of the current page.
+
+    In expressions, `window` and `document` are those of that frame. Every method may raise
+    BrowserError.
+
+    Attributes:
+        run: runs a shell command as root on the system, and returns its output.
+        link: returns a new login link for a user.
+    """
+
+    browser: Browser
+    run: Callable[[str], str]
+    link: Callable[[str], str]
+    origin: str = ""
+
+    def log_in(self, user: str = "core") -> None:
+        """Start a new session with a one-time token."""
+        self.follow(self.link(user))
+        self.browser.wait_for("document.querySelector('#host-apps a')")
+
+    def follow(self, link: str) -> None:
+        """Open a login link in a browser without a session."""
+        self.origin = f"http://{urlsplit(link).netloc}"
+        self.browser.call("Network.clearBrowserCookies")
+        self.browser.open(link)
+
+    def open(self, path: str, *, width: int = 1280, dark: bool = False) -> None:
+        """Load a page, such as /system/logs, in the shell."""
+        self.browser.open(self.origin + path, width=width, dark=dark)
+        self.wait_for("document.readyState === 'complete' && document.body.innerText.trim()")
+
+    def evaluate(self, expression: str) -> Any:
+        """Return the value of a JavaScript expression, or None while no page is shown."""
+        function = (
+            f"(window, document = window?.document) => document?.body ? ({expression}) : null"
+        )
+        return self.browser.evaluate(f"({function})({_FRAME})")
+
+    def wait_for(self, expression: str, timeout: float = _TIMEOUT_S) -> None:
+        """Wait until a JavaScript expression is true."""
+        deadline = time.monotonic() + timeout
+        while not self.evaluate(f"Boolean({expression})"):
+            if time.monotonic() > deadline:
+                shown = self.text("body") or self.browser.text("body")
+                raise BrowserError(
+                    f"never true: {expression}; {self.browser.errors}; page: {shown[:2000]!r}"
+                )
+            time.sleep(_POLL_S)
+
+    def text(self, selector: str) -> str:
+        """Return the visible text of an element, or "" if there is none."""
+        return str(self.evaluate(f"{_element(selector)}?.innerText") or "")
+
+    def wait_for_text(self, selector: str, text: str, timeout: float = _TIMEOUT_S) -> None:
+        """Wait until a visible element matches the selector and contains `text`."""
+        self.wait_for(_element(selector, text), timeout)
+
+    def click(self, selector: str, text: str = "") -> None:
+        """Click the first visible element that matches and contains `text`, once it is enabled."""
+        element = _element(selector, text)
+        self.wait_for(
+            f"(found => found && !found.disabled && (found.focus(), found.click(), true))({element})"
+        )
+
+    def type(self, selector: str, text: str) -> None:
+        """Replace the content of a field."""
+        self.click(selector)
+        self.evaluate(f"{_element(selector)}.select?.()")
+        self.browser.call("Input.insertText", text=text)
+
+    def press_enter(self) -> None:
+        """Press the Enter key."""
+        key = {"key": "Enter", "code": "Enter", "windowsVirtualKeyCode": 13}
+        self.browser.call("Input.dispatchKeyEvent", type="keyDown", text="\r", **key)
+        self.browser.call("Input.dispatchKeyEvent", type="keyUp", **key)
+
+    def scrolls_sideways(self) -> bool:
+        """Return whether the page is wider than its frame."""
+        root = "document.documentElement"
+        return bool(self.evaluate(f"{root}.scrollWidth > {root}.clientWidth"))
+
+    def screenshot(self, path: Path | str, *, height: int | None = None) -> None:
+        """Save a PNG of the window. Pages scroll in their frame, so `height` shows more of them."""
+        width, before = self.browser.evaluate("[innerWidth, innerHeight]")
+        self._resize(width, height or before)
+        time.sleep(_POLL_S)
+        Path(path).write_bytes(b64decode(self.browser.call("Page.captureScreenshot")["data"]))
+        self._resize(width, before)
+
+    def _resize(self, width: int, height: int) -> None:
+        size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        self.browser.call("Emulation.setDeviceMetricsOverride", **size)
+
+
+def _element(selector: str, text: str = "") -> str:
+    return (
+        f"[...document.querySelectorAll({json.dumps(selector)})].find(each => "
+        f"each.checkVisibility() && (each.innerText ?? '').includes({json.dumps(text)}))"
+    )
