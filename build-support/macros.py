@@ -34,8 +34,9 @@ IMAGE_SERVICES = (
 """The Python packages that every brand's image ships, together with their imports."""
 
 CONSOLE_SERVICES = (
+    "services/console/accounts",
     "services/console/login",
-)  # fmt: skip
+)
 """The Python packages that the web console's extension ships, together with their imports."""
 
 IMAGE_WHEELS = ("protobuf", "securesystemslib", "tuf", "urllib3")

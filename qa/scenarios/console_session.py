@@ -83,10 +83,8 @@ class Console:
 
     def click(self, selector: str, text: str = "") -> None:
         """Click the first visible element that matches and contains `text`, once it is enabled."""
-        element = _element(selector, text)
-        self.wait_for(
-            f"(found => found && !found.disabled && (found.focus(), found.click(), true))({element})"
-        )
+        click = "found => found && !found.disabled && (found.focus(), found.click(), true)"
+        self.wait_for(f"({click})({_element(selector, text)})")
 
     def type(self, selector: str, text: str) -> None:
         """Replace the content of a field."""

@@ -37,7 +37,11 @@ def test_links_share_one_forwarding_and_a_name_for_the_machine(tmp_path):
         ("exit 69", NotEnabledError, "--enable"),
         ("echo usage >&2; exit 2", TunnelError, "has no web console"),
         ("echo 'sudo: a password is required' >&2; exit 1", TunnelError, "such as core"),
-        ("printf 'error: no \\033user\\nhint: why\\n' >&2; exit 1", TunnelError, "no user\nhint: why"),
+        (
+            "printf 'error: no \\033user\\nhint: why\\n' >&2; exit 1",
+            TunnelError,
+            "no user\nhint: why",
+        ),
         ("echo hello", TunnelError, "did not answer"),
         (f"echo '{json.dumps(REPORT | {'path': '@example.org/'})}'", TunnelError, "did not answer"),
         (f"echo '{json.dumps(REPORT | {'local': '/run/a'})}'", TunnelError, "did not answer"),

@@ -18,7 +18,9 @@ TEMPLATE = (ROOT / "os/image/cockpit/branding.css").read_text()
 
 
 def test_another_brand_leaves_no_trace_of_the_base() -> None:
-    acme = replace(BRAND, id="acme", name="Acme", urls=replace(BRAND.urls, home="https://a.example"))
+    acme = replace(
+        BRAND, id="acme", name="Acme", urls=replace(BRAND.urls, home="https://a.example")
+    )
     unit, page = "usr/lib/systemd/system/cockpit.socket", "usr/share/cockpit/users/index.html"
     tree = {
         unit: file(unit, (ROOT / "os/image/cockpit/overlay" / unit).read_bytes(), "overlay"),

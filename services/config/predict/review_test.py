@@ -354,7 +354,7 @@ def test_the_web_console_needs_its_extension():
     assert "/etc/cockpit/cockpit.conf has no effect" in found
     enabled = file("/etc/strake/extensions.conf", "cockpit\n")
     assert messages(butane(files=[*settings, enabled], units=units)) == ""
-    assert "did you mean cockpit" in messages(with_file("/etc/strake/extensions.conf", "cokpit"))
+    assert 'mean "cockpit"' in messages(with_file("/etc/strake/extensions.conf", "cokpit"))
 
 
 def test_the_web_console_does_not_excuse_other_missing_units():

@@ -34,7 +34,7 @@ def test_the_token_is_only_in_the_fragment():
 
 
 @pytest.fixture
-def users(monkeypatch):
+def _users(monkeypatch):
     ids = {"root": 0, "toor": 0, "core": 500, "ann": 1000}
     monkeypatch.setattr(pwd, "getpwnam", lambda n: SimpleNamespace(pw_name=n, pw_uid=ids[n]))
 
@@ -43,11 +43,13 @@ def users(monkeypatch):
     ("chosen", "caller", "expected"),
     [(None, None, "core"), (None, "root", "core"), (None, "ann", "ann"), ("core", "ann", "core")],
 )
-def test_the_account(users, chosen, caller, expected):
+@pytest.mark.usefixtures("_users")
+def test_the_account(chosen, caller, expected):
     assert account(chosen, caller) == expected
 
 
 @pytest.mark.parametrize("name", ["root", "toor", "bob", ""])
-def test_root_and_unknown_accounts_get_no_token(users, name):
+@pytest.mark.usefixtures("_users")
+def test_root_and_unknown_accounts_get_no_token(name):
     with pytest.raises(LoginError):
         account(name, "ann")
