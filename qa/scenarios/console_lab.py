@@ -20,7 +20,7 @@ EXTENSION = "/var/lib/extensions/cockpit/usr"
 def install(system: System, archive: Path) -> None:
     """Load the extension from its archive, cockpit.tar."""
     system.run(f"mkdir -p {EXTENSION} && tar -xC {EXTENSION}", stdin=archive.read_bytes())
-    system.run("systemctl restart systemd-sysext && systemctl daemon-reload")
+    system.run("systemctl restart systemd-sysext")
     system.run("systemctl start cockpit.socket")
 
 
