@@ -50,7 +50,8 @@ def parser() -> argparse.ArgumentParser:
     pin = command("pin", "pin the machine to a version, so that no other is installed")
     pin.add_argument("version", help="the version to stay on or update to")
     command("unpin", "remove the pin and follow the channel again")
-    command("history", "list past updates and their results")
+    past = command("history", "list past updates and their results")
+    past.add_argument("--json", action="store_true", help="print the list as JSON")
     state = command("status", "show the running version, any staged update and the last error")
     state.add_argument("--json", action="store_true", help="print the status as JSON")
     extension.add_arguments(command("extension", "list, enable and disable system extensions"))
@@ -68,7 +69,10 @@ def run(args: argparse.Namespace) -> None:
                 print(show.as_text(snapshot, now))
         case "history":
             state = show.with_boot_result(status.load())
-            print(show.history(state) or "no updates have been installed")
+            if args.json:
+                print(json.dumps(show.history_as_json(state), indent=1))
+            else:
+                print(show.history(state) or "no updates have been installed")
         case "update":
             with update_from.origin(args) as origin:
                 _update(args, origin)

@@ -268,12 +268,29 @@ def _server(snapshot: Snapshot) -> tuple[str, str]:
 def history(state: State) -> str:
     """Return the output of `strakectl history`, oldest entry first."""
     return "\n".join(
-        f"{_when(entry.time)}  {entry.previous} -> {entry.version}  "
-        + (_PASSED_OVER if entry.passed_over else _RESULTS[entry.result]).format(
-            previous=entry.previous
-        )
+        f"{_when(entry.time)}  {entry.previous} -> {entry.version}  {_outcome(entry)}"
         for entry in state.history
     )
+
+
+def history_as_json(state: State) -> dict[str, object]:
+    """Return the output of `strakectl history --json`, oldest entry first."""
+    entries = [
+        {
+            "time": entry.time.isoformat(),
+            "previous": str(entry.previous),
+            "version": str(entry.version),
+            "result": entry.result,
+            "description": _outcome(entry),
+        }
+        for entry in state.history
+    ]
+    return {"history": entries}
+
+
+def _outcome(entry: status.Installation) -> str:
+    template = _PASSED_OVER if entry.passed_over else _RESULTS[entry.result]
+    return template.format(previous=entry.previous)
 
 
 def _when(time: datetime.datetime) -> str:

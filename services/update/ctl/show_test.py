@@ -108,6 +108,20 @@ def test_history() -> None:
     ]
 
 
+def test_history_as_json() -> None:
+    assert show.history_as_json(STAGED_STATE.with_result(Result.FAILED)) == {
+        "history": [
+            {
+                "time": NOW.isoformat(),
+                "previous": "324.0.0",
+                "version": "325.0.0",
+                "result": "failed",
+                "description": "failed, rolled back to 324.0.0",
+            }
+        ]
+    }
+
+
 def test_history_does_not_blame_a_release_that_never_started() -> None:
     state = STAGED_STATE.after_boot(
         ONE, "next", boot_unconfirmed=False, result=lambda _: Result.DROPPED
