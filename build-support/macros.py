@@ -35,6 +35,7 @@ IMAGE_SERVICES = (
 
 CONSOLE_SERVICES = (
     "services/console/accounts",
+    "services/console/containers",
     "services/console/login",
 )
 """The Python packages that the web console's extension ships, together with their imports."""

@@ -10,7 +10,7 @@ import { alert, problem } from "./widgets.js";
  *
  * `submit(values)` gets the fields in `body` by name. If it throws, the dialog shows the error and
  * keeps what the user entered. `verb` is the text of its button. Without `submit`, the dialog only
- * shows `body`.
+ * shows `body`. If `body` is a function, it is called again whenever the page is drawn.
  */
 export function dialog({ title, body, verb = "Save", submit, danger = false, wide = false }) {
   const errors = h("div", { class: "errors" });
@@ -21,11 +21,15 @@ export function dialog({ title, body, verb = "Save", submit, danger = false, wid
     { id: "dialog-cancel", type: "button", class: `button ${submit ? "link" : "secondary"}` },
     submit ? "Cancel" : "Close",
   );
+  const content = h("div", { class: "stack" });
+  const draw = () => render(content, typeof body === "function" ? body() : body);
+  draw();
+  if (typeof body === "function") addEventListener("redraw", draw);
   const form = h(
     "form",
     {},
     h("h2", { id: "dialog-title" }, title),
-    h("div", { class: "stack" }, errors, body),
+    h("div", { class: "stack" }, errors, content),
     h("footer", { class: "buttons" }, accept, cancel),
   );
   const element = h("dialog", { class: wide && "wide", "aria-labelledby": "dialog-title" }, form);
@@ -40,11 +44,13 @@ export function dialog({ title, body, verb = "Save", submit, danger = false, wid
   document.body.append(element);
   element.showModal();
   // Enter must not destroy anything by accident.
-  (form.querySelector("input:not([type=checkbox]), select, textarea") ?? cancel).focus();
+  const first = form.querySelector("[name]:not([type=checkbox])");
+  (first ?? cancel).focus({ preventScroll: !first });
 
   return new Promise((resolve, reject) => {
     element.onclose = () => {
       element.remove();
+      removeEventListener("redraw", draw);
       if (!working) resolve(false);
     };
     form.onsubmit = async (event) => {

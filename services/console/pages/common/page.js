@@ -2,6 +2,7 @@
 
 import { h, render } from "./dom.js";
 import { isAdmin, watchAdmin } from "./machine.js";
+import { reloadAfterReboot } from "./reconnect.js";
 import { alert, problem, spinner } from "./widgets.js";
 
 const READ_ONLY = "This page is read-only. Turn on administrative access to make changes.";
@@ -26,6 +27,7 @@ export function page({ title, load, view, interval = 5000, readOnly = false }) {
   definition = { title, load, view, interval, readOnly };
   redraw();
   watchAdmin(() => refresh());
+  reloadAfterReboot();
   cockpit.addEventListener("visibilitychange", () => cockpit.hidden || refresh());
   cockpit.addEventListener("locationchanged", () => {
     redraw();
@@ -84,6 +86,7 @@ export function redraw() {
     loaded && h("div", { id: "content", class: "stack" }, definition.view(data)),
     !loaded && !failed && h("div", { id: "loading", class: "empty" }, spinner("Loading")),
   ]);
+  dispatchEvent(new Event("redraw"));
 }
 
 function notice(entry) {

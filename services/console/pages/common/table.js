@@ -17,6 +17,7 @@ const states = new Map();
  * the cell. `end` aligns a column to the right, and a column without a title holds buttons.
  * `search(row)` replaces the text that the filter searches, and `search: false` removes the filter.
  * `details(row)` is shown below a row that the user has opened, and `onOpen(row)` is called then.
+ * `name(row)` names the row for screen readers, if its key does not.
  */
 export function table(options) {
   const { id, rows, columns, details, empty = "Nothing to show", pageSize = 50 } = options;
@@ -70,7 +71,9 @@ function change(state, changes) {
 function filterField(state) {
   const oninput = (event) => change(state, { filter: event.target.value, page: 0 });
   const words = { placeholder: "Filter", "aria-label": "Filter" };
-  return h("input", { type: "search", value: state.filter, oninput, ...words });
+  // In a dialog, Enter would submit the form.
+  const onkeydown = (event) => event.key !== "Enter";
+  return h("input", { type: "search", value: state.filter, oninput, onkeydown, ...words });
 }
 
 function pager(state, start, length, total) {
@@ -94,7 +97,7 @@ function heading({ title, sort, end }, index, state) {
   return h("th", { scope: "col", class: end && "end", "aria-sort": order }, content);
 }
 
-function rowGroup(row, { columns, key, details, onOpen }, state) {
+function rowGroup(row, { columns, key, name: spoken = key, details, onOpen }, state) {
   const name = String(key(row));
   const open = details && state.open.has(name);
   const onclick = () => {
@@ -104,7 +107,8 @@ function rowGroup(row, { columns, key, details, onOpen }, state) {
     }
     redraw();
   };
-  const toggle = { type: "button", "aria-expanded": open, "aria-label": `Details of ${name}` };
+  const about = `Details of ${spoken(row)}`;
+  const toggle = { type: "button", "aria-expanded": open, "aria-label": about };
   const cell = ({ title, cell, sort, end }) => {
     const attributes = { "data-label": title, class: title ? end && "end" : "actions" };
     const content = (cell ?? sort)(row);

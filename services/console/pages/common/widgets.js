@@ -41,13 +41,19 @@ export function button(text, onclick, { kind = "secondary", disabled = false, id
   return h("button", attributes, text);
 }
 
+/** Return a `task` that changes the machine. It is disabled without administrative access. */
+export function action(text, perform, options = {}) {
+  const disabled = isAdmin() ? options.disabled : "Needs administrative access";
+  return task(text, perform, { ...options, disabled });
+}
+
 /**
- * Return a button that changes the machine, and is disabled without administrative access.
+ * Return a button for something that takes time and may fail.
  *
  * While the promise of `perform()` is pending, the button cannot be pressed again. Afterwards the
  * page is refreshed, and an error is shown. In a table, give each a `name` such as "Stop web".
  */
-export function action(text, perform, options = {}) {
+export function task(text, perform, options = {}) {
   const key = options.id ?? options.name ?? text;
   const onclick = async () => {
     busy.add(key);
@@ -62,7 +68,7 @@ export function action(text, perform, options = {}) {
     busy.delete(key);
     redraw();
   };
-  const disabled = isAdmin() ? busy.has(key) || options.disabled : "Needs administrative access";
+  const disabled = options.disabled || busy.has(key);
   const element = button(text, onclick, { ...options, disabled });
   element.setAttribute("aria-busy", busy.has(key));
   return element;
@@ -85,7 +91,7 @@ export function unitLink(unit, text = unit) {
 
 /** Return a link to a unit's messages on Cockpit's Logs page. */
 export function logLink(unit, text = "Logs") {
-  return link(text, `/system/logs#/?priority=debug&unit=${encodeURIComponent(unit)}`);
+  return link(text, `/system/logs#/?priority=debug&service=${encodeURIComponent(unit)}`);
 }
 
 /** Return tabs for `{ name: title }`. The name of the current one is in the page's URL. */

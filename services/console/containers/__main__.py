@@ -1,0 +1,73 @@
+"""The commands that the page runs. Each prints JSON."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+import time
+from collections.abc import Sequence
+from dataclasses import asdict
+
+from services.console.containers import cgroups, change, inventory, limits
+from services.console.containers.inventory import Entry
+from services.console.containers.limits import LimitError, Limits
+from services.lib.errors import StrakeError
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser("containers", allow_abbrev=False)
+    commands = parser.add_subparsers(required=True)
+    listing = commands.add_parser("list", help="list services and containers with their usage")
+    listing.set_defaults(action=_list)
+    limit = commands.add_parser("limits", help="print the stored limits, or change them")
+    limit.set_defaults(action=_limits)
+    limit.add_argument("key", help="the name of a service, or the ID of a container")
+    limit.add_argument("--memory", metavar="SIZE", help="such as 256M, or none")
+    limit.add_argument("--cpus", metavar="NUMBER", help="such as 0.5, or none")
+    limit.add_argument("--force", action="store_true", help="allow less memory than is in use")
+    return parser
+
+
+def _list(_: argparse.Namespace) -> object:
+    entries, errors = inventory.read()
+    running = cgroups.find_units(cgroups.ROOT)
+
+    def row(entry: Entry) -> dict[str, object]:
+        path = running.get(entry.cgroup or "")
+        return asdict(entry) | {"usage": asdict(cgroups.usage(path)) if path else None}
+
+    return {
+        "containers": list(map(row, entries)),
+        "seconds": time.monotonic(),
+        "errors": [{"message": error.message, "hint": error.hint} for error in errors],
+    }
+
+
+def _limits(args: argparse.Namespace) -> object:
+    wanted: Limits = {}
+    if args.memory is not None:
+        wanted["memory"] = limits.parse_memory(args.memory)
+    if args.cpus is not None:
+        wanted["cpus"] = limits.parse_cpus(args.cpus)
+    entries, errors = inventory.read()
+    entry = next((entry for entry in entries if entry.key == args.key), None)
+    if entry is None:
+        raise errors[0] if errors else LimitError(f"{args.key} no longer exists")
+    warnings = change.apply(entry, wanted, force=args.force) if wanted else []
+    return {**change.stored(entry), "warnings": warnings}
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run a command and return the exit status."""
+    args = _parser().parse_args(argv)
+    try:
+        print(json.dumps(args.action(args)))
+    except StrakeError as error:
+        print(error.render(), file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,105 @@
+"""Usage and limits in the cgroup v2 hierarchy; see the kernel's cgroup-v2.rst."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from services.console.containers.limits import Limits
+
+ROOT = Path("/sys/fs/cgroup")
+_Number = TypeVar("_Number", int, float)
+
+
+@dataclass(frozen=True, slots=True)
+class Usage:
+    """What a unit uses. A value is None if its controller is not enabled.
+
+    Attributes:
+        memory: the bytes in use, without the file cache that the kernel can drop.
+        cpu_seconds: the CPU time since the unit started.
+        oom_kills: how many of its processes were killed for lack of memory.
+        limits: the limits that the kernel enforces on the unit or on the container in it.
+        slice: the enclosing slice with the lowest memory limit, which its units share.
+        slice_memory: that limit.
+    """
+
+    memory: int | None
+    cpu_seconds: float | None
+    oom_kills: int | None
+    limits: Limits
+    slice: str | None
+    slice_memory: int | None
+
+
+def find_units(top: Path) -> dict[str, Path]:
+    """Return the cgroup of each running service and scope, by name."""
+    found: dict[str, Path] = {}
+    for child in _children(top):
+        if child.suffix == ".slice":
+            found |= find_units(child)
+        else:
+            found[child.name] = child
+    return found
+
+
+def usage(unit: Path) -> Usage:
+    """Read a unit's cgroup, which may disappear meanwhile."""
+    levels = [unit, *(child for child in _children(unit) if _is_container(child))]
+    slices = {it.name: _number(it / "memory.max") for it in unit.parents if it.suffix == ".slice"}
+    shared = _lowest(slices.values())
+    current, stat = _number(unit / "memory.current"), _counters(unit / "memory.stat")
+    cache = stat.get("active_file", 0) + stat.get("inactive_file", 0)
+    microseconds = _counters(unit / "cpu.stat").get("usage_usec")
+    return Usage(
+        memory=None if current is None else max(current - cache, 0),
+        cpu_seconds=None if microseconds is None else microseconds / 1e6,
+        oom_kills=_counters(unit / "memory.events").get("oom_kill"),
+        limits={
+            "memory": _lowest(_number(level / "memory.max") for level in levels),
+            "cpus": _lowest(map(_cpus, levels)),
+        },
+        slice=next((name for name, size in slices.items() if shared and size == shared), None),
+        slice_memory=shared,
+    )
+
+
+def _is_container(cgroup: Path) -> bool:
+    """Return whether crun made this cgroup for a container, in a scope or in a service."""
+    return cgroup.name == "container" or cgroup.name.startswith("libpod-payload-")
+
+
+def _lowest(values: Iterable[_Number | None]) -> _Number | None:
+    return min((value for value in values if value is not None), default=None)
+
+
+def _cpus(cgroup: Path) -> float | None:
+    quota, _, period = _read(cgroup / "cpu.max").partition(" ")
+    return round(int(quota) / int(period), 2) if quota.isdigit() else None
+
+
+def _number(path: Path) -> int | None:
+    text = _read(path)
+    return int(text) if text.isdigit() else None
+
+
+def _counters(path: Path) -> dict[str, int]:
+    return {name: int(value) for name, value in map(str.split, _read(path).splitlines())}
+
+
+def _read(path: Path) -> str:
+    try:
+        return path.read_text().strip()
+    except OSError:
+        return ""
+
+
+def _children(cgroup: Path) -> list[Path]:
+    try:
+        with os.scandir(cgroup) as entries:
+            return [Path(entry) for entry in entries if entry.is_dir()]
+    except OSError:
+        return []

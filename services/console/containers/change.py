@@ -1,0 +1,103 @@
+"""Reading and changing the limits of one service or container."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+from services.console.containers import cgroups, podman
+from services.console.containers.cgroups import Usage
+from services.console.containers.inventory import Entry
+from services.console.containers.limits import MIB, LimitError, Limits, mebibytes
+from services.lib import proc
+from services.lib.systemd import manager
+
+_INFINITY = 2**64 - 1
+_TIMEOUT_S = 120
+_LEAST_MEMORY = {"podman": 6 * MIB, "unit": 32 * MIB}
+"""A unit's limit also covers the podman process that starts the container."""
+
+
+def stored(entry: Entry) -> Limits:
+    """Return the limits that are stored for an entry. Raises StrakeError."""
+    if _place(entry) == "unit":
+        return asyncio.run(_unit_limits(entry.key))
+    return podman.limits(str(entry.container))
+
+
+def apply(entry: Entry, wanted: Limits, *, force: bool) -> list[str]:
+    """Store limits and apply them at once. Return warnings. Raises StrakeError."""
+    before = _usage(entry)
+    check(entry, wanted, before, force=force)
+    if _place(entry) == "unit":
+        _set_properties(entry.key, wanted)
+    else:
+        podman.update(str(entry.container), wanted)
+        if before and wanted.get("cpus", 1) is None:  # crun leaves the quota of the scope in place.
+            _set_properties(str(entry.cgroup), {"cpus": None}, "--runtime")
+    if (found := stored(entry)) != found | wanted:
+        raise LimitError(f"the limits of {entry.name} were not stored")
+    return list(warnings(entry, wanted, _usage(entry)))
+
+
+def check(entry: Entry, wanted: Limits, usage: Usage | None, *, force: bool) -> None:
+    """Raise LimitError if a memory limit would keep the container from running."""
+    if (size := wanted.get("memory")) is None:
+        return
+    if size < (least := _LEAST_MEMORY[_place(entry)]):
+        raise LimitError(
+            f"{entry.name} cannot start with less than {mebibytes(least)} of memory",
+            "choose a higher limit, or leave the field empty for none",
+        )
+    if not force and usage and usage.memory and size < usage.memory:
+        raise LimitError(
+            f"{entry.name} uses {mebibytes(usage.memory)} now, so a limit of {mebibytes(size)}"
+            " may kill its processes",
+            "choose a higher limit, or allow a limit below the current use",
+        )
+
+
+def warnings(entry: Entry, wanted: Limits, usage: Usage | None) -> Iterator[str]:
+    """Yield the reasons why the stored limits are not the ones that count."""
+    enforced = usage is None or usage.limits == usage.limits | wanted
+    if entry.lasting and entry.quadlet and entry.quadlet.sets_limits:
+        yield f"{entry.quadlet.source} also passes limits to podman. The lower ones apply."
+    elif not enforced:
+        yield "The limits are stored, but the kernel does not enforce them now."
+    if usage and usage.slice_memory and (wanted.get("memory") or 0) > usage.slice_memory:
+        yield f"All containers in {usage.slice} together get only {mebibytes(usage.slice_memory)}."
+    if not entry.lasting:
+        yield "The container is removed when it stops, and these limits with it."
+
+
+def _place(entry: Entry) -> str:
+    if entry.limits_in is None:
+        raise LimitError(
+            f"{entry.unit} runs its container outside the unit's cgroup",
+            "remove CgroupsMode= or --cgroups from its Quadlet file",
+        )
+    return entry.limits_in
+
+
+def _usage(entry: Entry) -> Usage | None:
+    path = cgroups.find_units(cgroups.ROOT).get(entry.cgroup or "")
+    return cgroups.usage(path) if path else None
+
+
+def _set_properties(unit: str, wanted: Limits, *options: str) -> None:
+    settings = []
+    if "memory" in wanted:
+        settings.append(f"MemoryMax={wanted['memory'] or 'infinity'}")
+    if "cpus" in wanted:
+        settings.append(f"CPUQuota={cpus:.0%}" if (cpus := wanted["cpus"]) else "CPUQuota=")
+    proc.run(["systemctl", "set-property", *options, "--", unit, *settings], timeout=_TIMEOUT_S)
+
+
+async def _unit_limits(unit: str) -> Limits:
+    async with manager.connected() as systemd:
+        memory = await systemd.get(unit, "MemoryMax", "Service")
+        quota = await systemd.get(unit, "CPUQuotaPerSecUSec", "Service")
+    return {
+        "memory": None if memory == _INFINITY else memory,
+        "cpus": None if quota == _INFINITY else round(quota / 1e6, 2),
+    }

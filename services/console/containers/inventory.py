@@ -1,0 +1,134 @@
+"""One list of the machine's container services and root's other containers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from services.console.containers import podman, quadlets
+from services.console.containers.quadlets import Quadlet
+from services.lib import proc
+from services.lib.errors import StrakeError
+from services.lib.systemd import manager
+
+_GEAR_PREFIX = "ctr-"
+_UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
+_TIMEOUT_S = 120
+_STATES = {"auto-restart": "restarting", "auto-restart-queued": "restarting", "dead": "stopped"}
+_ACTIVE_STATES = {"activating": "starting", "deactivating": "stopping", "inactive": "stopped"}
+_CONTAINER_STATES = {"exited": "stopped", "created": "stopped", "configured": "stopped"}
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A service or a container.
+
+    Attributes:
+        key: the name of the service, or the ID of the container.
+        unit: the unit that starts it, if that is known.
+        container: podman's name for it. A stopped service has no container.
+        cgroup: the service or scope in which it runs.
+        limits_in: where its limits are stored.
+        lasting: whether its limits last across a restart.
+        ports: for gear's services, the published ports as `HOST → CONTAINER`.
+    """
+
+    key: str
+    name: str
+    manager: Literal["gear", "Quadlet", "podman"]
+    state: str
+    image: str
+    unit: str | None
+    container: str | None
+    cgroup: str | None
+    limits_in: Literal["unit", "podman"] | None
+    lasting: bool
+    quadlet: Quadlet | None = None
+    ports: tuple[str, ...] = ()
+
+
+def read() -> tuple[list[Entry], list[StrakeError]]:
+    """Return the entries, and the errors of the sources that could not be read."""
+    services = list(quadlets.find(quadlets.GENERATED))
+    errors = []
+    containers: list[dict[str, Any]] = []
+    gear: list[dict[str, Any]] = []
+    try:
+        containers = podman.containers()
+    except StrakeError as error:
+        errors.append(error)
+    try:
+        if any(service.unit.startswith(_GEAR_PREFIX) for service in services):
+            listed = proc.run(["gear", "list-units", "--all", "--json"], timeout=_TIMEOUT_S)
+            gear = json.loads(listed.text)["Containers"]
+    except StrakeError as error:
+        errors.append(error)
+    states = asyncio.run(_states([service.unit for service in services])) if services else {}
+    return sorted(combine(services, states, containers, gear), key=lambda it: it.name), errors
+
+
+def combine(
+    services: Iterable[Quadlet],
+    states: Mapping[str, tuple[str, str]],
+    containers: Sequence[Mapping[str, Any]],
+    gear: Iterable[Mapping[str, Any]],
+) -> Iterator[Entry]:
+    """Join the services, their ActiveState and SubState, and the lists of podman and gear."""
+    others = {it["Id"]: it for it in containers if not it.get("IsInfra")}
+    by_unit = {_unit_of(it): it for it in others.values()}
+    by_gear = {f"{_GEAR_PREFIX}{it['Id']}.service": it for it in gear}
+    for service in services:
+        container, geared = by_unit.get(service.unit), by_gear.get(service.unit)
+        if container:
+            del others[container["Id"]]
+        # gear reports the state of the socket while a socket-activated service waits.
+        state = (geared["ActiveState"], geared["SubState"]) if geared else states[service.unit]
+        ports = geared["Ports"] if geared else ()
+        yield Entry(
+            key=service.unit,
+            name=geared["Id"] if geared else service.unit.removesuffix(".service"),
+            manager="gear" if geared else "Quadlet",
+            state=_service_state(*state),
+            image=service.image,
+            unit=service.unit,
+            container=container["Names"][0] if container else None,
+            cgroup=service.unit if service.contains else _scope(container) if container else None,
+            limits_in="unit" if service.contains else "podman" if container else None,
+            lasting=service.contains,
+            quadlet=service,
+            ports=tuple(f"{port['External']} → {port['Internal']}" for port in ports),
+        )
+    for container in others.values():
+        yield Entry(
+            key=container["Id"],
+            name=container["Names"][0],
+            manager="podman",
+            state=_CONTAINER_STATES.get(container["State"], container["State"]),
+            image=container["Image"],
+            unit=_unit_of(container),
+            container=container["Names"][0],
+            cgroup=_scope(container),
+            limits_in="podman",
+            lasting=not (container.get("AutoRemove") or _unit_of(container)),
+        )
+
+
+def _service_state(active: str, sub: str) -> str:
+    return _STATES.get(sub) or _ACTIVE_STATES.get(active, sub)
+
+
+def _unit_of(container: Mapping[str, Any]) -> str | None:
+    return (container.get("Labels") or {}).get(_UNIT_LABEL)
+
+
+def _scope(container: Mapping[str, Any]) -> str:
+    return f"libpod-{container['Id']}.scope"
+
+
+async def _states(units: Sequence[str]) -> dict[str, tuple[str, str]]:
+    async with manager.connected() as systemd:
+        found = await systemd.status(units)
+    return {unit: (status.active, status.sub) for unit, status in found.items()}

@@ -1,0 +1,51 @@
+"""The services that Quadlet has generated from `.container` files; see podman-systemd.unit(5)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+GENERATED = Path("/run/systemd/generator")
+
+
+@dataclass(frozen=True, slots=True)
+class Quadlet:
+    """A service that runs one container.
+
+    Attributes:
+        source: the path of its `.container` file.
+        contains: whether the container is in the service's cgroup, and so under its limits.
+        sets_limits: whether the file passes limits of its own to podman.
+    """
+
+    unit: str
+    image: str
+    source: str
+    contains: bool
+    sets_limits: bool
+
+
+def find(directory: Path) -> Iterator[Quadlet]:
+    """Yield the services in a generator's directory, including the instances of templates."""
+    for path in sorted(directory.glob("*.service")):
+        with suppress(OSError):  # systemd empties the directory when it reloads.
+            text = path.read_text(errors="replace")
+            if "\n[X-Container]\n" in text and not path.name.endswith("@.service"):
+                yield _parse(path.name, text)
+
+
+def _parse(unit: str, text: str) -> Quadlet:
+    def last(key: str) -> str:
+        return str(["", *re.findall(rf"^{key}=(.*)$", text, re.MULTILINE)][-1])
+
+    command = last("ExecStart")
+    return Quadlet(
+        unit=unit,
+        image=last("X-ContainerImage") or last("Image") or last("Rootfs"),
+        source=last("SourcePath"),
+        contains=re.findall(r" --cgroups[= ](\S+)", command)[-1:] == ["split"],
+        sets_limits=bool(re.search(r' "?--(memory|cpus|cpu-quota)[= ]', command)),
+    )
