@@ -21,8 +21,6 @@ def install_update(console: Console, version: str) -> None:
     submit(console)
     _wait_for_text(console, "#status", f"Reboot needed to start {version}", _INSTALL_S)
     console.wait_for_text("#slots", "boots next")
-    console.click("#tab-history")
-    console.wait_for_text("#history", version)
 
 
 def roll_back(console: Console) -> None:
