@@ -35,8 +35,11 @@ IMAGE_SERVICES = (
 
 CONSOLE_SERVICES = (
     "services/console/accounts",
+    "services/console/cluster",
     "services/console/containers",
     "services/console/login",
+    "services/console/network",
+    "services/console/storage",
 )
 """The Python packages that the web console's extension ships, together with their imports."""
 
@@ -297,6 +300,7 @@ def disk_steps(base, tree, kernel, brand, image="image", docker="docker", cockpi
             "os/image:layout.toml",
             "os/packages:packages.toml",
             "services/console:pages",
+            "services/fleet/api:static",
         ],
         payload=CONSOLE_SERVICES,
         params={"name": "cockpit"},

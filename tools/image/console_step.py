@@ -1,7 +1,8 @@
 """Build step that creates the system extension `cockpit`, which is the web console.
 
 Inputs: those of `sysext_step`, with `cockpit` for os/image/cockpit. `pages` holds further Cockpit
-packages, and `python` the sources of their backends and of the token login.
+packages, and `python` the sources of their backends and of the token login. `static` has the part
+of fleet's dashboard that the Cluster page shares.
 
 Outputs: those of `sysext_step`, and cockpit.tar, the extension's /usr for systems that cannot mount
 a disk image.
@@ -44,6 +45,7 @@ def _add_console(tree: dict[str, Node], step: guest.Step) -> None:
     brand = load_brand(step.inputs["brand"])
     template = textfile.read(step.inputs["cockpit"] / "branding.css")
     apply.overlay(tree, _below(PACKAGES, step.inputs["pages"]))
+    apply.overlay(tree, _below(f"{PACKAGES}/cluster", step.inputs["static"]))
     apply.overlay(tree, _below(PAYLOAD, step.inputs["python"]))
     apply.overlay(tree, list(bytecode.nodes(tree, (_BRIDGE, PAYLOAD), strict_below=PAYLOAD)))
     apply.overlay(tree, list(branded(tree, brand, template)))

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-COLUMNS = (
-    "PATH,KNAME,TYPE,SIZE,RO,MODEL,SERIAL,WWN,DISK-SEQ,PTUUID,PARTUUID,PARTLABEL,FSTYPE,LABEL,UUID,"
-    "FSUSED,FSAVAIL,MOUNTPOINTS"
-)
+Row = Mapping[str, Any]
+
+COLUMNS = "PATH,KNAME,TYPE,SIZE,RO,MODEL,SERIAL,WWN,DISK-SEQ,FSUSED,FSAVAIL,MOUNTPOINTS"
+CONTENT_COLUMNS = "PTUUID,PARTUUID,PARTLABEL,FSTYPE,LABEL,UUID"
 LUKS = "crypto_LUKS"
 
 _SYSTEM_MOUNTS = frozenset(("/", "/usr", "/state", "/etc", "/var", "/boot", "/oem"))
@@ -60,8 +60,8 @@ class Device:
         return hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
 
 
-def parse(rows: Iterable[Mapping[str, Any]], system_nodes: Iterable[str] = ()) -> list[Device]:
-    """Return the disks in the output of `lsblk --json --bytes --tree --output COLUMNS`.
+def parse(rows: Iterable[Row], system_nodes: Iterable[str] = ()) -> list[Device]:
+    """Return the disks in the output of `lsblk --json --bytes --tree`.
 
     A whole disk is the system's if any part of it is mounted where the system lives, or is one of
     `system_nodes`. So is a second path to the same disk.
@@ -76,6 +76,18 @@ def parse(rows: Iterable[Mapping[str, Any]], system_nodes: Iterable[str] = ()) -
     return [_marked(d) if d in own or d.wwn in names else d for d in disks if d.size]
 
 
+def updated(rows: Iterable[Row], columns: Mapping[str, Row]) -> list[Row]:
+    """Return a tree of rows with other values, which are given by the devices' kernel names."""
+    return [
+        {
+            **row,
+            **columns.get(row["kname"], {}),
+            "children": updated(row.get("children") or (), columns),
+        }
+        for row in rows
+    ]
+
+
 def walk(disks: Iterable[Device]) -> Iterator[Device]:
     """Yield all devices."""
     for disk in disks:
@@ -86,7 +98,7 @@ def _marked(device: Device) -> Device:
     return replace(device, system=True, children=tuple(map(_marked, device.children)))
 
 
-def _device(row: Mapping[str, Any]) -> Device:
+def _device(row: Row) -> Device:
     def text(column: str) -> str:
         return str(row.get(column) or "").strip()
 

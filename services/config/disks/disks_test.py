@@ -37,12 +37,13 @@ class MockHost(Host):
         self.rows = [
             row("sda", row("sda1", fstype="vfat", uuid="esp"), row("sda3"), state, wwn="w")
         ]
+        self.probed: list[Row] = []
         self.calls: list[str] = []
         self.failing, self.busy = "", False
 
     def run(self, *argv: str) -> str:
         if argv[0] == "lsblk":
-            return json.dumps({"blockdevices": self.rows})
+            return json.dumps({"blockdevices": self.probed if "--list" in argv else self.rows})
         if argv[0] == self.failing:
             raise ConfigError(f"{argv[0]} failed")
         self.calls.append(" ".join(argv))
@@ -150,7 +151,8 @@ def test_bad_options_erase_nothing(host: MockHost, refusal: Any, option: str, re
 def test_format_asks_first_and_heeds_the_kernel(
     host: MockHost, refusal: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    host.rows.append(row("sdb", fstype="xfs", label="photos"))
+    host.rows.append(row("sdb", row("sdb1")))
+    host.probed = [{"kname": "sdb1", "fstype": "xfs", "label": "photos"}]  # udev does not know it
     monkeypatch.setattr("sys.stdin", io.StringIO(""))
     assert "photos" in refusal("format", "/dev/sdb")
     host.busy = True

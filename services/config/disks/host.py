@@ -39,11 +39,18 @@ class Host:
             raise ConfigError(error.tail.strip().partition("\n")[0] or error.message) from error
 
     def layout(self) -> Layout:
-        """Read the devices and the tables. This needs no root, but only root can read crypttab."""
-        listing = self.run("lsblk", "--json", "--bytes", "--tree", "--output", devices.COLUMNS)
+        """Read the devices and the tables.
+
+        udev's record of a disk's contents can be out of date, so root reads the disk itself.
+        """
+        rows = self._lsblk("--tree", f"--output={devices.COLUMNS},{devices.CONTENT_COLUMNS}")
+        if not os.geteuid():
+            columns = f"--output=KNAME,{devices.CONTENT_COLUMNS}"
+            probed = self._lsblk("--list", "--properties-by=blkid", columns)
+            rows = devices.updated(rows, {row["kname"]: row for row in probed})
         links = (*self.path("/dev/disk/system").glob("*"), *self._root_slots())
         nodes = [f"/dev/{link.resolve().name}" for link in links]
-        disks = devices.parse(json.loads(listing)["blockdevices"], nodes)
+        disks = devices.parse(rows, nodes)
         return Layout(disks, list(self._entries()), self.resolve)
 
     def read(self, table: str) -> str:
@@ -82,6 +89,9 @@ class Host:
         with open(os.open(self.path("/run/disk.lock"), os.O_CREAT | os.O_RDONLY, 0o600)) as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
+
+    def _lsblk(self, *options: str) -> list[devices.Row]:
+        return list(json.loads(self.run("lsblk", "--json", "--bytes", *options))["blockdevices"])
 
     def _root_slots(self) -> Iterator[Path]:
         """Yield the devices below the root's dm-verity mapping, which the kernel creates first."""

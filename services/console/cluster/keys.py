@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Any
 
@@ -16,6 +17,12 @@ Json = dict[str, Any]
 
 PAGE_SIZE = 50
 _BATCH = 200
+_PREVIEW_LENGTH = 80
+_PREVIEW_BATCH = 5
+_PREVIEW_BUDGET = 1 << 20
+"""etcd sends only whole values. After this many bytes, the other keys of a page get no preview."""
+_SECRETS = b"/_coreos.com/"
+"""fleet keeps secrets here, so these values appear only when the user asks for them."""
 
 
 class ConflictError(StrakeError):
@@ -44,6 +51,11 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
                 entries.setdefault(name, {"key": text.show_key(name), "keys": 0})["keys"] += count
             else:
                 entries[name] = _metadata(kv)
+    leaves = [key for key, row in entries.items() if "keys" not in row]
+    async for kv in _values(etcd, [k for k in leaves if not k.startswith(_SECRETS)], revision):
+        value, encoding = text.show_value(kv.value)
+        preview = value[:_PREVIEW_LENGTH] + "…" * (len(value) > _PREVIEW_LENGTH)
+        entries[kv.key] |= {"size": len(kv.value), "preview": preview if encoding == "text" else ""}
     return {
         "entries": list(entries.values()),
         "next": following,
@@ -74,6 +86,17 @@ async def _scan(
             position = prefix_end(folder) if folder else last.key + b"\0"
         if last and unread:
             yield last, unread
+
+
+async def _values(etcd: Client, keys: Sequence[bytes], revision: int) -> AsyncIterator[KeyValue]:
+    budget = _PREVIEW_BUDGET
+    for first in range(0, len(keys), _PREVIEW_BATCH):
+        batch = keys[first : first + _PREVIEW_BATCH]
+        for found in await asyncio.gather(*(etcd.kv.get(key, revision=revision) for key in batch)):
+            budget -= len(found.kvs[0].value)
+            yield found.kvs[0]
+        if budget < 0:
+            return
 
 
 def _folder(prefix: bytes, key: bytes) -> bytes:

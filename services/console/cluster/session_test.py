@@ -105,6 +105,8 @@ def test_edits_never_overwrite_newer_changes(endpoint: str) -> None:
             assert "nothing was deleted" in await page.ask("delete", **folder)
             assert "only a key" in await page.ask("delete", **folder | {"key": ""})
             (kv,) = (await etcd.kv.get("e/k")).kvs
+            (entry,) = (await page.ask("list", key="e/", start=""))["entries"]
+            assert (entry["preview"], entry["size"]) == ("né", 3)
             assert (kv.value, kv.lease) == ("né".encode(), lease)
             await page.ask("delete", **folder | {"revision": kv.mod_revision})
             assert await page.names("e/") == []
@@ -121,7 +123,9 @@ def test_a_user_sees_and_watches_only_what_is_permitted(tmp_path: Path) -> None:
                 await etcd.auth.add_user(user, "pw")
                 await etcd.auth.grant_role(user, user)
             for kind, name in ((PermissionType.READ, b"app"), (PermissionType.READWRITE, b"rw")):
-                await etcd.auth.grant_permission("ann", Permission(kind, *Range.under(b"/%s/" % name)))
+                await etcd.auth.grant_permission(
+                    "ann", Permission(kind, *Range.under(b"/%s/" % name))
+                )
             await etcd.auth.enable()
             assert await page.names("/") == [("/app/", 2), ("/rw/", 1)]
             assert "permission denied" in await page.ask("list", key="/secret/", start="")

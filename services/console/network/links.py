@@ -1,4 +1,4 @@
-"""Converts `networkctl --json` and /proc/net/dev to the rows of the page."""
+"""Converts the JSON of networkctl and `ip route`, and /proc/net/dev to the rows of the page."""
 
 from __future__ import annotations
 
@@ -8,32 +8,37 @@ from typing import Any
 
 Json = dict[str, Any]
 
-MAX_ROUTES = 5000
-_LOCAL_TABLE = 255
+_LAYERED = frozenset("bond bridge dummy ifb ipip ipvlan macvlan veth vlan vxlan wireguard".split())
+"""The kinds of interfaces whose packets either stay in the machine or also pass another one."""
 _COUNTERS = {"received": 0, "sent": 8}
 """The first of the columns bytes, packets, errs and drop."""
 
 
-def describe(networkd: Mapping[str, Any], counters: str) -> Json:
-    """Return the interfaces, with configured ones first, and the routes."""
-    links, traffic = networkd.get("Interfaces", ()), _traffic(counters)
-    interfaces = [_interface(link) | {"traffic": traffic.get(link["Name"])} for link in links]
-    interfaces.sort(key=lambda row: (row["setup"] == "unmanaged", row["type"] == "loopback"))
-    owners = [*((link["Name"], link) for link in links), ("", networkd)]
-    routes = [
-        _route(route, name)
-        for name, owner in owners
-        for route in owner.get("Routes", ())
-        if route.get("Table") != _LOCAL_TABLE and _is_present(route)
+def interfaces(networkd: Mapping[str, Any], counters: str) -> list[Json]:
+    """Return the interfaces, with those that networkd manages first."""
+    traffic = _traffic(counters)
+    links = networkd.get("Interfaces", ())
+    rows = [_interface(link) | {"traffic": traffic.get(link["Name"])} for link in links]
+    return sorted(rows, key=lambda row: (row["setup"] == "unmanaged", row["type"] == "loopback"))
+
+
+def routes(by_family: Mapping[str, Sequence[Mapping[str, Any]]]) -> list[Json]:
+    """Return the routes outside the table `local`, with default routes first."""
+    rows = [
+        _route(route | hop, family)
+        for family, listed in by_family.items()
+        for route in map(dict, listed)
+        if route.get("table") != "local"
+        for hop in route.get("nexthops") or [{}]
     ]
-    routes.sort(key=lambda row: (row["to"] != "default", row["family"]))
-    return {"interfaces": interfaces, "routes": routes[:MAX_ROUTES], "route_count": len(routes)}
+    return sorted(rows, key=lambda row: row["to"] != "default")
 
 
 def _interface(link: Mapping[str, Any]) -> Json:
     return {
         "name": link["Name"],
         "type": link.get("Kind") or link.get("Type", ""),
+        "physical": link.get("Type") != "loopback" and link.get("Kind") not in _LAYERED,
         "state": link.get("OperationalState", "unknown"),
         "setup": link.get("AdministrativeState", "unmanaged"),
         "mac": bytes(link.get("HardwareAddress", ())).hex(":"),
@@ -56,22 +61,20 @@ def _interface(link: Mapping[str, Any]) -> Json:
     }
 
 
-def _route(route: Mapping[str, Any], interface: str) -> Json:
-    length = route["DestinationPrefixLength"]
-    kind = route.get("TypeString", "unicast")
+def _route(route: Mapping[str, Any], family: str) -> Json:
     return {
-        "to": f"{_address(route['Destination'])}/{length}" if length else "default",
-        "family": "IPv4" if len(route["Destination"]) == 4 else "IPv6",
-        "via": _address(route.get("Gateway")) or ("" if kind == "unicast" else kind),
-        "interface": interface,
-        "metric": route.get("Priority", 0),
-        "table": route.get("TableString", "main"),
-        "source": _source(route),
+        "to": route["dst"],
+        "family": family,
+        "via": route.get("gateway") or route.get("via", {}).get("host") or route.get("type", ""),
+        "interface": route.get("dev", ""),
+        "metric": route.get("metric", 0),
+        "table": route.get("table", "main"),
+        "source": route.get("protocol", ""),
     }
 
 
 def _is_present(entry: Mapping[str, Any]) -> bool:
-    """Return whether the kernel has an address or a route, and it is not only requested."""
+    """Return whether the kernel has an address, and it is not only requested."""
     return "configured" in entry.get("ConfigState", "configured").split(",")
 
 

@@ -1,10 +1,8 @@
-"""Tests with output in the format of systemd 257."""
+"""Tests with output in the format of systemd 257 and iproute2 6.15."""
 
-from services.console.network.links import describe
+from services.console.network import links
 
 V6 = [0x20, 0x01, 0x0D, 0xB8, *[0] * 11, 1]
-DEFAULT = {"Destination": [0] * 4, "DestinationPrefixLength": 0, "Gateway": [192, 0, 2, 1]}
-SUBNET = {"Destination": [192, 0, 2, 0], "DestinationPrefixLength": 24}
 ETHERNET = {
     "Name": "eth0",
     "Type": "ether",
@@ -16,17 +14,21 @@ ETHERNET = {
         {"Family": 2, "Address": [10, 0, 0, 1], "PrefixLength": 8, "ConfigState": "requesting"},
     ],
     "NTP": [{"Server": "time.example.org"}, {"Address": [192, 0, 2, 1]}],
-    "Routes": [SUBNET, SUBNET | {"Table": 255}, DEFAULT],
 }
-NETWORKD = {
-    "Interfaces": [{"Name": "lo", "Type": "loopback"}, ETHERNET],
-    "Routes": [SUBNET | {"TypeString": "blackhole"}],
+NETWORKD = {"Interfaces": [{"Name": "lo", "Type": "loopback"}, ETHERNET]}
+HOPS = [{"gateway": "192.0.2.1", "dev": "eth0"}, {"via": {"host": "fe80::1"}, "dev": "eth1"}]
+ROUTES = {
+    "IPv4": [
+        {"type": "blackhole", "dst": "10.0.0.0/8"},
+        {"type": "local", "dst": "192.0.2.7", "table": "local"},
+        {"dst": "default", "nexthops": HOPS},
+    ],
 }
 COUNTERS = "header\nheader\n  eth0:12345678901 2 3 4 0 0 0 0 50 6 7 8 0 0 0 0\n"
 
 
 def test_interfaces() -> None:
-    ethernet, loopback = describe(NETWORKD, COUNTERS)["interfaces"]
+    ethernet, loopback = links.interfaces(NETWORKD, COUNTERS)
     assert [(each["address"], each["source"]) for each in ethernet["addresses"]] == [
         ("192.0.2.7/24", "DHCPv4"),
         ("2001:db8::1/64", "router advertisement"),
@@ -41,9 +43,9 @@ def test_interfaces() -> None:
 
 
 def test_routes_start_with_the_default_and_omit_the_local_table() -> None:
-    routes = describe(NETWORKD, COUNTERS)["routes"]
+    routes = links.routes(ROUTES)
     assert [(each["to"], each["via"], each["interface"]) for each in routes] == [
         ("default", "192.0.2.1", "eth0"),
-        ("192.0.2.0/24", "", "eth0"),
-        ("192.0.2.0/24", "blackhole", ""),
+        ("default", "fe80::1", "eth1"),
+        ("10.0.0.0/8", "blackhole", ""),
     ]
