@@ -48,6 +48,10 @@ def lower_memory_limit(console: Console) -> None:
     _expect(console, "plain", 64 * _MIB, None)
     console.run("podman restart --time 0 plain")
     _expect(console, "plain", 64 * _MIB, None)
+    set_limits(console, "plain", memory="none", cpus="none")
+    _expect(console, "plain", None, None)
+    console.run("podman restart --time 0 plain")
+    _expect(console, "plain", None, None)
     console.run(_CLEAN_UP)
 
 
@@ -77,7 +81,7 @@ def _process(console: Console, container: str) -> int:
     return int(console.run(f"podman inspect --format '{{{{.State.Pid}}}}' {container}"))
 
 
-def _expect(console: Console, container: str, memory: int, quota: int | None) -> None:
+def _expect(console: Console, container: str, memory: int | None, quota: int | None) -> None:
     """Compare the lowest limits on the path from a container's process to the root cgroup."""
     cgroup = console.run(f"cat /proc/{_process(console, container)}/cgroup").strip()
     parts = cgroup.removeprefix("0::/").split("/")

@@ -34,8 +34,8 @@ def _list(_: argparse.Namespace) -> object:
     running = cgroups.find_units(cgroups.ROOT)
 
     def row(entry: Entry) -> dict[str, object]:
-        path = running.get(entry.cgroup or "")
-        return asdict(entry) | {"usage": asdict(cgroups.usage(path)) if path else None}
+        usage = cgroups.usage(running.get(entry.cgroup or ""))
+        return asdict(entry) | {"usage": usage and asdict(usage)}
 
     return {
         "containers": list(map(row, entries)),

@@ -36,7 +36,7 @@ class Usage:
 
 
 def find_units(top: Path) -> dict[str, Path]:
-    """Return the cgroup of each running service and scope, by name."""
+    """Return the cgroup of each service and scope, by name."""
     found: dict[str, Path] = {}
     for child in _children(top):
         if child.suffix == ".slice":
@@ -46,8 +46,10 @@ def find_units(top: Path) -> dict[str, Path]:
     return found
 
 
-def usage(unit: Path) -> Usage:
-    """Read a unit's cgroup, which may disappear meanwhile."""
+def usage(unit: Path | None) -> Usage | None:
+    """Read a unit's cgroup. Return None if it has no processes, or has disappeared."""
+    if unit is None or not _counters(unit / "cgroup.events").get("populated"):
+        return None
     levels = [unit, *(child for child in _children(unit) if _is_container(child))]
     slices = {it.name: _number(it / "memory.max") for it in unit.parents if it.suffix == ".slice"}
     shared = _lowest(slices.values())

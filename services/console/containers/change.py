@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
+from typing import cast
 
 from services.console.containers import cgroups, podman
 from services.console.containers.cgroups import Usage
@@ -32,7 +34,7 @@ def apply(entry: Entry, wanted: Limits, *, force: bool) -> list[str]:
     if _place(entry) == "unit":
         _set_properties(entry.key, wanted)
     else:
-        podman.update(str(entry.container), wanted)
+        _update_container(str(entry.container), wanted)
         if before and wanted.get("cpus", 1) is None:  # crun leaves the quota of the scope in place.
             _set_properties(str(entry.cgroup), {"cpus": None}, "--runtime")
     if (found := stored(entry)) != found | wanted:
@@ -80,8 +82,18 @@ def _place(entry: Entry) -> str:
 
 
 def _usage(entry: Entry) -> Usage | None:
-    path = cgroups.find_units(cgroups.ROOT).get(entry.cgroup or "")
-    return cgroups.usage(path) if path else None
+    return cgroups.usage(cgroups.find_units(cgroups.ROOT).get(entry.cgroup or ""))
+
+
+def _update_container(container: str, wanted: Limits) -> None:
+    """podman stores limits even if it then fails to apply them, so this takes them back."""
+    before = podman.limits(container)
+    try:
+        podman.update(container, wanted)
+    except podman.PodmanError:
+        with suppress(podman.PodmanError):
+            podman.update(container, cast(Limits, {k: v for k, v in before.items() if k in wanted}))
+        raise
 
 
 def _set_properties(unit: str, wanted: Limits, *options: str) -> None:

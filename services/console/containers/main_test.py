@@ -48,7 +48,9 @@ class Machine:
         self.quadlet("worker@.service")
         self.write("generator/other.service", "[Service]\nExecStart=/bin/true\n")
         self.write("container.slice/container-small.slice/memory.max", 512 * MIB)
+        self.write("system.slice/db.service/cgroup.events", "populated 0")
         for cgroup in (WEB_CGROUP, PLAIN_CGROUP):
+            self.write(f"{cgroup}/cgroup.events", "populated 1")
             self.write(f"{cgroup}/memory.current", 300 * MIB)
             self.write(f"{cgroup}/memory.stat", f"anon 1\nactive_file {200 * MIB}")
             self.write(f"{cgroup}/cpu.stat", "usage_usec 1500000")
@@ -121,10 +123,10 @@ def machine(
 
         def do_POST(self) -> None:
             found.update(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            self.reply(PLAIN)
+            self.reply({"message": "crun failed"}, 201 if found.enforces else 500)
 
-        def reply(self, document: object) -> None:
-            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n" + json.dumps(document).encode())
+        def reply(self, document: object, status: int = 200) -> None:
+            self.wfile.write(f"HTTP/1.1 {status} X\r\n\r\n{json.dumps(document)}".encode())
 
     @asynccontextmanager
     async def connected() -> AsyncIterator[Machine]:
@@ -197,6 +199,13 @@ def test_the_limits_of_a_container_are_stored_in_podman(machine: Machine) -> Non
         {"memory": {"limit": -1, "swap": -1}, "cpu": {"quota": 0, "period": 100000}},
     ]
     assert machine.commands[-1].endswith(f"--runtime -- libpod-{PLAIN}.scope CPUQuota=")
+
+
+def test_limits_that_podman_cannot_apply_are_taken_back(machine: Machine) -> None:
+    machine.call("limits", PLAIN, "--memory=200M")
+    before, machine.enforces = dict(machine.host_config), False
+    assert main(["limits", PLAIN, "--memory=128M"]) == 1
+    assert machine.host_config == before
 
 
 def test_a_container_without_swap_gets_none(machine: Machine) -> None:

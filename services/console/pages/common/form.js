@@ -4,7 +4,12 @@ import { h } from "./dom.js";
 
 /** Return a text field. With `rows`, it has several lines. Other options become attributes. */
 export function field(name, title, { value = "", help, ...attributes } = {}) {
-  const common = { ...control(name, help), autocomplete: "off", spellcheck: "false", ...attributes };
+  const common = {
+    ...control(name, help),
+    autocomplete: "off",
+    spellcheck: "false",
+    ...attributes,
+  };
   const input = attributes.rows
     ? h("textarea", common, value)
     : h("input", { type: "text", value, ...common });
@@ -22,7 +27,12 @@ export function select(name, title, choices, { value, help } = {}) {
 /** Return a checkbox. Its value is true or false. */
 export function checkbox(name, title, { value = false, help } = {}) {
   const input = h("input", { type: "checkbox", checked: value, ...control(name, help) });
-  return h("div", { class: "field" }, h("label", { class: "check" }, input, title), hint(name, help));
+  return h(
+    "div",
+    { class: "field" },
+    h("label", { class: "check" }, input, title),
+    hint(name, help),
+  );
 }
 
 function control(name, help) {

@@ -1,7 +1,11 @@
 // Sizes, numbers and times as people read them.
 
 const SIZES = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-const SPANS = [["day", 86400], ["hour", 3600], ["minute", 60]];
+const SPANS = [
+  ["day", 86400],
+  ["hour", 3600],
+  ["minute", 60],
+];
 
 /** Format a size such as "1.5 GiB". */
 export function bytes(size) {

@@ -54,7 +54,7 @@ export async function runJson(argv, options) {
   return JSON.parse(await run(argv, options));
 }
 
-/** Pass each line of a program's output to `onLine`. Return `{ done, stop }`; `done` is a promise. */
+/** Pass each line of a program's output to `onLine`. Return the promise `done` and `stop`. */
 export function stream(argv, onLine, { admin = false } = {}) {
   const process = spawn(argv, admin);
   let rest = "";
@@ -82,6 +82,9 @@ function spawn(argv, admin) {
 function failure(argv, error) {
   if (error.problem) return new Failure(`${PROBLEMS[error.problem] ?? error.message} (${argv[0]})`);
   const [text, hint] = error.message.trim().split(/^hint: /m);
-  const message = text.split(/^error: /im).at(-1).trim();
+  const message = text
+    .split(/^error: /im)
+    .at(-1)
+    .trim();
   return new Failure(message || `${argv[0]} failed`, hint?.trim());
 }

@@ -81,7 +81,9 @@ export function redraw() {
     h("h1", { class: "screen-reader" }, definition.title),
     h("div", { id: "notices", "aria-live": "polite" }, notices.map(notice)),
     failed && h("div", { id: "stale" }, problem(failed, title, loaded ? "warning" : "danger")),
-    loaded && !definition.readOnly && !isAdmin() &&
+    loaded &&
+      !definition.readOnly &&
+      !isAdmin() &&
       h("div", { id: "read-only" }, alert("info", READ_ONLY)),
     loaded && h("div", { id: "content", class: "stack" }, definition.view(data)),
     !loaded && !failed && h("div", { id: "loading", class: "empty" }, spinner("Loading")),

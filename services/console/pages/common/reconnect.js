@@ -21,7 +21,10 @@ async function waitForMachine() {
   let wasAway = false;
   for (let attempt = 0; attempt < (wasAway ? ATTEMPTS : ATTEMPTS / 10); attempt++) {
     const request = fetch(ping, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
-    const isUp = await request.then((response) => response.ok, () => false);
+    const isUp = await request.then(
+      (response) => response.ok,
+      () => false,
+    );
     if (isUp && wasAway) return top.location.reload();
     wasAway ||= !isUp;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));

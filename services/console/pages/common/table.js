@@ -78,7 +78,11 @@ function filterField(state) {
 
 function pager(state, start, length, total) {
   const turn = (text, name, step, disabled) =>
-    button(text, () => change(state, { page: state.page + step }), { kind: "link", name, disabled });
+    button(text, () => change(state, { page: state.page + step }), {
+      kind: "link",
+      name,
+      disabled,
+    });
   return h(
     "div",
     { class: "buttons pager" },

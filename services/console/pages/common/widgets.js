@@ -127,6 +127,11 @@ export function alert(kind, title, ...details) {
   return h("div", { class: `alert ${kind}`, role }, h("strong", {}, title), lines);
 }
 
+/** Return one message box for a command's warnings, or nothing if there are none. */
+export function warnings(notes) {
+  return notes.length > 0 && alert("warning", notes.length > 1 ? "Warnings" : "Warning", ...notes);
+}
+
 /** Return a message box for an error, or for any object with `message` and `hint`. */
 export function problem({ message, hint }, title = null, kind = "danger") {
   return title ? alert(kind, title, message, hint) : alert(kind, message, hint);

@@ -1,8 +1,22 @@
 // The details of one of gear's services. They are loaded on demand, because gear tests each link.
 
 import {
-  action, button, buttons, code, confirm, dialog, field, h, label, muted, notify, problem, redraw,
-  run, runJson, spinner,
+  action,
+  button,
+  buttons,
+  code,
+  confirm,
+  dialog,
+  field,
+  h,
+  label,
+  muted,
+  notify,
+  problem,
+  redraw,
+  run,
+  runJson,
+  spinner,
 } from "../common/kit.js";
 
 const reports = new Map();
@@ -42,7 +56,11 @@ export function gearDetails(row) {
     ["Links", links],
     [
       "Previous version",
-      Previous && buttons(Previous.Image, action("Roll back", () => rollBack(row, Previous), back)),
+      Previous &&
+        buttons(
+          Previous.Image,
+          action("Roll back", () => rollBack(row, Previous), back),
+        ),
     ],
   ];
 }
@@ -50,7 +68,7 @@ export function gearDetails(row) {
 function linkState({ FromHost, FromPort, ToHost, ToPort, Up, Reason }) {
   const route = code(`${FromHost}:${FromPort} → ${ToHost}:${ToPort}`);
   const state = Up ? label("up", "success") : label("down", "danger");
-  return h("div", {}, route, " ", state, " ", muted(Reason));
+  return buttons(route, state, Reason && muted(Reason));
 }
 
 function editLinks(row, links) {
@@ -58,16 +76,23 @@ function editLinks(row, links) {
   return dialog({
     title: `Links of ${row.name}`,
     body: [
-      h("p", {}, "A link leads from a local port in the container to a host. No restart is needed."),
+      h(
+        "p",
+        {},
+        "A link leads from a local port in the container to a host. No restart is needed.",
+      ),
       field("links", "Links", {
         rows: 5,
         value: links.map(text).join("\n"),
         placeholder: "5432:db.example.org:5432",
-        help: "One on each line, as [LOCAL_ADDRESS:]LOCAL_PORT:HOST:PORT.",
+        help: "One [LOCAL_ADDRESS:]LOCAL_PORT:HOST:PORT on each line. All others are removed.",
       }),
     ],
     submit: async (values) => {
-      const option = `--net-links=${values.links.trim().split(/\s*\n\s*/).join(",")}`;
+      const option = `--net-links=${values.links
+        .trim()
+        .split(/\s*\n\s*/)
+        .join(",")}`;
       await run(["gear", "link", option, row.name], { admin: true });
       loadGear(row);
     },
@@ -78,7 +103,11 @@ function rollBack(row, previous) {
   return confirm({
     title: `Roll back ${row.name}?`,
     loses: "The container is replaced, and the files that it wrote outside its volumes are lost.",
-    body: h("p", {}, `It returns to ${previous.Image}, with that version's settings and variables.`),
+    body: h(
+      "p",
+      {},
+      `It returns to ${previous.Image}, with that version's settings and variables.`,
+    ),
     verb: "Roll back",
     submit: async () => {
       await run(["gear", "rollback", row.name], { admin: true });

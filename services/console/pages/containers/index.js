@@ -1,8 +1,27 @@
 // The page "Container services": units that run containers, their limits, and gear's links.
 
 import {
-  action, bar, buttons, bytes, card, code, confirm, count, facts, h, label, link, logLink, muted,
-  page, percent, problem, run, runJson, table, unitLink,
+  action,
+  bar,
+  buttons,
+  bytes,
+  card,
+  code,
+  confirm,
+  count,
+  facts,
+  h,
+  label,
+  link,
+  logLink,
+  muted,
+  page,
+  percent,
+  problem,
+  run,
+  runJson,
+  table,
+  unitLink,
 } from "../common/kit.js";
 import { gearDetails, loadGear } from "./gear.js";
 import { BACKEND, editLimits } from "./limits.js";
@@ -19,7 +38,7 @@ const COLUMNS = [
 
 let previous = null;
 
-page({ title: "Container services", load, view, interval: 3000 });
+page({ title: "Container services", load, view, interval: 5000 });
 
 async function load() {
   const found = await runJson([...BACKEND, "list"]);
@@ -68,7 +87,7 @@ function state(row) {
 }
 
 function cpu({ usage, load }) {
-  if (load === null) return null;
+  if (load === null) return usage && muted("…");
   const { cpus } = usage.limits;
   if (!cpus) return percent(load);
   return bar(load / cpus, `${percent(load)} of ${percent(cpus)}`, { usage: true });
@@ -95,7 +114,9 @@ function actions(row) {
 
 async function control(row, verb) {
   const geared = row.manager === "gear";
-  await run(geared ? ["gear", verb, row.name] : ["systemctl", verb, "--", row.unit], { admin: true });
+  await run(geared ? ["gear", verb, row.name] : ["systemctl", verb, "--", row.unit], {
+    admin: true,
+  });
   if (geared) loadGear(row);
 }
 

@@ -38,7 +38,11 @@ export async function editLimits(row) {
       if (changed.length === 0) return;
       const options = changed.map((name) => `--${name}=${values[name]}`);
       const { warnings } = await limits(...options, ...(values.force ? ["--force"] : []));
-      notify(warnings.length ? "warning" : "success", `Saved the limits of ${row.name}`, ...warnings);
+      notify(
+        warnings.length ? "warning" : "success",
+        `Saved the limits of ${row.name}`,
+        ...warnings,
+      );
     },
   });
 }

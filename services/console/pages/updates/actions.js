@@ -1,7 +1,17 @@
 // The dialogs that install, roll back, pin and reboot.
 
 import {
-  Failure, alert, bytes, checkbox, confirm, dialog, field, h, notify, run, runJson,
+  Failure,
+  alert,
+  bytes,
+  checkbox,
+  confirm,
+  dialog,
+  field,
+  h,
+  notify,
+  run,
+  runJson,
 } from "../common/kit.js";
 import { ctl, staged } from "./agent.js";
 import { changes } from "./changes.js";
@@ -14,7 +24,8 @@ export async function update(status, to = null) {
   const words = ["update", ...(to ? [`--to=${to}`] : [])];
   const found = await preview(words);
   if (!found.version) return notify("info", "There is nothing to install", found.why);
-  if (found.version === staged(status)) return notify("info", `${found.version} is already installed`);
+  if (found.version === staged(status))
+    return notify("info", `${found.version} is already installed`);
   const pinning = to && (status.pin ? "The pin moves to it." : "An older release stays pinned.");
   if (await review(status, found, `Install ${found.version}?`, pinning)) await install(words);
 }
@@ -51,7 +62,9 @@ async function preview(words) {
 }
 
 function review(status, found, title, remark = null) {
-  const download = found.bytes ? `${found.exact ? "" : "At most "}${bytes(found.bytes)}` : "Nothing";
+  const download = found.bytes
+    ? `${found.exact ? "" : "At most "}${bytes(found.bytes)}`
+    : "Nothing";
   const replaced = staged(status)
     ? `It replaces ${staged(status)}, which has not started yet.`
     : "It goes into the other slot, while the running release stays as it is.";
@@ -97,7 +110,11 @@ export function cancel(status) {
   return confirm({
     title: `Do not start ${staged(status)}?`,
     loses: `The pending change to ${staged(status)} is discarded.`,
-    body: h("p", {}, `The next check may install an update again. To prevent that, pin ${status.version}.`),
+    body: h(
+      "p",
+      {},
+      `The next check may install an update again, unless you pin ${status.version}.`,
+    ),
     verb: "Discard",
     submit: () => runJson(["rpm-ostree", "cleanup", "--pending", "--json"], ADMIN),
   });
@@ -107,7 +124,11 @@ export function reboot() {
   return confirm({
     title: "Reboot now?",
     loses: "All services and containers are interrupted, and all sessions end, including this one.",
-    body: h("p", {}, "In a cluster, the machine first takes the reboot lock and moves its units away."),
+    body: h(
+      "p",
+      {},
+      "In a cluster, the machine first takes the reboot lock and moves its units away.",
+    ),
     verb: "Reboot",
     submit: () => run(["locksmithctl", "reboot"], ADMIN),
   });

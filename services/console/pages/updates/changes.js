@@ -1,6 +1,17 @@
 // What one release changes against another: packages, vulnerabilities and files.
 
-import { alert, code, count, dialog, facts, h, label, muted, table } from "../common/kit.js";
+import {
+  alert,
+  code,
+  count,
+  dialog,
+  facts,
+  h,
+  label,
+  muted,
+  table,
+  warnings,
+} from "../common/kit.js";
 import { ctl } from "./agent.js";
 
 const HOW = {
@@ -24,7 +35,7 @@ export async function compare(status, version) {
     ],
   };
   const body = () => [
-    found.notes.map((note) => alert("warning", note)),
+    warnings(found.notes),
     changes(found),
     found.files &&
       h("details", {}, h("summary", {}, count(found.files.length, "changed file")), table(files)),
@@ -41,7 +52,11 @@ export function changes({ packages, hidden }, ...moreFacts) {
   const hiddenFile = ({ path, how, by }) => [code(path), ": ", HOW[how](by)];
   return [
     hidden?.length > 0 &&
-      alert("warning", "Your files in /etc hide changes of this release", ...hidden.map(hiddenFile)),
+      alert(
+        "warning",
+        "Your files in /etc hide changes of this release",
+        ...hidden.map(hiddenFile),
+      ),
     facts(
       ...moreFacts,
       ["Packages", packages && `${packages.length} changed`],

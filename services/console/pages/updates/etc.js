@@ -1,8 +1,26 @@
 // The tab with the owner's changes to /etc, and its snapshots.
 
 import {
-  action, alert, card, code, confirm, count, dateTime, dialog, empty, field, h, isAdmin, label,
-  notify, pre, problem, redraw, run, spinner, table,
+  action,
+  card,
+  code,
+  confirm,
+  count,
+  dateTime,
+  dialog,
+  empty,
+  field,
+  h,
+  isAdmin,
+  label,
+  notify,
+  pre,
+  problem,
+  redraw,
+  run,
+  spinner,
+  table,
+  warnings,
 } from "../common/kit.js";
 import { ctl } from "./agent.js";
 
@@ -31,11 +49,7 @@ export function view(_status, found) {
   if (!found) return empty("Only administrators can see the changes to /etc.");
   const take = action("Take a snapshot", snapshot, { id: "snapshot" });
   return [
-    card(
-      { title: "Your changes to /etc" },
-      found.notes.map((note) => alert("warning", note)),
-      files(found.files),
-    ),
+    card({ title: "Your changes to /etc" }, warnings(found.notes), files(found.files)),
     card({ title: "Snapshots", actions: take }, snapshots(found.snapshots)),
   ];
 }
@@ -82,7 +96,8 @@ function diff(text) {
 
 function snapshots(rows) {
   const offer = (it) =>
-    !it.error && action("Revert", () => revert(it), { name: `Revert to ${it.number}`, kind: "link" });
+    !it.error &&
+    action("Revert", () => revert(it), { name: `Revert to ${it.number}`, kind: "link" });
   return table({
     id: "snapshots",
     rows,

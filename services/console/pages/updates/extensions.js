@@ -1,12 +1,12 @@
 // The tab with the system extensions.
 
-import { action, alert, card, confirm, h, label, muted, notify, table } from "../common/kit.js";
+import { action, card, confirm, h, label, muted, notify, table, warnings } from "../common/kit.js";
 import { ctl } from "./agent.js";
 
 export const TITLE = "Extensions";
 
 const SOURCES = { release: "Follows updates", local: "Your own", image: "Part of the OS" };
-const OWN = "This console is that extension. In a shell, run: sudo strakectl extension disable cockpit";
+const OWN = "This is the console itself. Use a shell: sudo strakectl extension disable cockpit";
 
 export function load() {
   return ctl(["extension", "list"]);
@@ -15,7 +15,7 @@ export function load() {
 export function view(_status, { extensions, notes }) {
   return card(
     { title: "System extensions" },
-    notes.map((note) => alert("warning", note)),
+    warnings(notes),
     table({
       id: "extensions",
       rows: extensions,
@@ -24,7 +24,10 @@ export function view(_status, { extensions, notes }) {
         { title: "Name", sort: (it) => it.name, cell: (it) => h("strong", {}, it.name) },
         { title: "State", sort: (it) => it.state, cell: state },
         { title: "Source", sort: (it) => SOURCES[it.source] ?? it.source },
-        { title: "Images", cell: (it) => (it.source === "local" ? it.path : it.versions.join(", ")) },
+        {
+          title: "Images",
+          cell: (it) => (it.source === "local" ? it.path : it.versions.join(", ")),
+        },
         { cell: (it) => it.source === "release" && toggle(it) },
       ],
     }),

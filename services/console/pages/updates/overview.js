@@ -1,8 +1,27 @@
 // The tab with the state of updates, the two slots, the settings and the reboot lock.
 
 import {
-  action, ago, alert, bar, buttons, bytes, card, code, dateTime, facts, grid, h, label, muted,
-  percent, problem, runJson, spinner, table, task,
+  action,
+  ago,
+  alert,
+  bar,
+  buttons,
+  bytes,
+  card,
+  code,
+  dateTime,
+  facts,
+  grid,
+  h,
+  label,
+  muted,
+  percent,
+  problem,
+  runJson,
+  spinner,
+  table,
+  task,
+  warnings,
 } from "../common/kit.js";
 import * as actions from "./actions.js";
 import { busy, progress, staged } from "./agent.js";
@@ -41,13 +60,14 @@ function state(status) {
       kind: pending ? "secondary" : "primary",
       disabled: busy(),
     }),
-    pending && action("Reboot now", actions.reboot, { id: "reboot", kind: "primary", disabled: busy() }),
+    pending &&
+      action("Reboot now", actions.reboot, { id: "reboot", kind: "primary", disabled: busy() }),
   ];
   return card(
     { title: "Status", id: "status", actions: shown },
     step ? h("div", { id: "progress" }, stepView(step)) : alert(kind, title, ...lines),
     staged(status) && status.error && problem(status.error, "The last update attempt failed"),
-    status.notes.map((note) => alert("warning", note)),
+    warnings(status.notes),
   );
 }
 
@@ -61,15 +81,23 @@ function slots(status, deployments) {
     return buttons(
       slot.booted && label("running", "success"),
       slot.staged && label("boots next", "info"),
-      !slot.booted && !slot.staged && label(failed ? "failed or rolled back" : "other slot", failed ? "warning" : ""),
+      !slot.booted &&
+        !slot.staged &&
+        label(failed ? "failed or rolled back" : "other slot", failed ? "warning" : ""),
       slot.pinned && label("pinned"),
     );
   };
   const other = ({ version, staged: next }) => [
-    task("Changes", () => compare(status, version), { kind: "link", name: `Changes in ${version}` }),
+    task("Changes", () => compare(status, version), {
+      kind: "link",
+      name: `Changes in ${version}`,
+    }),
     next
       ? action("Discard", () => actions.cancel(status), { id: "discard", disabled: busy() })
-      : action("Roll back", () => actions.rollBack(status, version), { id: "roll-back", disabled: busy() }),
+      : action("Roll back", () => actions.rollBack(status, version), {
+          id: "roll-back",
+          disabled: busy(),
+        }),
   ];
   return [
     table({
@@ -79,8 +107,14 @@ function slots(status, deployments) {
       columns: [
         { title: "Release", cell: (slot) => h("strong", {}, slot.version) },
         { title: "State", cell: role },
-        { title: "Published", cell: (slot) => slot.timestamp > 0 && dateTime(slot.timestamp * 1000) },
-        { title: "Root hash", cell: ({ checksum, version }) => checksum !== version && code(checksum.slice(0, 12)) },
+        {
+          title: "Published",
+          cell: (slot) => slot.timestamp > 0 && dateTime(slot.timestamp * 1000),
+        },
+        {
+          title: "Root hash",
+          cell: ({ checksum, version }) => checksum !== version && code(checksum.slice(0, 12)),
+        },
         { cell: (slot) => !slot.booted && other(slot) },
       ],
     }),
@@ -89,15 +123,25 @@ function slots(status, deployments) {
 }
 
 function source(status) {
-  const inline = (text, perform, id) => action(text, perform, { id, kind: "link", disabled: busy() });
+  const inline = (text, perform, id) =>
+    action(text, perform, { id, kind: "link", disabled: busy() });
   const server = status.update_server;
   const pin = status.pin
     ? buttons(status.pin, inline("Unpin", actions.unpin, "unpin"))
-    : buttons("None", inline(`Pin ${status.version}`, () => actions.pin(status), "pin"));
+    : buttons(
+        "None",
+        inline(`Pin ${status.version}`, () => actions.pin(status), "pin"),
+      );
   return card(
     { title: "Source", id: "source" },
     facts(
-      ["Channel", buttons(status.channel, inline("Change", () => actions.changeChannel(status), "channel"))],
+      [
+        "Channel",
+        buttons(
+          status.channel,
+          inline("Change", () => actions.changeChannel(status), "channel"),
+        ),
+      ],
       ["Pin", pin],
       ["Repository", status.server ?? "None"],
       ["Update server", server && `${server.url}, group ${server.group}`],
@@ -118,15 +162,25 @@ function reboots(status) {
       {},
       h("strong", {}, hostname ?? id),
       doing && `: ${doing}`,
-      h("div", {}, muted([since && `Taken ${ago(since)}`, hostname && id].filter(Boolean).join(" by "))),
+      h(
+        "div",
+        {},
+        muted([since && `Taken ${ago(since)}`, hostname && id].filter(Boolean).join(" by ")),
+      ),
     );
   return card(
     { title: "Reboots", id: "reboots" },
     held && alert("warning", "This machine still holds the reboot lock", reason, hint),
     facts(
-      ["Strategy", status.automatic_reboots ? (STRATEGIES[status.strategy] ?? status.strategy) : "Manual"],
+      [
+        "Strategy",
+        status.automatic_reboots ? (STRATEGIES[status.strategy] ?? status.strategy) : "Manual",
+      ],
       ["Window", status.automatic_reboots && (status.window ?? "Any time")],
-      ["Next reboot", status.restart_held ? "Postponed" : dateTime(status.restart) || "None planned"],
+      [
+        "Next reboot",
+        status.restart_held ? "Postponed" : dateTime(status.restart) || "None planned",
+      ],
       ["Lock held by", holders.length > 0 && holders.map(holder)],
     ),
   );

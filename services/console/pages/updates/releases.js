@@ -1,7 +1,17 @@
 // The tab with the channel's releases and those that the machine keeps.
 
 import {
-  action, alert, buttons, bytes, card, dateTime, h, label, muted, table, task,
+  action,
+  buttons,
+  bytes,
+  card,
+  dateTime,
+  h,
+  label,
+  muted,
+  table,
+  task,
+  warnings,
 } from "../common/kit.js";
 import { update } from "./actions.js";
 import { busy, ctl } from "./agent.js";
@@ -10,7 +20,11 @@ import { compare } from "./changes.js";
 export const TITLE = "Releases";
 export const INTERVAL = 0; // Loading contacts the repository.
 
-const PLACES = { running: ["running", "success"], staged: ["boots next", "info"], slot: ["other slot"] };
+const PLACES = {
+  running: ["running", "success"],
+  staged: ["boots next", "info"],
+  slot: ["other slot"],
+};
 
 export function load() {
   return ctl(["log"]);
@@ -19,13 +33,20 @@ export function load() {
 export function view(status, { channel, releases, notes }) {
   const offers = ({ version, place, withdrawn, published, kept }) => [
     place !== "running" &&
-      task("Changes", () => compare(status, version), { kind: "link", name: `Changes in ${version}` }),
-    !["running", "staged"].includes(place) && (kept || (published && withdrawn === null)) &&
-      action("Install", () => update(status, version), { name: `Install ${version}`, disabled: busy() }),
+      task("Changes", () => compare(status, version), {
+        kind: "link",
+        name: `Changes in ${version}`,
+      }),
+    !["running", "staged"].includes(place) &&
+      (kept || (published && withdrawn === null)) &&
+      action("Install", () => update(status, version), {
+        name: `Install ${version}`,
+        disabled: busy(),
+      }),
   ];
   return card(
     { title: channel ? `Releases of ${channel}` : "Releases" },
-    notes.map((note) => alert("warning", note)),
+    warnings(notes),
     table({
       id: "releases",
       rows: releases,
@@ -50,5 +71,11 @@ function state({ place, bytes: size, problem, pinned, failed, withdrawn, ran }) 
     failed && label("failed or rolled back", "warning"),
     withdrawn !== null && label("withdrawn", "danger"),
   ].filter(Boolean);
-  return labels.length > 0 && buttons(labels, [withdrawn, problem].filter(Boolean).map((text) => muted(text)));
+  return (
+    labels.length > 0 &&
+    buttons(
+      labels,
+      [withdrawn, problem].filter(Boolean).map((text) => muted(text)),
+    )
+  );
 }

@@ -46,6 +46,8 @@ function reboot(status) {
 /** Say what follows once a release is staged. */
 export function afterStaging({ automatic_reboots: automatic, window }) {
   if (!automatic) return "It starts at the next reboot. Automatic reboots are off.";
-  const when = window ? `in its reboot window (${window})` : "as soon as its reboot strategy allows";
+  const when = window
+    ? `in its reboot window (${window})`
+    : "as soon as its reboot strategy allows";
   return `The machine then reboots by itself, ${when}. That interrupts its services.`;
 }
