@@ -1,5 +1,5 @@
 python_sources(
-    sources=["*.py", "!*_test.py"],
+    sources=["*.py", "!*_test.py", "!testkit.py"],
     # SQLAlchemy loads its driver by name.
     overrides={
         "database.py": {
@@ -10,3 +10,7 @@ python_sources(
         }
     },
 )
+
+python_tests(name="tests")
+
+python_test_utils(name="test_utils", sources=["testkit.py"])
