@@ -6,6 +6,7 @@ characters, and parsed numbers fit into the column types of a database.
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Mapping
 from xml.etree.ElementTree import Element, TreeBuilder
@@ -36,7 +37,6 @@ _PROTOCOL = "3.0"
 _DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _NUMBER = re.compile(r"-?\d{1,18}", re.ASCII)
 _CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
-_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"})
 _MAX_SMALL = (1 << 15) - 1
 _MAX_INT = (1 << 31) - 1
 
@@ -218,6 +218,7 @@ def render_response(response: Response) -> bytes:
     return (_DECLARATION + _tag("response", attributes, day, *apps)).encode()
 
 
+@functools.lru_cache(maxsize=128)  # Most machines of a group get the same answer.
 def _render_update_check(check: UpdateCheck) -> str:
     attributes: dict[str, str | int] = {
         "status": check.status,
@@ -281,7 +282,11 @@ def _refuse_doctype(*_: object) -> None:
 
 def _text(element: Element, name: str, limit: int = MAX_NAME) -> str:
     value = element.get(name)
-    return _CONTROL.sub(" ", value[:limit]).strip() if value else ""
+    return _without_controls(value[:limit]).strip() if value else ""
+
+
+def _without_controls(text: str) -> str:
+    return text if text.isprintable() else _CONTROL.sub(" ", text)
 
 
 def _flag(element: Element, name: str) -> bool:
@@ -301,12 +306,13 @@ def _count(element: Element, name: str, limit: int) -> int:
 
 def _tag(name: str, attributes: Mapping[str, str | int], *children: str) -> str:
     """Return an element. Attributes that are empty, zero or false are left out."""
-    start = "".join(f' {key}="{_escaped(value)}"' for key, value in attributes.items() if value)
+    start = "".join([f' {key}="{_escaped(value)}"' for key, value in attributes.items() if value])
     content = "".join(children)
     return f"<{name}{start}>{content}</{name}>" if content else f"<{name}{start}/>"
 
 
 def _escaped(value: str | int) -> str:
     if isinstance(value, str):
-        return _CONTROL.sub(" ", value).translate(_ESCAPES)
+        text = _without_controls(value).replace("&", "&amp;").replace('"', "&quot;")
+        return text.replace("<", "&lt;").replace(">", "&gt;")
     return "true" if value is True else str(int(value))

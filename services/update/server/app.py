@@ -31,7 +31,7 @@ from services.update.server.options import Options
 from services.update.server.repository import files, reader
 from services.update.server.repository.mirror import Mirror
 
-_OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
+OMAHA_PATHS = (omaha.UPDATE_PATH, f"{omaha.UPDATE_PATH}/")
 _TICK = 1.0
 
 _log = logging.getLogger(__name__)
@@ -67,7 +67,7 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one request."""
-        if scope["path"] in _OMAHA_PATHS:
+        if scope["path"] in OMAHA_PATHS:
             return await self._omaha(scope, receive, send)
         if self._mirror and scope["path"].startswith("/api/"):
             # A script may publish a release and start its rollout in the next line.

@@ -12,12 +12,13 @@ import ssl
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from typing import cast
 
 import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from services.lib.systemd.notify import sd_notify
-from services.update.server.app import App
+from services.update.server.app import OMAHA_PATHS, App
 from services.update.server.auth.tokens import first_admin_token
 from services.update.server.context import Server
 from services.update.server.errors import InvalidError
@@ -30,6 +31,25 @@ _REQUEST_TIMEOUT = 90
 _KEEP_ALIVE = 75
 """Longer than the minute for which load balancers commonly reuse an idle connection."""
 _SHUTDOWN_TIMEOUT = 5
+
+
+class _OneWrite:
+    """The transport of one Omaha response, which sends the head together with the body.
+
+    uvicorn writes them separately, which costs a second system call and a second packet. Every
+    successful response has a body, and the endpoint sends it at once.
+    """
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._write, self._head = transport.write, b""
+        self.close, self.is_closing = transport.close, transport.is_closing
+
+    def write(self, data: bytes) -> None:
+        if data.startswith(b"HTTP/1.1 200 "):
+            self._head = data
+        else:
+            self._write(self._head + data)
+            self._head = b""
 
 
 class _Protocol(HttpToolsProtocol):
@@ -59,6 +79,8 @@ class _Protocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         self._in_body = True
         super().on_headers_complete()
+        if self.scope.get("path") in OMAHA_PATHS:
+            self.cycle.transport = cast(asyncio.Transport, _OneWrite(self.transport))
 
     def on_message_complete(self) -> None:
         self._head_bytes, self._in_body = 0, False

@@ -11,6 +11,7 @@ import pytest
 from services.lib import trust
 from services.lib.testkit_tls import private_server
 from services.lib.tls import client_context
+from services.update import omaha
 from services.update.server.__main__ import main
 from services.update.server.model import OS_APP_ID
 from services.update.server.testkit import now, publish, running, signed_repository
@@ -144,6 +145,18 @@ def test_large_requests_are_refused_before_they_have_arrived(server, head, statu
     with socket.create_connection(("127.0.0.1", httpx.URL(server.url).port), 60) as connection:
         connection.sendall(b"POST /v1/update/ HTTP/1.1\r\nHost: x\r\n" + head)
         assert connection.recv(100).split()[1] == status
+
+
+def test_a_check_that_expects_100_continue_is_answered(server):
+    body = omaha.render_request(omaha.Request((omaha.AppRequest("unknown"),)))
+    head = f"POST /v1/update/ HTTP/1.1\r\nHost: a\r\nContent-Length: {len(body)}\r\n"
+    with socket.create_connection(("127.0.0.1", httpx.URL(server.url).port), 60) as connection:
+        connection.sendall(f"{head}Expect: 100-continue\r\nConnection: close\r\n\r\n".encode())
+        assert connection.recv(4096).startswith(b"HTTP/1.1 100 ")
+        connection.sendall(body)
+        response = connection.makefile("rb").read()
+    assert response.startswith(b"HTTP/1.1 200 ")
+    assert response.endswith(b"</response>")
 
 
 def test_only_new_machines_are_limited(http):
