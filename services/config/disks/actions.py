@@ -123,7 +123,9 @@ def _mount_point(host: Host, layout: Layout, where: str) -> str:
     if not next(each for each in (directory, *directory.parents) if each.exists()).is_dir():
         raise ConfigError(f"{path} is a file, or is below one")
     if directory.exists() and (os.path.ismount(directory) or any(directory.iterdir())):
-        raise ConfigError(f"{path} is in use, and the disk would hide its files", "choose another")
+        raise ConfigError(
+            f"{path} is in use, and the disk would hide its files", "use a new directory"
+        )
     return path
 
 

@@ -39,7 +39,7 @@ class Layout:
         """Return a device by any of its names. It is the system's if any path to it is."""
         real = self.resolve(path)
         found = [d for d in devices.walk(self.disks) if real in (d.path, d.node)]
-        return max(found, key=lambda device: device.system, default=None)
+        return max(found, key=lambda device: device.system) if found else None
 
     def entries_of(self, device: Device) -> list[Entry]:
         return [entry for entry in self.entries if entry.names(device, self.resolve)]

@@ -21,7 +21,7 @@ _PREVIEW_LENGTH = 80
 _PREVIEW_BATCH = 5
 _PREVIEW_BUDGET = 1 << 20
 """etcd sends only whole values. After this many bytes, the other keys of a page get no preview."""
-_SECRETS = b"/_coreos.com/"
+_SECRETS = b"/strake/fleet/"
 """fleet keeps secrets here, so these values appear only when the user asks for them."""
 
 
@@ -70,7 +70,8 @@ async def _scan(
 ) -> AsyncGenerator[tuple[KeyValue, int], None]:
     """Yield keys, each with the number of keys that it stands for."""
     for each in ranges:
-        position, last, unread = max(start, each.start), None, 0
+        position, unread = max(start, each.start), 0
+        last: KeyValue | None = None
         while each.ends_after(position):
             get = Get(position, each.end, limit=_BATCH, keys_only=True, revision=revision)
             found = await etcd.kv.do(get)

@@ -120,16 +120,17 @@ async def _follow(watches: Sequence[Watch], report: Callable[[Json], None]) -> N
             latest.extend(batch.events)
             count += len(batch.events)
 
-    collecting = asyncio.gather(*map(collect, watches))
+    tasks = [asyncio.create_task(collect(watch)) for watch in watches]
     try:
-        while not (await asyncio.wait([collecting], timeout=_REPORT_S))[0]:
+        while not (ended := (await asyncio.wait(tasks, timeout=_REPORT_S))[0]):
             if count:
                 report({"count": count, "changes": [_change(event) for event in latest]})
                 latest.clear()
                 count = 0
-        collecting.result()
+        await asyncio.gather(*ended)
     finally:
-        collecting.cancel()
+        for task in tasks:
+            task.cancel()
 
 
 def _change(event: Event) -> Json:

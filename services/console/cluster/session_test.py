@@ -21,6 +21,7 @@ from services.console.cluster.session import Json, Session
 from services.etcd.client import Client, ClientConfig, ConfigError, Put, Txn
 from services.etcd.client.results import Permission, PermissionType
 from services.etcd.client.testkit import cluster, python_env
+from services.fleet.registry.store import PREFIX
 
 
 class Page:
@@ -110,6 +111,17 @@ def test_edits_never_overwrite_newer_changes(endpoint: str) -> None:
             assert (kv.value, kv.lease) == ("né".encode(), lease)
             await page.ask("delete", **folder | {"revision": kv.mod_revision})
             assert await page.names("e/") == []
+
+    asyncio.run(scenario())
+
+
+def test_fleets_values_are_not_previewed(endpoint: str) -> None:
+    async def scenario() -> None:
+        async with connected(endpoint) as (page, etcd):
+            await etcd.kv.put(f"{PREFIX}key", "secret")
+            (entry,) = (await page.ask("list", key=PREFIX, start=""))["entries"]
+            assert "secret" not in str(entry)
+            assert (await page.ask("read", key=entry["key"]))["value"] == "secret"
 
     asyncio.run(scenario())
 

@@ -67,7 +67,8 @@ function withRows(title, view) {
 
 async function fleetctl(verb, target, ...flags) {
   const output = await run(["fleetctl", verb, ...flags, "--", target], { admin: true });
-  notify("success", output.trim().split("\n").at(-1) || "Done");
+  // fleetctl calls a stopped unit "loaded".
+  notify("success", verb === "stop" ? `Unit ${target} stopped` : output.trim().split("\n").at(-1));
 }
 
 export function unitsView() {

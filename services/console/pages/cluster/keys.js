@@ -8,7 +8,7 @@ import { ask, connectionControls, onWatch } from "./etcd.js";
 
 const MAX_CHANGES = 50;
 const MAX_SHOWN = 20000;
-const OWNED = /^\/_?coreos\.com\//;
+const OWNED = ["/strake/fleet/", "/coreos.com/"];
 const OWNED_WARNING = "fleet, flannel or the reboot lock owns this. A change can disrupt the cluster.";
 
 let shown = null;
@@ -20,6 +20,7 @@ let reloading = false;
 let isStale = false;
 const values = new Map();
 
+const isOwned = (key) => OWNED.some((own) => key.startsWith(own));
 const prefix = () => String(cockpit.location.options.prefix ?? "");
 const go = (to) => cockpit.location.go(["keys"], to ? { prefix: to } : {});
 
@@ -181,7 +182,7 @@ function rowActions(row) {
       typed: keys > 1 && String(keys),
       loses: [
         keys ? `Every key that starts with ${key} will be lost.` : `${key} and its value will be lost.`,
-        (OWNED.test(key) || key === "/") && OWNED_WARNING,
+        (isOwned(key) || (keys && OWNED.some((own) => own.startsWith(key)))) && OWNED_WARNING,
       ],
       submit: () => ask("delete", { key, revision, folder: Boolean(keys) }),
     });
@@ -197,7 +198,7 @@ function edit(found) {
     title: found ? `Edit ${found.key}` : "New key",
     wide: true,
     body: [
-      OWNED.test(found?.key ?? prefix()) && alert("warning", OWNED_WARNING),
+      isOwned(found?.key ?? prefix()) && alert("warning", OWNED_WARNING),
       !found && field("key", "Key", { value: prefix(), required: true, help }),
       field("value", "Value", { value: found?.value, rows: 12 }),
       select("encoding", "The value is written as", [["text", "Text"], ["base64", "Base64"]], {
