@@ -15,14 +15,13 @@ from pathlib import Path
 import click
 
 from cli.commands.boot import vm_programs, wait_for_ssh
-from cli.commands.build import brand_option, image_target, run_build
+from cli.commands.build import IMAGE, brand_option, image_target, run_build
 from cli.progress import spinner
 from services.console.tunnel import Machine, NotEnabledError, Tunnel, TunnelError, connected
 from tools.vm.launch import vm_dir
 from tools.vm.state import DEFAULT_NAME, running
 
-TARGET = "os/image:cockpit-sysext"
-
+_TARGET = "os/image:cockpit-sysext"
 _KEEPALIVE = ("-oConnectTimeout=30", "-oServerAliveInterval=10", "-oServerAliveCountMax=6")
 _RECONNECT_S = 900.0
 _RETRY_S = 3.0
@@ -120,17 +119,17 @@ def _enable(tunnel: Tunnel, brand: str | None) -> None:
         with spinner(f"enabling the extension cockpit on {tunnel.machine.name}"):
             tunnel.run("strakectl extension enable cockpit")
         return
-    image = image_target(brand)
-    target = f"{image.partition(':')[0]}:cockpit" if image.endswith(":image") else TARGET
-    (built,) = (path for path in built_files(target) if path.name == "cockpit.raw")
+    image = built_extension(brand) / "cockpit.raw"
     with spinner("loading the extension cockpit"):
-        tunnel.run(_COPY, built.read_bytes())
+        tunnel.run(_COPY, image.read_bytes())
 
 
-def built_files(target: str) -> set[Path]:
-    """Build a target, and return its output files."""
-    artifacts = run_build(target).artifacts
-    return {file for path in artifacts for file in (path.iterdir() if path.is_dir() else [path])}
+def built_extension(brand: str = "strake") -> Path:
+    """Build a brand's extension, and return the directory of its outputs."""
+    image = image_target(brand)
+    target = _TARGET if image == IMAGE else f"{image.partition(':')[0]}:cockpit"
+    output = run_build(target).artifacts[0]
+    return output if output.is_dir() else output.parent
 
 
 def _open_browser(url: str) -> bool:

@@ -16,6 +16,7 @@ from tools.testing.browser import Browser, BrowserError
 _TIMEOUT_S = 300.0
 """An emulated machine on a busy host can take minutes."""
 _POLL_S = 0.2
+_LOADED = "document.readyState === 'complete' && document.body.innerText.trim()"
 _FRAME = (
     "[...document.querySelectorAll('iframe.container-frame')]"
     ".find(frame => frame.checkVisibility())?.contentWindow"
@@ -42,7 +43,11 @@ class Console:
     def log_in(self, user: str = "core") -> None:
         """Start a new session with a one-time token."""
         self.follow(self.link(user))
-        self.browser.wait_for("document.querySelector('#host-apps a')")
+        self.wait_for_shell()
+
+    def wait_for_shell(self) -> None:
+        """Wait until a login has succeeded, and its first page is shown."""
+        self.wait_for(_LOADED)
 
     def follow(self, link: str) -> None:
         """Open a login link in a browser without a session."""
@@ -53,7 +58,17 @@ class Console:
     def open(self, path: str, *, width: int = 1280, dark: bool = False) -> None:
         """Load a page, such as /system/logs, in the shell."""
         self.browser.open(self.origin + path, width=width, dark=dark)
-        self.wait_for("document.readyState === 'complete' && document.body.innerText.trim()")
+        self.wait_for(_LOADED)
+
+    def visit(self, path: str) -> None:
+        """Go to a page as the menu does, which is faster than loading the shell again."""
+        frame = json.dumps(f"cockpit1:localhost{path.partition('#')[0]}")
+        self.evaluate(f"window.cockpit.jump({json.dumps(path)})")
+        self.wait_for(f"window.name === {frame} && {_LOADED}")
+
+    def resize(self, width: int) -> None:
+        """Change the width of the window."""
+        self._resize(width, self.browser.evaluate("innerHeight"))
 
     def evaluate(self, expression: str) -> Any:
         """Return the value of a JavaScript expression, or None while no page is shown."""
