@@ -10,6 +10,7 @@ a disk image.
 
 from __future__ import annotations
 
+import gzip
 import re
 import shutil
 import string
@@ -30,6 +31,7 @@ PAYLOAD = "usr/lib/strake/console-python"
 _BRIDGE = "usr/lib/python3/dist-packages"
 _PAGE = re.compile(rf"{PACKAGES}/(?!static/)[^/]+/[^/]+\.html")
 _STYLESHEET = b'<link rel="stylesheet" href="../../static/branding.css" />\n'
+_PODMAN_SCRIPT = f"{PACKAGES}/podman/index.js.gz"
 _DEFAULT_COLOUR = "#0066cc"
 _BACKGROUNDS = {"light": ("#f2f2f2", "#c7c7c7"), "dark": ("#383838", "#5a5a5a")}
 """For each theme, the page background with the least contrast, and a shade that demands more."""
@@ -49,6 +51,18 @@ def _add_console(tree: dict[str, Node], step: guest.Step) -> None:
     apply.overlay(tree, _below(PAYLOAD, step.inputs["python"]))
     apply.overlay(tree, list(bytecode.nodes(tree, (_BRIDGE, PAYLOAD), strict_below=PAYLOAD)))
     apply.overlay(tree, list(branded(tree, brand, template)))
+    script = Blob.of(patient(content(tree, _PODMAN_SCRIPT)))
+    tree[_PODMAN_SCRIPT] = replace(tree[_PODMAN_SCRIPT], blob=script)
+
+
+def patient(script: bytes) -> bytes:
+    """Return the Podman page's compressed script, with a minute for podman's first answer.
+
+    After its own five seconds, the page shows no containers and no error. podman is started on
+    demand, which takes longer than that on an emulated or busy machine.
+    """
+    text = gzip.decompress(script).replace(b'Error("timeout")),5e3)', b'Error("timeout")),6e4)')
+    return gzip.compress(text, mtime=0)
 
 
 def _below(directory: str, source: Path) -> Iterator[Node]:
