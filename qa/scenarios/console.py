@@ -136,8 +136,7 @@ def run_in_machine(setup: UpdateSetup, target: Version, pictures: Path, log: Log
             log(console.run("strakectl extension enable cockpit 2>&1"))
             trial.use_standard_pages()
             trial.step("lower a container's memory limit", console_containers.lower_memory_limit)
-            disk = f"/dev/disk/by-id/virtio-{_DISK_SERIAL}"
-            trial.step("mount a new disk", lambda _: console_storage.mount_new_disk(console, disk))
+            trial.step("encrypt and mount a new disk", _mount_disk)
             log(f"install {target}")
             console_updates.install_update(console, str(target))
             reboot_into(target)
@@ -147,6 +146,10 @@ def run_in_machine(setup: UpdateSetup, target: Version, pictures: Path, log: Log
             trial.finish()
             trial.step("check that SELinux denied nothing", lambda _: require_no_denials(machine))
             trial.step("disable the extension", _disable)
+
+
+def _mount_disk(console: Console) -> None:
+    console_storage.mount_new_disk(console, f"/dev/disk/by-id/virtio-{_DISK_SERIAL}", encrypt="key")
 
 
 def _disable(console: Console) -> None:
