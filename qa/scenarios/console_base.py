@@ -85,9 +85,10 @@ def use_terminal(console: Console) -> None:
     console.visit("/system/terminal")
     console.wait_for_text(".xterm-accessibility-tree", "core@")
     console.evaluate("document.querySelector('.xterm-helper-textarea').focus()")
-    console.browser.call("Input.insertText", text="echo $(sudo id -un)-$((6 * 7))")
+    for character in "sudo id":
+        console.browser.call("Input.dispatchKeyEvent", type="char", text=character)
     console.press_enter()
-    console.wait_for_text(".xterm-accessibility-tree", "root-42")
+    console.wait_for_text(".xterm-accessibility-tree", "uid=0(root)")
 
 
 def create_account(console: Console) -> None:
