@@ -96,6 +96,7 @@ def create_account(console: Console) -> None:
     password = secrets.token_urlsafe(16)
     console.visit("/users")
     console.click("#accounts-create")
+    console.type("#accounts-create-real-name", "Trial")
     console.type("#accounts-create-user-name", "trial-new")
     console.type("#accounts-create-password-pw1", password)
     console.type("#accounts-create-password-pw2", password)

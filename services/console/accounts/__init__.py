@@ -1,4 +1,5 @@
-"""`last` and `lastlog` for Cockpit's Accounts page, from the PAM sessions in the journal.
+"""The programs that Cockpit's Accounts page runs, and that the image lacks.
 
-The image keeps no login database, so without them the page says that nobody has ever logged in.
+logins      `last` and `lastlog`, without which the page says that nobody has ever logged in
+passwords   `pwscore`, without which the page calls every password weak
 """

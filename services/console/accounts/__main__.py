@@ -1,4 +1,4 @@
-"""The commands `last` and `lastlog`, with the options that Cockpit uses."""
+"""The commands `last`, `lastlog` and `pwscore`, with the options that Cockpit uses."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import sys
 from collections.abc import Sequence
 
-from services.console.accounts import logins
+from services.console.accounts import logins, passwords
 from services.lib import proc
 from services.lib.errors import StrakeError
 
@@ -19,12 +19,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="accounts")
     commands = parser.add_subparsers(dest="command", required=True)
     commands.add_parser("lastlog", prog="lastlog", description="List each user's latest login.")
+    commands.add_parser("pwscore", prog="pwscore", description="Rate the password on stdin.")
     last = commands.add_parser("last", prog="last", description="List the logins in the journal.")
     last.add_argument("users", nargs="*", metavar="USER")
     last.add_argument("-n", "--limit", type=int, help="list only this many logins")
     last.add_argument("--time-format", choices=["iso"], help="the only format")
     last.add_argument("--fullnames", action="store_true", help="names are never shortened")
     options = parser.parse_args(argv)
+    if options.command == "pwscore":
+        return _rate(sys.stdin.buffer.readline().decode(errors="replace").removesuffix("\n"))
     try:
         found = _read()
     except StrakeError as error:
@@ -36,6 +39,15 @@ def main(argv: Sequence[str] | None = None) -> int:
         chosen = [each for each in found if not options.users or each.user in options.users]
         lines = logins.last(chosen[: options.limit])
     sys.stdout.writelines(f"{line}\n" for line in lines)
+    return 0
+
+
+def _rate(password: str) -> int:
+    try:
+        print(passwords.score(password))
+    except passwords.WeakPasswordError as error:
+        print(error.message, file=sys.stderr)  # The page shows this text as it is.
+        return 1
     return 0
 
 
