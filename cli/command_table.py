@@ -34,6 +34,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("try", "try_", "Run an end-to-end scenario, such as an update."),
                 ("config", "config", "Validate a cloud-config, Ignition or Butane file."),
                 ("cluster", "cluster", "Create a secure cluster's configs and credentials."),
+                ("container", "container", "Build container images with BuildKit."),
                 ("brand", "brand", "Rebrand the system with your own name and keys."),
                 ("new", "product", "Create a product in its own git repository."),
                 ("base", "product", "Show or update the base version of a product."),

@@ -31,6 +31,7 @@ STANDALONE_COMMANDS = (
     "try",
     "config",
     "cluster",
+    "container",
     "new",
     "verify",
     "doctor",

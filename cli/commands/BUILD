@@ -14,6 +14,8 @@ python_tests(
         ("cut_test.py", "product_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        # The private daemon comes from the store.
+        "container_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"], "timeout": 1200},
         # Deltas are generated in the sandbox, with tools from the store.
         "deltas_test.py": {
             "dependencies": ["os/packages:lock"],

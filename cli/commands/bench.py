@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import tempfile
 from pathlib import Path
 
 import click
@@ -333,6 +334,33 @@ def gear(rounds: int, as_json: bool) -> None:
 
     with Lab(containers()) as lab:
         rows = list(measure(lab.start("one"), rounds, _log))
+    _finish(rows, as_json)
+
+
+@bench.command("container-build")
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Builds of each kind."
+)
+@click.option(
+    "--files",
+    default=50_000,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Number of files in the large context.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def container_build(rounds: int, files: int, as_json: bool) -> None:
+    """Compare `container build` with `docker buildx`: cold, cached, and with a large context.
+
+    The two commands take turns on one private daemon, which needs no root.
+    """
+    from cli.protos import activate
+
+    activate(repo_root(), cache_dir())
+    from qa.bench.container_build import measure
+
+    with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
+        rows = measure(repo_root(), Path(work), rounds, files, _log)
     _finish(rows, as_json)
 
 

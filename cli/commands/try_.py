@@ -13,6 +13,7 @@ import click
 from cli.commands.boot import image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_console import console
+from cli.commands.try_container_build import container_build
 from cli.commands.try_containers import containers
 from cli.commands.try_encryption import encryption
 from cli.commands.try_history import history
@@ -71,6 +72,7 @@ try_.add_command(history)
 try_.add_command(secure)
 try_.add_command(encryption)
 try_.add_command(containers)
+try_.add_command(container_build)
 try_.add_command(isolation)
 try_.add_command(console)
 

@@ -22,6 +22,7 @@ python_tests(
                 "services/etcd/server",
                 "services/etcd/utl",
                 "services/fleet/ctl",
+                "services/lib/buildkit",
                 "services/update/locksmith/ctl",
                 "services/update/server",
                 "services/update/server/ctl",

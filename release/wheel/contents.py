@@ -27,6 +27,7 @@ PACKAGES = (
     "services.etcd.server",
     "services.etcd.utl",
     "services.fleet.ctl",
+    "services.lib.buildkit",
     "services.update.server.store.migrations",
     *(program.module for program in PROGRAMS.values()),
 )

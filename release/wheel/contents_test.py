@@ -95,7 +95,8 @@ def python(wheel_path: Path, program: str, *argv: str | Path) -> subprocess.Comp
 def test_every_module_can_be_imported(wheel_path: Path) -> None:
     done = python(wheel_path, _ALL)
     assert done.returncode == 0, done.stderr
-    assert {"strake.etcd.ops", "strake._services.fleet.ctl.help"} <= set(done.stdout.split())
+    expected = {"strake.etcd.ops", "strake.buildkit.llb", "strake._services.fleet.ctl.help"}
+    assert expected <= set(done.stdout.split())
 
 
 @pytest.mark.parametrize("name", PROGRAMS)

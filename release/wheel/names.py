@@ -1,8 +1,8 @@
 """Map the repository's module names to installed names, and rewrite source code to use them.
 
 The top-level packages (`services`, `tools`, `cli`, `release`, `qa`) would collide with other
-packages in site-packages, so they are installed under `strake`. The etcd client becomes
-`strake.etcd`. Everything else is private and gets an underscore, as in `strake._tools`.
+packages in site-packages, so they are installed under `strake`. The clients become `strake.etcd`
+and `strake.buildkit`. Everything else is private and gets an underscore, as in `strake._tools`.
 
 Names are rewritten in import statements and in string literals, including docstrings. In strings,
 `./strake` also becomes `strake`.
@@ -20,9 +20,10 @@ from release.wheel.errors import WheelError
 TOP: Final = ("cli", "qa", "release", "services", "tools")
 MOVED: Final = {
     "services.etcd.client": "strake.etcd",
+    "services.lib.buildkit": "strake.buildkit",
     "google.protobuf.descriptor_pool": "strake._pool",
 }
-"""Modules with a special installed name: the public etcd client and `release.wheel.pool`."""
+"""Modules with a special installed name: the public clients and `release.wheel.pool`."""
 
 _TOP = "|".join(TOP)
 _FROM = re.compile(r"from\s+[\w.]+")

@@ -6,12 +6,13 @@ import json
 import re
 import tarfile
 from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import Progress
-from services.containers.build import engine, history, s2i, source, urls
+from services.containers.build import buildkit, engine, history, s2i, source, urls
 from services.containers.build.spec import Spec, full_tag
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import podman
@@ -32,6 +33,7 @@ class _Plan:
     test: s2i.Script | None
     uses_cache: bool
     labels: Mapping[str, str] = field(default_factory=dict)
+    is_generated: bool = False
 
 
 def build(
@@ -63,10 +65,8 @@ def _build(spec: Spec, fetch: source.Fetch, steps: Steps, work: Path, entry: his
         for line in plan.containerfile.read_text(errors="replace").splitlines():
             steps.say(f"| {line}")
     labels = {"source-location": entry["Source"], "commit.id": entry["Commit"], **plan.labels}
-    options = [f"--label={s2i.LABELS}build.{name}={text}" for name, text in labels.items() if text]
-    options += [f"--build-arg={name}={value}" for name, value in plan.arguments.items()]
-    options += ["--layers"] if plan.uses_cache else ["--layers=false", "--no-cache"]
-    with engine.built(steps, plan.containerfile, plan.context, work, options) as image:
+    labels = {f"{s2i.LABELS}build.{name}": text for name, text in labels.items() if text}
+    with _built(spec, plan, steps, work, labels) as image:
         _test(spec, plan, steps, work, image)
         previous = engine.image_id(entry["Tag"])
         engine.tag(image, entry["Tag"])
@@ -74,6 +74,30 @@ def _build(spec: Spec, fetch: source.Fetch, steps: Steps, work: Path, entry: his
     removes = spec.remove_previous and previous not in ("", image)
     if removes and (engine.has_names(previous) or not engine.remove(previous)):
         steps.say(f"The previous image {previous[:12]} stays, because it is still in use")
+
+
+def _built(
+    spec: Spec, plan: _Plan, steps: Steps, work: Path, labels: Mapping[str, str]
+) -> AbstractContextManager[str]:
+    required = spec.engine == "buildkit"
+    if plan.is_generated and required:
+        raise Invalid("only a Containerfile can be built with BuildKit", "leave out --engine")
+    may_use_buildkit = not plan.is_generated and spec.engine != "podman"
+    if may_use_buildkit and (client := buildkit.connect(steps, required=required)):
+        return buildkit.built(
+            steps,
+            client,
+            plan.containerfile,
+            plan.context,
+            work,
+            arguments=plan.arguments,
+            labels=labels,
+            uses_cache=plan.uses_cache,
+        )
+    options = [f"--label={name}={text}" for name, text in labels.items()]
+    options += [f"--build-arg={name}={value}" for name, value in plan.arguments.items()]
+    options += ["--layers"] if plan.uses_cache else ["--layers=false", "--no-cache"]
+    return engine.built(steps, plan.containerfile, plan.context, work, options)
 
 
 def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:
@@ -144,7 +168,8 @@ def _plan_s2i(
     text, arguments = s2i.containerfile(builder, context, scripts, variables)
     (context / "Containerfile").write_text(text)
     labels = {"image": spec.builder}
-    return _Plan(context / "Containerfile", context, arguments, scripts.get("test"), False, labels)
+    file, test = context / "Containerfile", scripts.get("test")
+    return _Plan(file, context, arguments, test, False, labels, is_generated=True)
 
 
 def _save_artifacts(

@@ -32,6 +32,7 @@ def build_arguments(parser: ArgumentParser) -> None:
     add("--rm", action="store_true", help="remove the image that had the tag, unless it is in use")
     add("--callbackUrl", default="", metavar="URL", help="POST the outcome to this URL")
     add("--timeout", type=int, metavar="SECONDS", help="stop the build after it (default: 3600)")
+    add("--engine", help="podman or buildkit (default: buildkit if its daemon is running)")
     add("--verbose", action="store_true", help="also show the Containerfile")
     add("--host", default="", help="build on this machine, which keeps the image")
     add("-S", "--docker-socket", default=_DOCKER_SOCKETS[0], help=SUPPRESS)
@@ -53,7 +54,9 @@ def build(args: Namespace, client: Client) -> None:
             "expected SOURCE [BUILDER] TAG", "see the usage", command="gear build --help"
         )
     if args.docker_socket not in _DOCKER_SOCKETS:
-        raise UsageError("--docker-socket is not supported: gear builds with podman", "use --host")
+        raise UsageError(
+            "--docker-socket is not supported: gear stores images in podman", "use --host"
+        )
     host = parse_host(args.host)
     body = {
         "Source": location(words[0], is_local=host.is_local),
@@ -69,6 +72,8 @@ def build(args: Namespace, client: Client) -> None:
         "CallbackUrl": args.callbackUrl,
         "Timeout": args.timeout,
     }
+    if args.engine:  # Older hosts refuse the field.
+        body["Engine"] = args.engine
     response = client.request(host, "POST", "/build-image", body)
     if args.json:
         print_json(response.data)

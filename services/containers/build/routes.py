@@ -32,6 +32,7 @@ def build_image(request: Request) -> Response:
         Verbose=bool,
         CallbackUrl=str,
         Timeout=int,
+        Engine=str,
     )
     for name in ("Source", "Tag"):
         if not fields.get(name):
@@ -49,6 +50,7 @@ def build_image(request: Request) -> Response:
         verbose=fields.get("Verbose", False),
         callback_url=fields.get("CallbackUrl", ""),
         timeout_s=fields.get("Timeout", DEFAULT_TIMEOUT_S),
+        engine=fields.get("Engine", ""),
     )
     location, ref = _location(fields["Source"], fields.get("Ref", ""))
     fetch = partial(source.fetch, location, ref)

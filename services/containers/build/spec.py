@@ -11,6 +11,8 @@ from services.containers.build import urls
 from services.containers.build.s2i import is_variable_name
 from services.containers.build.steps import DEFAULT_TIMEOUT_S
 
+ENGINES = ("podman", "buildkit")
+
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
 _PATH_AND_TAG = re.compile(rf"{_COMPONENT}(?:/{_COMPONENT})*(?P<tag>:\w[\w.-]{{0,127}})?", re.ASCII)
 _REGISTRY = re.compile(r"(localhost|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?/", re.ASCII)
@@ -34,6 +36,7 @@ class Spec:
         builder: the builder image, or empty if the source must have a Containerfile.
         test: a shell command that replaces the `test` script.
         previous: the image that an incremental build starts from, if it is not `tag`.
+        engine: one of `ENGINES`, or empty for BuildKit where it runs and podman elsewhere.
     """
 
     tag: str
@@ -47,6 +50,7 @@ class Spec:
     callback_url: str = ""
     timeout_s: int = DEFAULT_TIMEOUT_S
     previous: str = ""
+    engine: str = ""
 
     def __post_init__(self) -> None:
         full_tag(self.tag)
@@ -63,5 +67,7 @@ class Spec:
             raise Invalid("scripts need a builder image to run in", "name a builder")
         if self.callback_url and not urls.parse_http(self.callback_url):
             raise Invalid("the callback URL must start with http:// or https://")
+        if self.engine not in ("", *ENGINES):
+            raise Invalid(f"{self.engine!r} is not an engine", f"use {' or '.join(ENGINES)}")
         if not 0 < self.timeout_s < 1 << 31:
             raise Invalid("the timeout must be a positive number of seconds")

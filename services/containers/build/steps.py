@@ -44,6 +44,15 @@ class Steps:
         self.log.append(line)
         self._progress(line)
 
+    def remaining_s(self, what: str) -> float:
+        """Return the time until the deadline. Raises ApiError if it has passed."""
+        if (remaining := self._deadline - time.monotonic()) <= 0:
+            raise self._timed_out(what)
+        return remaining
+
+    def _timed_out(self, what: str) -> ApiError:
+        return ApiError(f"{what} was stopped after {self._timeout_s:g} s", "raise --timeout")
+
     def run(
         self,
         what: str,
@@ -131,7 +140,7 @@ class Steps:
             elif chunk is not None:
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(0.2)
-        raise ApiError(f"{what} was stopped after {self._timeout_s:g} s", "raise --timeout")
+        raise self._timed_out(what)
 
 
 def _stop(process: subprocess.Popen[bytes], *, containers_first: bool) -> None:

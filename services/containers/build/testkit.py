@@ -13,7 +13,7 @@ import pytest
 
 from services.containers.api import routes
 from services.containers.api.messages import Request, Response
-from services.containers.build import engine
+from services.containers.build import buildkit, engine
 from services.containers.build.s2i import Builder
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import podman
@@ -63,6 +63,7 @@ class FakeEngine:
         self.saved = b""
         for name in ("built", "run_once", "mounted", "tag"):
             monkeypatch.setattr(engine, name, getattr(self, name))
+        monkeypatch.setattr(buildkit, "SOCKETS", ())
         monkeypatch.setattr(engine, "describe", lambda name: self.builder)
         monkeypatch.setattr(engine, "image_id", lambda name: self.tags.get(name, ""))
         monkeypatch.setattr(podman, "obtain_image", lambda *_: podman.Image(self.builder.id))

@@ -1,0 +1,93 @@
+"""The patterns of `.dockerignore`, with the meaning that Docker gives them.
+
+A pattern matches a whole relative path, and with a directory everything below it. `*`, `?` and
+`[...]` match within a name, and `**` matches any number of directories. A leading `!` takes paths
+back, and the last pattern that matches decides.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterable
+
+from services.lib.buildkit.errors import BuildKitError
+
+_TOKEN = re.compile(r"\*\*/?|\\.|\[\^?(?:\\.|[^\]\\])+\]|.", re.DOTALL)
+_WILDCARD = re.compile(r"[*?[\\]")
+
+
+def has_wildcard(pattern: str) -> bool:
+    """Return whether a pattern is more than a literal path."""
+    return bool(_WILDCARD.search(pattern))
+
+
+def compile_pattern(pattern: str) -> re.Pattern[str]:
+    """Return the regular expression of one pattern. Raises BuildKitError."""
+    tokens = _TOKEN.findall(pattern)
+    parts = [_translate(token) for token in tokens]
+    if tokens and tokens[-1].startswith("**"):
+        parts[-1] = ".*"
+    elif tokens[:1] == ["**"] and not has_wildcard(pattern[2:]):
+        parts[0] = ".*"  # Docker treats `**.log` as a test of the suffix.
+    try:
+        if "[" in tokens or "\\" in tokens:
+            raise re.error("it is incomplete")
+        return re.compile("".join(parts), re.DOTALL)
+    except re.error as error:
+        raise BuildKitError(
+            f"the pattern {pattern} is not valid: {error.msg}",
+            "correct it in .dockerignore or COPY; a literal [ is written as [[]",
+        ) from None
+
+
+def _translate(token: str) -> str:
+    if token.startswith("**"):
+        return "(?:.*/)?"
+    if token in ("*", "?"):
+        return "[^/]*" if token == "*" else "[^/]"
+    if token[0] == "[" and len(token) > 1:
+        negated = token[1] == "^"
+        members = re.findall(r"\\.|.", token[1 + negated : -1], re.DOTALL)
+        body = "".join(each if each == "-" else re.escape(each[-1]) for each in members)
+        return f"[{'^' * negated}{body}]"
+    return re.escape(token[-1])
+
+
+class Matcher:
+    """A list of patterns, evaluated from the top of a tree downwards.
+
+    The state of a path is a bit set of the patterns that took effect on it or on a parent.
+    """
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        self._rules: list[tuple[int, bool, re.Pattern[str]]] = []
+        self._prefixes: dict[bool, list[str]] = {False: [], True: []}
+        for text in filter(None, map(str.strip, patterns)):
+            cleaned = posixpath.normpath(text)
+            negated, pattern = cleaned[0] == "!", cleaned.removeprefix("!")
+            if not pattern:
+                raise BuildKitError("the pattern ! is not valid", "name a path after it")
+            self._rules.append((1 << len(self._rules), negated, compile_pattern(pattern)))
+            self._prefixes[negated].append(pattern)
+
+    def __bool__(self) -> bool:
+        return bool(self._rules)
+
+    def match(self, path: str, parent: int) -> tuple[bool, int]:
+        """Return whether the list selects a path, and its state, given its directory's state."""
+        selected, state = False, parent
+        for bit, negated, regex in self._rules:
+            if parent & bit or (negated == selected and regex.fullmatch(path)):
+                selected = not negated
+                state |= bit
+        return selected, state
+
+    def may_change_below(self, directory: str, selected: bool) -> bool:
+        """Return whether the answer may be another one for a path below a directory."""
+        below = f"{directory}/"
+        for pattern in self._prefixes[selected]:
+            literal = _WILDCARD.split(pattern, 1)[0]
+            if literal.startswith(below) or (literal != pattern and below.startswith(literal)):
+                return True
+        return False

@@ -1,0 +1,163 @@
+"""The service FileSend, through which the daemon delivers an archive or a directory.
+
+A directory comes by the protocol of `send`, with the roles exchanged. It is merged into the
+destination, and its files belong to the caller.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from services.lib.buildkit import modes
+from services.lib.buildkit.errors import BuildKitError
+from services.lib.buildkit.session import header, method
+from services.lib.buildkit_api.session_pb2 import Chunk, Packet, Stat
+from services.lib.transport.errors import GrpcError, Status
+from services.lib.transport.methods import Kind, Method
+from services.lib.transport.stream_calls import StreamCall
+
+Target = Path | Callable[[], BinaryIO]
+"""A directory, or a function that opens the file for an archive."""
+
+
+def methods(targets: Mapping[int, Target], delivered: set[int]) -> list[Method]:
+    """Return the service for targets, by the index of the output. It adds them to `delivered`."""
+
+    async def copy(call: StreamCall) -> None:
+        index = int("".join(header(call, "buildkit-attachable-exporter-id")) or 0)
+        target = targets.get(index)
+        if target is None:
+            raise GrpcError(Status.NOT_FOUND, f"output {index} has no destination")
+        if isinstance(target, Path):
+            await _receive_tree(call, target)
+            delivered.add(index)
+            # The daemon answers FIN with FIN, unless it ends the call first.
+            call.write(Packet(type=Packet.FIN).SerializeToString())
+            await call.receive()
+        else:
+            file = target()
+            async for message in call:
+                file.write(Chunk.FromString(message).data)
+            file.flush()
+            delivered.add(index)
+
+    return [method("/moby.filesync.v1.FileSend/DiffCopy", Kind.BIDI, bytes, copy)]
+
+
+async def _receive_tree(call: StreamCall, top: Path) -> None:
+    writer = TreeWriter(top)
+    listed = False
+    try:
+        async for message in call:
+            packet = Packet.FromString(message)
+            if packet.type == Packet.DATA:
+                writer.write(packet.id, packet.data)
+            elif packet.type != Packet.STAT:
+                raise GrpcError(Status.UNKNOWN, packet.data.decode(errors="replace"))
+            elif not packet.HasField("stat"):
+                listed = True
+            elif (number := writer.add(packet.stat)) is not None:
+                call.write(Packet(type=Packet.REQUEST, id=number).SerializeToString())
+            if listed and not writer.incomplete:
+                writer.finish()
+                return
+        raise GrpcError(Status.UNKNOWN, "the directory is incomplete")
+    finally:
+        writer.close()
+
+
+class TreeWriter:
+    """Creates entries below a directory. It never follows a symbolic link below that directory."""
+
+    def __init__(self, top: Path) -> None:
+        top.mkdir(parents=True, exist_ok=True)
+        self._top = top
+        self._entries: dict[bytes, Stat] = {}
+        self._waiting: dict[int, Stat] = {}
+        self._open: dict[int, BinaryIO] = {}
+
+    @property
+    def incomplete(self) -> bool:
+        """Whether a file still lacks some of its content."""
+        return bool(self._waiting)
+
+    def add(self, info: Stat) -> int | None:
+        """Create an entry, and return its number if its content must be requested.
+
+        Raises:
+            BuildKitError: the entry is not inside the tree, or a directory is in its place.
+        """
+        parent, slash, name = info.path.rpartition(b"/")
+        inside = name not in (b"", b".", b"..") and (not slash or self._is(parent, stat.S_IFDIR))
+        kind = stat.S_IFMT(modes.from_go(info.mode))
+        hard_link = kind == stat.S_IFREG and info.link
+        if hard_link and not self._is(info.link, stat.S_IFREG):
+            inside = False
+        if not inside or info.path in self._entries or b"\0" in info.path:
+            raise BuildKitError(f"the daemon sent the invalid entry {os.fsdecode(info.path)!r}")
+        number, path = len(self._entries), self._path(info.path)
+        self._entries[info.path] = info
+        if path.is_dir() and not path.is_symlink():
+            if kind != stat.S_IFDIR:
+                raise BuildKitError(
+                    f"{path} is a directory, but the result has a file there",
+                    "remove it, or choose another destination",
+                )
+            path.chmod(path.stat().st_mode | 0o700)
+            return None
+        path.unlink(missing_ok=True)
+        if kind == stat.S_IFDIR:
+            path.mkdir(0o700)
+        elif kind == stat.S_IFLNK:
+            path.symlink_to(os.fsdecode(info.link))
+        elif hard_link:
+            path.hardlink_to(self._path(info.link))
+        elif kind != stat.S_IFREG:
+            os.mknod(path, kind | 0o600, os.makedev(info.major, info.minor))
+        else:
+            path.touch(0o600, exist_ok=False)
+            if info.size:
+                self._waiting[number] = info
+                return number
+        return None
+
+    def write(self, number: int, data: bytes) -> None:
+        """Append to a requested file. Empty data completes it."""
+        if number not in self._waiting:
+            raise BuildKitError("the daemon sent a file that was not requested")
+        if number not in self._open:
+            self._open[number] = self._path(self._waiting[number].path).open("wb")
+        if data:
+            self._open[number].write(data)
+        else:
+            del self._waiting[number]
+            self._open.pop(number).close()
+
+    def finish(self) -> None:
+        """Set modes and times. Directories come last, since they may be read-only."""
+        for info in reversed(self._entries.values()):
+            path, mode = self._path(info.path), modes.from_go(info.mode)
+            for name, value in info.xattrs.items():
+                with suppress(OSError):  # Most of them need privileges.
+                    os.setxattr(path, name, value, follow_symlinks=False)
+            if not stat.S_ISLNK(mode):
+                path.chmod(stat.S_IMODE(mode))
+            os.utime(path, ns=(info.mtime_ns, info.mtime_ns), follow_symlinks=False)
+
+    def close(self) -> None:
+        """Close the files of an interrupted transfer."""
+        for file in self._open.values():
+            with suppress(OSError):
+                file.close()
+
+    def _is(self, path: bytes, kind: int) -> bool:
+        info = self._entries.get(path)
+        return info is not None and stat.S_IFMT(modes.from_go(info.mode)) == kind
+
+    def _path(self, relative: bytes) -> Path:
+        return self._top / os.fsdecode(relative)

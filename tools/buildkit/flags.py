@@ -1,0 +1,183 @@
+"""The values of `docker buildx build`'s flags. Each function raises BuildKitError.
+
+Relative paths are resolved against `base`, the caller's directory.
+"""
+
+from __future__ import annotations
+
+import csv
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import BinaryIO, cast, get_args
+
+from services.lib.buildkit import BuildKitError, Cache, OciLayout, Output
+from services.lib.buildkit.plan import is_url
+from services.lib.buildkit.specs import OutputType
+
+_TYPES = get_args(OutputType)
+_IMAGE_TYPES = ("oci", "docker", "image", "registry")
+_WORD = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
+_TAG = re.compile(rf"(?:[\w.-]+(?::\d+)?/)?{_WORD}(?:/{_WORD})*(?::\w[\w.-]{{0,127}})?", re.ASCII)
+_SIZE = re.compile(r"(\d+(?:\.\d+)?) ?([kmgt]?)i?b?", re.IGNORECASE)
+
+
+def fields(flag: str, text: str) -> dict[str, str]:
+    """Parse `KEY=VALUE,KEY=VALUE`, in which a field with commas is quoted as in CSV."""
+    try:
+        parts = [part.partition("=") for part in next(csv.reader([text], strict=True))]
+    except csv.Error as error:
+        raise BuildKitError(f"{flag} {text} is not valid: {error}") from error
+    if not parts or not all(key and equals for key, equals, _ in parts):
+        raise BuildKitError(f"{flag} {text} is not valid", "write KEY=VALUE,KEY=VALUE")
+    return {key.strip().lower(): value for key, _, value in parts}
+
+
+def pairs(flag: str, texts: Iterable[str], defaults: Mapping[str, str] | None) -> dict[str, str]:
+    """Parse `NAME=VALUE`s. A bare name has its value in `defaults`, or without them is empty."""
+    values = {}
+    for name, equals, value in (text.partition("=") for text in texts):
+        if not name:
+            raise BuildKitError(f"{flag} {equals}{value} has no name", "write NAME=VALUE")
+        if equals or defaults is None:
+            values[name] = value
+        elif name in defaults:
+            values[name] = defaults[name]
+    return values
+
+
+def output(text: str, base: Path, stdout: BinaryIO) -> Output:
+    """Parse `type=TYPE,dest=PATH,...`, `TYPE=PATH,...`, a directory, or `-` for a tar archive."""
+    if text and "=" not in text:
+        return Output("tar", stdout) if text == "-" else Output("local", base / text)
+    attrs = fields("--output", text)
+    kind, dest = attrs.pop("type", ""), attrs.pop("dest", None)
+    if not kind and dest is None and (first := next(iter(attrs))) in _TYPES:
+        kind, value = first, attrs.pop(first)
+        if kind in ("image", "registry"):
+            attrs["name"] = value
+        else:
+            dest = value
+    if kind not in _TYPES or dest == "":
+        raise BuildKitError(
+            f"--output {text} needs {'a path' if dest == '' else 'a known type'}",
+            f"write TYPE=PATH or type=TYPE,dest=PATH; the types are {', '.join(_TYPES)}",
+        )
+    if dest is None and kind in ("oci", "tar"):
+        dest = "-"
+    place = None if dest is None else stdout if dest == "-" else base / dest
+    return Output(cast(OutputType, kind), place, attrs)
+
+
+def named(outputs: Sequence[Output], tags: Sequence[str], extra: Mapping[str, str]) -> list[Output]:
+    """Give the outputs that are images these tags, and the attributes `extra`."""
+    for tag in tags:
+        if not _TAG.fullmatch(tag):
+            raise BuildKitError(f"{tag!r} is not a valid tag", "write NAME[:VERSION] in lowercase")
+
+    def with_names(each: Output) -> Output:
+        names = ",".join(dict.fromkeys(filter(None, (each.attrs.get("name"), *tags))))
+        return replace(each, attrs={**extra, **each.attrs, **({"name": names} if names else {})})
+
+    return [with_names(each) if each.type in _IMAGE_TYPES else each for each in outputs]
+
+
+def annotations(texts: Iterable[str]) -> dict[str, str]:
+    """Return the exporter's attributes for `[LEVEL,...:]KEY=VALUE`s."""
+    attrs = {}
+    for name, value in pairs("--annotation", texts, None).items():
+        levels, _, key = name.rpartition(":")
+        attrs |= {f"annotation-{level or 'manifest'}.{key}": value for level in levels.split(",")}
+    return attrs
+
+
+def cache(flag: str, text: str, base: Path) -> Cache:
+    """Parse `type=TYPE,...` or an image's name, for `--cache-from` or `--cache-to`."""
+    if text and "=" not in text:
+        return Cache("registry", attrs={"ref": text})
+    attrs = fields(flag, text)
+    if not (kind := attrs.pop("type", "")):
+        raise BuildKitError(f"{flag} {text} has no type", "add type=registry, local or inline")
+    if kind != "local":
+        return Cache(kind, attrs=attrs)
+    key = "src" if flag == "--cache-from" else "dest"
+    if not (directory := attrs.pop(key, "")):
+        raise BuildKitError(f"{flag} {text} names no directory", f"add {key}=DIRECTORY")
+    return Cache(kind, base / directory, attrs)
+
+
+def secret(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, bytes | Path]:
+    """Parse `id=ID[,src=FILE|,env=NAME]`. ID alone is a variable, or else a file."""
+    attrs = fields("--secret", text)
+    name, kind = attrs.pop("id", ""), attrs.pop("type", "")
+    source, variable = attrs.pop("src", "") or attrs.pop("source", ""), attrs.pop("env", "")
+    if not name or attrs or kind not in ("", "file", "env"):
+        raise BuildKitError("--secret is not valid", "write id=ID,src=FILE or id=ID,env=VARIABLE")
+    if kind == "env" or (not kind and not source and name in env):
+        variable = variable or source or name
+    if not variable:
+        path = source or name
+        return name, base / (os.path.expanduser(path) if path.startswith("~/") else path)
+    if variable not in env:
+        raise BuildKitError(f"the variable {variable} for the secret {name} is not set")
+    return name, os.fsencode(env[variable])
+
+
+def ssh(text: str, base: Path, env: Mapping[str, str]) -> tuple[str, Path]:
+    """Parse `ID[=SOCKET]`."""
+    name, _, path = text.partition("=")
+    if not (path := path or env.get("SSH_AUTH_SOCK", "")):
+        raise BuildKitError(
+            f"--ssh {text} needs an SSH agent, but SSH_AUTH_SOCK is not set",
+            "start one, and add your key",
+            command='eval "$(ssh-agent)" && ssh-add',
+        )
+    return name or "default", base / path
+
+
+def context(text: str, base: Path) -> tuple[str, Path | OciLayout | str]:
+    """Parse `NAME=SOURCE` of `--build-context`."""
+    name, _, source = text.partition("=")
+    if not name or not source:
+        raise BuildKitError(f"--build-context {text} is not valid", "write NAME=PATH or NAME=URL")
+    if source.startswith("docker-image://") or is_url(source):
+        return name, source
+    pattern = r"oci-layout://(.+?)(?::(\w[\w.-]*))?(?:@(sha\d+:\w+))?"
+    if layout := re.fullmatch(pattern, source):
+        return name, OciLayout(base / layout[1], layout[3] or "", layout[2] or "")
+    return name, base / source
+
+
+def hosts(texts: Iterable[str]) -> str:
+    """Return the frontend's option for `HOST:IP`s or `HOST=IP`s."""
+    entries = []
+    for text in texts:
+        if not (found := re.fullmatch(r"([^:=,]+)[:=]\[?([0-9a-fA-F:.]+)\]?", text)):
+            raise BuildKitError(f"--add-host {text} is not valid", "write HOST=IP")
+        entries.append(f"{found[1]}={found[2]}")
+    return ",".join(entries)
+
+
+def size(flag: str, text: str) -> int:
+    """Parse a number of bytes with a binary unit, such as `64m`."""
+    if not (found := _SIZE.fullmatch(text)):
+        raise BuildKitError(f"{flag} {text} is not a size", "write it as 64m or 2g")
+    return int(float(found[1]) * 1024 ** " kmgt".index(found[2].lower() or " "))
+
+
+def attestations(texts: Iterable[str], shorthands: Mapping[str, str | None]) -> dict[str, str]:
+    """Return the frontend's options for `--attest`, and for `--provenance` and `--sbom`."""
+    wanted = list(texts)
+    for kind, value in shorthands.items():
+        if value is not None and value.lower() not in ("false", "0"):
+            wanted.append(f"type={kind}" + ("" if value.lower() in ("true", "1") else f",{value}"))
+    attrs = {}
+    for text in wanted:
+        given = fields("--attest", text)
+        if given.get("type") not in ("provenance", "sbom"):
+            raise BuildKitError(f"--attest {text} is not valid", "add type=provenance or type=sbom")
+        if given.get("disabled", "false") == "false":
+            attrs[f"attest:{given['type']}"] = text
+    return attrs

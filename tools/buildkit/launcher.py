@@ -1,0 +1,126 @@
+"""The launcher of the private daemon: create the namespaces, and run dockerd in them.
+
+`daemon` runs this module with one argument, a JSON configuration. The launcher unshares a user
+namespace, prints an empty line, and waits for a line on standard input while its parent writes the
+ID maps. It then makes the tools tree the root, with the state directory at /state, and runs dockerd
+below a minimal init. When standard input ends, for example because the parent was killed, every
+process in the namespaces ends.
+
+Without a tree in the configuration, it removes the state directory instead, whose files may belong
+to subordinate IDs.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+from services.lib import files
+from tools.sandbox import enter
+
+_CLONE_NEWCGROUP = 0x02000000
+_STOP_S = 20.0
+_POLL_S = 0.02
+
+
+def main(text: str) -> int:
+    """Run the daemon, and return its exit status, or `enter.FAILED`."""
+    return enter.guarded(_launch, json.loads(text))
+
+
+def _launch(config: dict[str, Any]) -> int:
+    enter.check(enter.libc.unshare(enter.CLONE_NEWUSER), "create a user namespace")
+    os.write(1, b"\n")
+    if not os.read(0, 1):
+        return enter.FAILED
+    os.dup2(2, 1)
+    if "tree" not in config:
+        files.remove_tree(Path(config["state"]))
+        return 0
+    flags = enter.CLONE_NEWNS | enter.CLONE_NEWUTS | enter.CLONE_NEWIPC | enter.CLONE_NEWPID
+    flags |= _CLONE_NEWCGROUP | (0 if config["network"] else enter.CLONE_NEWNET)
+    enter.check(enter.libc.unshare(flags), "create namespaces")
+    if (child := os.fork()) == 0:
+        os._exit(enter.guarded(_init, config))
+    return enter.exit_code(os.waitpid(child, 0)[1])
+
+
+def _init(config: dict[str, Any]) -> int:
+    enter.libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    if not config["network"]:
+        enter.loopback_up()
+    _build_root(config)
+    os.umask(0o022)
+    argv = [*config["argv"], *([] if _has_overlay() else ["--storage-driver=native"])]
+    no_input = [(os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0)]
+    daemon = os.posix_spawn(argv[0], argv, config["env"], file_actions=no_input)
+    deadline: float | None = None
+    while deadline is None or time.monotonic() < deadline:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if pid == daemon:
+            return enter.exit_code(status)
+        if deadline is not None:
+            time.sleep(_POLL_S)
+        elif not pid and select.select([0], [], [], 0.2)[0] and not os.read(0, 1):
+            os.kill(daemon, signal.SIGTERM)
+            deadline = time.monotonic() + _STOP_S
+    return 0
+
+
+def _build_root(config: dict[str, Any]) -> None:
+    enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
+    tree, state = (os.open(config[name], os.O_PATH | os.O_CLOEXEC) for name in ("tree", "state"))
+    new = "/tmp"  # Any directory works, because the mount is private.
+    enter.mount("tmpfs", new, "tmpfs", 0, "mode=755")
+    enter.bind_tree(f"/proc/self/fd/{tree}/.", new, {}, {"var", "opt", "root"})
+    for name in ("proc", "tmp", "run", "state", "var", "root"):
+        os.mkdir(f"{new}/{name}")
+    os.symlink("/run", f"{new}/var/run")
+    enter.mount("proc", f"{new}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
+    # runc insists on a cgroup file system, but does without cgroups if it cannot write there.
+    os.makedirs(f"{new}/sys/fs/cgroup")
+    enter.mount("cgroup2", f"{new}/sys/fs/cgroup", "cgroup2", enter.MS_RDONLY)
+    enter.make_dev(new, [], True)
+    if not os.path.exists(f"{new}/dev/tty"):
+        enter.bind("/dev/null", f"{new}/dev/tty", True, device=True)
+    enter.mount(f"/proc/self/fd/{state}", f"{new}/state", None, enter.MS_BIND | enter.MS_REC)
+    for path, (mode, text) in config["files"].items():
+        _put(new, path, mode, text)
+    enter.pivot_root(new)
+
+
+def _has_overlay() -> bool:
+    """Return whether /state can hold overlay mounts. In a container, it often cannot."""
+    names = ("lower", "upper", "work")
+    for name in names:
+        os.makedirs(f"/state/probe/{name}", exist_ok=True)
+    options = ",".join(f"{name}dir=/state/probe/{name}" for name in names)
+    try:
+        os.setxattr("/state/probe", "user.probe", b"")
+        enter.mount("overlay", "/tmp", "overlay", 0, f"{options},userxattr")
+    except (enter.SetupError, OSError):
+        return False
+    enter.check(enter.libc.umount2(b"/tmp", 0), "unmount the trial overlay")
+    return True
+
+
+def _put(root: str, path: str, mode: int, text: str) -> None:
+    """Create a file in the new root, on top of any that the tree has there."""
+    target = Path(root + path)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if target.is_symlink():
+        target.unlink()
+    elif target.exists():
+        enter.check(enter.libc.umount2(bytes(target), enter.MNT_DETACH), f"replace {path}")
+    target.write_bytes(os.fsencode(text))
+    target.chmod(mode)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))
