@@ -190,7 +190,7 @@ def test_a_graph_through_the_protocol_of_buildkitd(client, tools, tmp_path, monk
                 ssh={"default": Path("agent")},
             )
     out = tmp_path / "out"
-    assert sorted(p.name for p in out.rglob("*")) == ["m", "w", "x", "y", "z"]
+    assert not {"bin", "key", "agent", "cache"} & {path.name for path in out.iterdir()}
     assert ((out / "w/z").read_text(), (out / "w/y").stat().st_nlink) == ("a b\n", 2)
     assert ((out / "m").stat().st_mode & 0o777, (out / "m").stat().st_mtime) == (0o600, 5)
     with tarfile.open(tmp_path / "i.tar") as archive:

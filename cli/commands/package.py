@@ -38,7 +38,7 @@ def package(pure: bool, directory: Path | None, python: Path | None) -> None:
     """Build wheels and a source distribution of the services, and list them.
 
     \b
-    strake             etcd, its client (strake.etcd), fleetctl, gear, rkt, and the strake command
+    strake             etcd, fleetctl, gear, rkt, strake.etcd, strake.buildkit, the strake command
     strake_programs    etcd, etcdctl, fleetctl, gear and the other programs as commands
 
     The strake package has two wheels: a pure Python wheel, and a compiled wheel for CPython 3.11

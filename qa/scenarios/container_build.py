@@ -82,7 +82,7 @@ CASES = (
     Case("wildcards", "FROM scratch\nCOPY *.md a/*/*.log nothing* /x/\nCOPY a?b /y/\n", _TREE),
     Case(
         "symbolic links",
-        "FROM scratch\nCOPY one /one\nCOPY dir/keep.log /2\nCOPY src/ /src/\nCOPY ou* /out/\n",
+        "FROM scratch\nCOPY one /1\nCOPY dir/keep.log /2\nCOPY src/ /src/\nCOPY ou* /w/\n",
         _TREE,
         links={
             "one": "two",
