@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import click
@@ -11,12 +12,14 @@ from cli.paths import CallerPath
 from cli.protos import activate
 from tools.workspace import cache_dir, repo_root
 
+_Function = Callable[..., None]
 
-def _list(*names: str, metavar: str, text: str) -> Any:
+
+def _list(*names: str, metavar: str, text: str) -> Callable[[_Function], _Function]:
     return click.option(*names, multiple=True, metavar=metavar, help=text)
 
 
-def _file(name: str, text: str) -> Any:
+def _file(name: str, text: str) -> Callable[[_Function], _Function]:
     return click.option(name, type=CallerPath(dir_okay=False), metavar="FILE", help=text)
 
 
