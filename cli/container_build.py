@@ -156,7 +156,9 @@ def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[
     """Parse the options, so that a mistake is reported before a daemon starts."""
     here, env = Path(), os.environ
     source = _dockerfile(options, empty)
-    name = partial(flags.named, tags=options.tags, extra=flags.annotations(options.annotations))
+    name = partial(
+        flags.named, tags=options.tags, extra=flags.annotation_attrs(options.annotations)
+    )
     name(outputs)
     secrets = dict(flags.secret(text, here, env) for text in options.secrets)
     ssh = dict(flags.ssh(text, here, env) for text in options.agents)
@@ -288,8 +290,10 @@ def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
         if mode == "tty":
             with TerminalProgress(Console(stderr=True)) as live:
                 yield live
+        elif mode == "plain":
+            yield PlainProgress(_say)
         else:
-            yield {"plain": PlainProgress(_say), "rawjson": _print_event}.get(mode)
+            yield _print_event if mode == "rawjson" else None
     except BuildError as error:
         excerpt = error.location.excerpt() if error.location else []
         if mode != "rawjson" and (error.log or excerpt):

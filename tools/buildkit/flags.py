@@ -67,7 +67,7 @@ def output(text: str, base: Path, stdout: BinaryIO) -> Output:
         )
     if dest is None and kind in ("oci", "tar"):
         dest = "-"
-    place = None if dest is None else stdout if dest == "-" else base / dest
+    place: Path | BinaryIO | None = None if dest is None else stdout if dest == "-" else base / dest
     return Output(cast(OutputType, kind), place, attrs)
 
 
@@ -84,9 +84,9 @@ def named(outputs: Sequence[Output], tags: Sequence[str], extra: Mapping[str, st
     return [with_names(each) if each.type in _IMAGE_TYPES else each for each in outputs]
 
 
-def annotations(texts: Iterable[str]) -> dict[str, str]:
+def annotation_attrs(texts: Iterable[str]) -> dict[str, str]:
     """Return the exporter's attributes for `[LEVEL,...:]KEY=VALUE`s."""
-    attrs = {}
+    attrs: dict[str, str] = {}
     for name, value in pairs("--annotation", texts, None).items():
         levels, _, key = name.rpartition(":")
         attrs |= {f"annotation-{level or 'manifest'}.{key}": value for level in levels.split(",")}

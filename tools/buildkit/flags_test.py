@@ -35,7 +35,7 @@ def test_invalid_outputs(text):
 
 def test_only_images_get_tags_and_annotations():
     outputs = [Output("local", BASE), Output("oci", BASE, {"name": "a"})]
-    extra = flags.annotations(["k=v:w", "index,manifest:l=m"])
+    extra = flags.annotation_attrs(["k=v:w", "index,manifest:l=m"])
     local, oci = flags.named(outputs, ["a", "localhost:5000/b:1"], extra)
     assert local.attrs == {}
     assert oci.attrs == {
