@@ -55,7 +55,9 @@ def tools(tmp_path_factory):
 @pytest.fixture
 def build(client, tools, tmp_path, monkeypatch):
     """Runs the command in tmp_path, on the directory `app` with a Dockerfile and the file `a`."""
+    # Pants has generated the protobuf modules already, and its sandbox is no source tree.
     monkeypatch.setattr(container, "activate", lambda *_: None)
+    monkeypatch.setattr(container, "repo_root", Path)
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path))
     monkeypatch.setenv("REGISTRY_AUTH_FILE", str(tmp_path / "auth.json"))
     monkeypatch.delenv("SOURCE_DATE_EPOCH", raising=False)
