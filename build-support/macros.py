@@ -126,7 +126,15 @@ release_papers = release_sbom
 """An alias of `release_sbom`, for BUILD files that use this name."""
 
 
-def brand_image(packages=False, kernel=False, debs=("os/packages:image",), extensions=()):
+def brand_image(
+    packages=False,
+    kernel=False,
+    debs=("os/packages:image",),
+    extensions=(),
+    *,
+    containerfile=False,
+    images=(),
+):
     """Define all targets of a brand in the current directory.
 
     The base tree and the kernel are shared with the default brand unless the brand changes them.
@@ -136,6 +144,9 @@ def brand_image(packages=False, kernel=False, debs=("os/packages:image",), exten
         kernel: whether the brand has config fragments in kernel.d, and so needs its own kernel.
         debs: the addresses of the package sets in the image.
         extensions: the names of the brand's own system extensions, which are in extensions/.
+        containerfile: whether the brand has a Containerfile that extends its root file system.
+        images: the container images that releases carry: names of directories in images/, or
+            addresses of `container_image` targets.
     """
     files(  # noqa: F821
         name="brand",
@@ -181,7 +192,7 @@ def brand_image(packages=False, kernel=False, debs=("os/packages:image",), exten
             dependencies=[":config"],
             outputs=["bzImage", "config", "System.map", "kernel.json"],
         )
-    image_steps(base, own_kernel, debs)
+    image_steps(base, own_kernel, debs, containerfile, images)
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
     for name in extensions:
@@ -202,10 +213,10 @@ def brand_image(packages=False, kernel=False, debs=("os/packages:image",), exten
         )
 
 
-def image_steps(base, kernel, debs):
-    """Define a brand's steps from the root tree to the image formats and the SBOM."""
+def tree_step(name, base, outputs, inputs=(), params=None):
+    """Define a step that builds a brand's root tree, with further `inputs`."""
     strake_step(  # noqa: F821
-        name="tree",
+        name=name,
         program="tools.image.tree_step",
         tools="os/packages:mkimage",
         dependencies=[
@@ -217,29 +228,69 @@ def image_steps(base, kernel, debs):
             "os/rootfs:setuid.toml",
             "os/rootfs:tree.toml",
             "os/selinux:policy",
+            *inputs,
         ],
         payload=IMAGE_SERVICES,
         payload_wheels=IMAGE_WHEELS,
-        outputs=["root.tar", "tree.json", "elf.json"],
+        params=params or {},
+        outputs=outputs,
     )
-    disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand")
+
+
+def container_steps(base, containerfile, images):
+    """Define a brand's container builds. Return the inputs and parameters for its tree step."""
+    inputs, carried = [], {}
+    for image in images:
+        if ":" not in image:
+            folder = f"images/{image}"
+            container_image(  # noqa: F821
+                name=f"image-{image}",
+                context=folder,
+                sources=[f"{folder}/**"],
+                tag=f"localhost/{image}:latest",
+            )
+        inputs.append(image if ":" in image else f":image-{image}")
+        carried[image.rpartition(":")[2]] = inputs[-1].rpartition(":")[2]
+    if images:
+        inputs.append("os/image:carried")
+    if containerfile:
+        tree_step("base-tree", base, ["root.tar"], params={"unchecked": True})
+        container_image(  # noqa: F821
+            name="containerfile",
+            system=True,
+            sources=["**", "!keys/**", "!trust/**", "!images/**"],
+            dependencies=[":base-tree"],
+        )
+        inputs.append(":containerfile")
+    return inputs, {"images": carried} if images else {}
+
+
+def image_steps(base, kernel, debs, containerfile=False, images=()):
+    """Define a brand's steps from the root tree to the image formats and the SBOM."""
+    inputs, params = container_steps(base, containerfile, images)
+    tree_step("tree", base, ["root.tar", "tree.json", "elf.json"], inputs, params)
+    disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=not inputs)
     image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
     release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)
 
 
-def disk_steps(base, tree, kernel, brand, image="image", docker="docker", cockpit="cockpit"):
+def disk_steps(
+    base, tree, kernel, brand, image="image", docker="docker", *, cockpit="cockpit", budget=True
+):
     """Define the steps from a root tree to a bootable disk, and the optional downloads.
 
     The targets are `slot` (the root file system with its dm-verity hash tree), `uki` (the signed
     unified kernel image), the disk, the extensions with Docker Engine and the web console, and
     `toolbox` (a container image with debugging tools). `image`, `docker` and `cockpit` name the
-    targets of the disk and the extensions. The other arguments are target addresses.
+    targets of the disk and the extensions. The other arguments are target addresses. Without
+    `budget`, the slot may fill its partition.
     """
     strake_step(  # noqa: F821
         name="slot",
         program="tools.image.slot_step",
         tools="os/packages:mkimage",
         dependencies=[tree, "os/image:layout.toml"],
+        params={} if budget else {"budget": False},
         outputs=["root.slot", "slot.json"],
     )
     strake_step(  # noqa: F821

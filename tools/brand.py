@@ -40,6 +40,14 @@ _EXTENSION = StringFormat(
     r"(?!(cockpit|docker)$)[a-z][a-z0-9-]{0,31}",
     "up to 32 lowercase letters, digits and -, other than cockpit and docker",
 )
+_IMAGE = StringFormat(
+    r"(?=.{1,32}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "up to 32 lowercase letters, digits and -"
+)
+_TAG = StringFormat(
+    r"(localhost|[a-z0-9-]+(\.[a-z0-9-]+)+)(:[0-9]+)?(/[a-z0-9]+((\.|__?|-+)[a-z0-9]+)*)+"
+    r":[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
+    "a full image name with a tag, such as registry.example.org/acme/agent:1",
+)
 _KEY_URI = re.compile(r"(file|env|pkcs11):")
 _LICENCE = StringFormat(
     r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
@@ -88,6 +96,14 @@ class ScanRules:
 
 
 @dataclass(frozen=True, slots=True)
+class CarriedImage:
+    """A container image that comes with every release. `tag` is its name on a machine."""
+
+    name: str
+    tag: str
+
+
+@dataclass(frozen=True, slots=True)
 class Brand:
     """A validated brand. Its paths are absolute if `directory` is.
 
@@ -99,6 +115,7 @@ class Brand:
         overlay: a directory to copy over the root file system, or None.
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
+        images: the container images that releases carry, which are built from `images/`.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
 
@@ -122,6 +139,7 @@ class Brand:
     clean: ScanRules = ScanRules()
     licence: str = ""
     extensions: tuple[str, ...] = ()
+    images: tuple[CarriedImage, ...] = ()
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -165,7 +183,19 @@ def _brand(top: Table, directory: Path) -> Brand:
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
         licence=top.string("licence", _LICENCE, ""),
         extensions=tuple(dict.fromkeys(add.strings("extensions", _EXTENSION, ()))),
+        images=_images(top),
     )
+
+
+def _images(top: Table) -> tuple[CarriedImage, ...]:
+    found: list[CarriedImage] = []
+    for row in top.table_array("container_image", "name"):
+        name = row.string("name", _IMAGE)
+        tag = row.string("tag", _TAG, f"localhost/{name}:latest")
+        if any(name == other.name or tag == other.tag for other in found):
+            row.fail("another image has the same name or tag")
+        found.append(CarriedImage(name, tag))
+    return tuple(found)
 
 
 def _keys(table: Table, directory: Path) -> Keys:

@@ -11,6 +11,9 @@ file(name="startup.nsh", source="startup.nsh")
 files(name="docker", sources=["docker/**"])
 files(name="cockpit", sources=["cockpit/**"])
 
+# The unit that loads container images from the root slot, for brands that carry some.
+files(name="carried", sources=["carried/**"])
+
 # The merged packages. This takes about a minute and reruns only when the packages change.
 strake_step(
     name="base",

@@ -8,7 +8,8 @@ from pants.engine.rules import Rule
 from pants.engine.target import Target
 from pants.engine.unions import UnionRule
 
-from strake import compiled, packages, protobuf, ruff_format, step, wheels
+from strake import compiled, container, packages, protobuf, ruff_format, step, wheels
+from strake.container_target import ContainerImage
 from strake.target_types import StrakeStep
 
 
@@ -16,6 +17,7 @@ def target_types() -> Iterable[type[Target]]:
     return [
         compiled.CompiledModules,
         packages.DebianPackages,
+        ContainerImage,
         StrakeStep,
         *protobuf.target_types(),
     ]
@@ -24,6 +26,7 @@ def target_types() -> Iterable[type[Target]]:
 def rules() -> Iterable[Rule | UnionRule]:
     return [
         *compiled.rules(),
+        *container.rules(),
         *packages.rules(),
         *step.rules(),
         *protobuf.rules(),

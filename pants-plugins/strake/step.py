@@ -57,6 +57,7 @@ from pants.engine.unions import UnionRule
 from pants.util.logging import LogLevel
 
 from strake import layout
+from strake.container_target import ImageRequest, ImageSourcesField
 from strake.packages import PackageSets, PackageSetsRequest
 from strake.target_types import (
     StepDebsField,
@@ -185,6 +186,9 @@ async def step_input(request: StepInputRequest) -> StepInput:
     name = target.address.target_name
     if StepFieldSet.is_applicable(target):
         outputs = await Get(StepOutputs, StepRequest(StepFieldSet.create(target)))
+        return StepInput(name, name, await Get(Digest, AddPrefix(outputs.digest, name)))
+    if target.has_field(ImageSourcesField):
+        outputs = await Get(StepOutputs, ImageRequest(target))
         return StepInput(name, name, await Get(Digest, AddPrefix(outputs.digest, name)))
     sources = target[SourcesField]
     hydrated = await Get(HydratedSources, HydrateSourcesRequest(sources))

@@ -6,11 +6,12 @@ import json
 import re
 from pathlib import Path
 
-from release.brand.packages import FILE, lock_is_stale
+from release.brand.packages import CONTAINERFILE, FILE, lock_is_stale
 from tools.brand import Brand
 
 _FRAGMENTS = "kernel.d"
 _EXTENSIONS = "extensions"
+_IMAGES = "images"
 _SUFFIX = ".config"
 
 
@@ -28,6 +29,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_packages(root, brand, built="packages=True" in text),
         *_check_kernel(brand, built="kernel=True" in text),
         *_check_extensions(brand, text),
+        *_check_containers(brand, text),
         *_check_symlinks(brand),
     ]
 
@@ -76,6 +78,37 @@ def _check_extensions(brand: Brand, build_file: str) -> list[str]:
     for name in sorted(present - listed):
         problems.append(
             f"{_EXTENSIONS}/{name} exists, but is not listed in extensions of brand.toml"
+        )
+    return problems
+
+
+def _check_containers(brand: Brand, build_file: str) -> list[str]:
+    """Report a Containerfile or an image on which brand.toml, BUILD and the directory disagree."""
+    code = re.sub(r"#.*", "", build_file)
+    remedy = f"./strake brand lock {brand.directory.name}"
+    problems = []
+    exists = (brand.directory / CONTAINERFILE).exists()
+    if exists and "containerfile=True" not in code:
+        problems.append(
+            f"{CONTAINERFILE} exists, but BUILD does not set containerfile=True: {remedy}"
+        )
+    if not exists and "containerfile=True" in code:
+        problems.append(f"BUILD sets containerfile=True, but there is no {CONTAINERFILE}: {remedy}")
+    if not exists and (brand.directory / "Dockerfile").exists():
+        problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
+    argument = re.search(r"\bimages\s*=\s*[\[(]([^\])]*)", code)
+    built = re.findall(r"[\w/.:-]+", argument[1]) if argument else []
+    listed = {each.name for each in brand.images}
+    if {each.rpartition(":")[2] for each in built} != listed:
+        problems.append(f"brand.toml and BUILD list different container images: {remedy}")
+    files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
+    present = {path.parent.name for found in files for path in found}
+    own_targets = {each.rpartition(":")[2] for each in built if ":" in each}
+    for name in sorted(listed - present - own_targets):
+        problems.append(f"the image {name} is listed, but has no {_IMAGES}/{name}/{CONTAINERFILE}")
+    for name in sorted(present - listed):
+        problems.append(
+            f"{_IMAGES}/{name} exists, but brand.toml has no [[container_image]] for it"
         )
     return problems
 

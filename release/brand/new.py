@@ -187,6 +187,12 @@ kernel_fragments = []
 # System extensions in extensions/NAME/overlay. List them here, and in extensions=[...] in BUILD.
 extensions = []
 
+# A Containerfile beside this file extends the system with FROM {DEFAULT_BRAND}.
+# Releases can also carry container images, each built from images/NAME/Containerfile.
+# After you add either, run ./strake brand lock {values.id}.
+# [[container_image]]
+# name = "agent"
+
 [clean]
 # Cutting a release fails if a published file contains one of these words (case-insensitive).
 words = ["{DEFAULT_BRAND}"]

@@ -29,10 +29,13 @@ from tools.debian.lock import Lock
 
 SET = "brand"
 FILE = "packages.lock"
+CONTAINERFILE = "Containerfile"
 
 _EMPTY_LOCK = Lock(0, (), (), {})
 _PLAIN_CALL = re.compile(
-    r"^brand_image\((?:\s*(?:(?:packages|kernel)=\w+|extensions=\[[^\]]*\]),?)*\s*\)", re.MULTILINE
+    r"^brand_image\((?:\s*(?:(?:packages|kernel|containerfile)=\w+"
+    r"|extensions=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
+    re.MULTILINE,
 )
 _DEPENDENCY = re.compile(r"([a-z0-9][a-z0-9.+-]*)(?::\w+)?(?: \((<<|<=|=|>=|>>) ([^)]+)\))?")
 _RELATIONS = {"<<": lt, "<=": le, "=": eq, ">=": ge, ">>": gt}
@@ -97,8 +100,11 @@ def _update_build_file(brand: Brand) -> None:
     """Make the `brand_image()` call in BUILD match brand.toml, unless the vendor customised it."""
     path = brand.directory / "BUILD"
     added = {"packages": brand.packages, "kernel": brand.kernel_fragments}
+    own_file = (brand.directory / CONTAINERFILE).exists()
     arguments = [f"{name}=True" for name in added if added[name]]
     arguments += [f"extensions={json.dumps(brand.extensions)}"] if brand.extensions else []
+    arguments += ["containerfile=True"] if own_file else []
+    arguments += [f"images={json.dumps([e.name for e in brand.images])}"] if brand.images else []
     call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
     if (after := _PLAIN_CALL.sub(call, before)) != before:

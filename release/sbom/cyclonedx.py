@@ -16,6 +16,7 @@ _TYPES = {
     Role.WHEEL: "library",
     Role.KERNEL: "application",
     Role.OWN: "application",
+    Role.IMAGE: "container",
     Role.TOOL: "library",
 }
 

@@ -20,6 +20,8 @@ class Role(enum.Enum):
     """The image's kernel, compiled from Debian's source package."""
     OWN = "own"
     """Files from this repository, of either the base or the brand."""
+    IMAGE = "image"
+    """A container image that the release carries, or that a Containerfile was built on."""
     TOOL = "tool"
     """A tool that was used to build, test or cut the release, and is not part of it."""
 

@@ -98,6 +98,8 @@ def _package(component: Component, identifier: str) -> dict[str, object]:
         found["summary"] = component.summary
     if component.role is Role.DISTRIBUTION:
         found["primaryPackagePurpose"] = "OPERATING_SYSTEM"
+    if component.role is Role.IMAGE:
+        found["primaryPackagePurpose"] = "CONTAINER"
     if component.source is not None:
         # Trivy matches vulnerabilities by source package. It parses this exact wording and ignores
         # the purl's `upstream` qualifier.

@@ -28,7 +28,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from release.sbom import collect, cyclonedx, debs, spdx, wheels
+from release.sbom import collect, cyclonedx, debs, images, spdx, wheels
 from release.sbom.copyright import Licences
 from release.sbom.model import Bom, Component, File, Role
 from release.sbom.symbols import symbols_of
@@ -61,7 +61,8 @@ def build(step: guest.Step) -> None:
     guest.progress("hash the files of the image")
     tree = json.loads((step.inputs["tree"] / "tree.json").read_text())
     archive = step.inputs["tree"] / "root.tar"
-    files = collect.files_of(tree, archive, package_info)
+    added = images.origins(tree)
+    files = collect.files_of(tree, archive, (*package_info, *added))
     source = _source(step)
     distribution = collect.distribution(package_info)
     bom = Bom(
@@ -73,6 +74,7 @@ def build(step: guest.Step) -> None:
         created=step.epoch,
         components=(
             *own_files(brand, version, files),
+            *images.components(brand, added, archive, files),
             kernel(step, source.metadata, brand.vendor, distribution),
             *([distribution] if distribution else []),
             *collect.packages(package_info, locked, files),

@@ -1,6 +1,7 @@
 """Build step that creates the root slot: an EROFS image followed by its dm-verity hash tree.
 
-Inputs: `tree` (the outputs of tree_step) and `layout.toml`.
+Inputs: `tree` (the outputs of tree_step) and `layout.toml`. If the parameter `budget` is false,
+only the size of the partition limits the slot.
 
 Outputs: root.slot, and slot.json with the parameters that the kernel command line and the update
 agent need.
@@ -48,7 +49,7 @@ def build(step: guest.Step) -> None:
     salt = derive.digest(disk_layout.seed, "verity salt")
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))
     size = slot.stat().st_size
-    _check_size(size, disk_layout)
+    _check_size(size, disk_layout, has_budget=step.params.get("budget", True))
     guest.progress(f"root slot: {size / 1e6:.1f} MB, root hash {hash_info.root_hash[:16]}…")
     metadata = {
         "version": 1,
@@ -85,7 +86,7 @@ def make_erofs(tar: Path, image: Path, seed: str, epoch: int, jobs: int) -> None
     )
 
 
-def _check_size(size: int, disk_layout: layout.Layout) -> None:
+def _check_size(size: int, disk_layout: layout.Layout, *, has_budget: bool) -> None:
     capacity = min(
         part.bytes for part in disk_layout.partitions if part.content in ("root", "spare")
     )
@@ -94,7 +95,7 @@ def _check_size(size: int, disk_layout: layout.Layout) -> None:
             f"the root slot has {size} bytes, but its partition holds only {capacity}",
             "make the image smaller; the partitions of installed machines cannot grow",
         )
-    if size > disk_layout.slot_budget:
+    if has_budget and size > disk_layout.slot_budget:
         raise ImageError(
             f"the root slot has {size} bytes, more than its budget of {disk_layout.slot_budget}",
             "raise slot_budget_mb in os/image/layout.toml, or find out what grew",

@@ -4,7 +4,11 @@ Inputs: `base` (the outputs of base_step), `overlay` (files that override those 
 `tree.toml`, `setuid.toml`, `brand` (a brand's directory) and `version` (version.toml). The optional
 input `python` holds the sources of the services, which are installed in /usr/lib/strake/python. The
 optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
-optional input `policy` holds the sources of the SELinux policy.
+optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
+holds the layer of a brand's Containerfile.
+
+Parameters: `images` maps the names of carried container images to their inputs; the files that load
+them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
 
 Outputs: root.tar, tree.json (the origin, owner, mode and hash of every path) and elf.json.
 """
@@ -19,6 +23,7 @@ from services.lib.version import load_version
 from tools.brand import Brand, load_brand, rebrand, render_files
 from tools.elf.policy import Policy, parse_policy
 from tools.image import (
+    additions,
     apply,
     bytecode,
     certificates,
@@ -31,6 +36,7 @@ from tools.image import (
     tree_checks,
     units,
 )
+from tools.image.base_step import PYTHON_ROOTS
 from tools.image.nodes import Blob, Kind, Node, content, directory, file, from_directory
 from tools.sandbox import guest
 from tools.selinux import labels
@@ -59,24 +65,38 @@ def build(step: guest.Step) -> None:
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)
+    _add_images(tree, step, brand)
+    layer = additions.Layer(path) if (path := step.inputs.get("containerfile")) else None
+    if layer:
+        layer.apply(tree, (*PYTHON_ROOTS, PAYLOAD))
+        policy = layer.narrowed(policy)
     _add_policy(tree, step)
     units.enable(tree, units.SYSTEM)
     units.enable(tree, units.USER)
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
     apply.overlay(tree, list(linker_cache.nodes(tree, step.build / "libraries")))
+    if layer:
+        layer.finish(tree)
     _clear_setid_bits(tree, policy)
     apply.overlay(tree, list(etc_snapshot.nodes(tree, step.build / "etc.tar", step.epoch)))
+    if not step.params.get("unchecked"):
+        _check(tree, step, policy, rules)
+    guest.progress(f"write {len(tree)} paths")
+    archive = tarball.write(tree, step.out / "root.tar", step.epoch, base)
+    nodes = (entry.node for entry in archive.members.values())
+    (step.out / "tree.json").write_text(tarball.manifest(nodes))
+
+
+def _check(
+    tree: dict[str, Node], step: guest.Step, policy: Policy, rules: config.TreeConfig
+) -> None:
     guest.progress("check libraries, links and privileges")
     elf_report = tree_checks.report(tree, policy)
     (step.out / "elf.json").write_text(
         json.dumps(elf_report.as_json(), indent=1, sort_keys=True) + "\n"
     )
     tree_checks.raise_on_problems(elf_report, tree, rules.dangling)
-    guest.progress(f"write {len(tree)} paths")
-    archive = tarball.write(tree, step.out / "root.tar", step.epoch, base)
-    nodes = (entry.node for entry in archive.members.values())
-    (step.out / "tree.json").write_text(tarball.manifest(nodes))
 
 
 def _rebranded(node: Node, brand: Brand) -> Node:
@@ -90,6 +110,15 @@ def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
         apply.overlay(tree, from_directory(brand.overlay, "brand"))
     files = render_files(brand, load_version(step.inputs["version"]))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
+
+
+def _add_images(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
+    outputs = {name: step.inputs[target] for name, target in step.params.get("images", {}).items()}
+    if step.params.get("unchecked") or not (outputs or brand.images):
+        return
+    additions.add_images(tree, brand.images, outputs, step.build)
+    loader = from_directory(step.inputs["carried"], "overlay")
+    apply.overlay(tree, (_rebranded(node, brand) for node in loader))
 
 
 def _add_payload(tree: dict[str, Node], step: guest.Step) -> None:

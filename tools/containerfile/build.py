@@ -1,0 +1,167 @@
+"""The build of a Containerfile's stages. A stage is built when another one needs it."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from services.lib import textfile
+from tools.containerfile import copy, ignore, plan, references, run, settings, system
+from tools.containerfile.errors import ContainerfileError, located
+from tools.containerfile.stage import Stage, image_of
+from tools.containerfile.syntax import Instruction
+from tools.image import layers, oci
+from tools.image.layers import Tree
+from tools.image.nodes import Blob, add_node, from_directory
+
+_IGNORE_FILES = (".containerignore", ".dockerignore")
+
+
+class _StageFailed(Exception):
+    """Carries the error of one stage past the instruction of another, which only needed it."""
+
+    def __init__(self, error: ContainerfileError) -> None:
+        self.error = error
+
+
+class Build:
+    """One build.
+
+    Args:
+        context: the directory that COPY reads.
+        inputs: the directories of the target's dependencies, by name.
+        given: the values of build arguments.
+        store: where `pull` has put the base images.
+
+    Attributes:
+        bases: the pinned images that the build has used.
+    """
+
+    def __init__(
+        self,
+        stages: plan.Plan,
+        *,
+        context: Path,
+        inputs: Mapping[str, Path],
+        given: Mapping[str, str],
+        store: Path,
+        scratch: Path,
+        log: Callable[[str], None],
+    ) -> None:
+        self.bases: set[str] = set()
+        self._plan, self._inputs, self._given = stages, inputs, given
+        self._store, self._scratch, self._log = store, scratch, log
+        self._context = _context(context)
+        self._runner = run.Runner(scratch, log)
+        self._built: dict[int, Stage] = {}
+        self._outside: dict[str, Stage] = {}
+        self._layer_numbers = itertools.count()
+
+    def stage(self, index: int) -> Stage:
+        """Build a stage, and those that it needs. Raises ContainerfileError."""
+        try:
+            return self._stage(index)
+        except _StageFailed as failure:
+            raise failure.error from None
+
+    def outside(self, name: str) -> Stage:
+        """Return an image that is not a stage of this build. Raises StrakeError."""
+        if name not in self._outside:
+            self._outside[name] = Stage(self._image(name), is_system=name == system.NAME)
+        return self._outside[name]
+
+    def _stage(self, index: int) -> Stage:
+        if index not in self._built:
+            planned = self._plan.stages[index]
+            try:
+                with located(planned.where):
+                    stage = self._named(planned.base, index).child()
+                for instruction in planned.instructions:
+                    with located(instruction.where):
+                        self._perform(stage, instruction, index)
+            except ContainerfileError as error:
+                raise _StageFailed(error) from error
+            self._built[index] = stage
+        return self._built[index]
+
+    def _named(self, name: str, index: int) -> Stage:
+        earlier = self._plan.find(name, index)
+        return self.outside(name) if earlier is None else self._stage(earlier)
+
+    def _image(self, name: str) -> oci.Image:
+        if name == "scratch":
+            return image_of()
+        if name == system.NAME:
+            trees = [path for each in self._inputs.values() for path in each.glob("root.tar")]
+            if len(trees) != 1:
+                raise ContainerfileError(
+                    f"{name} needs one root tree among the target's dependencies",
+                    'add dependencies=["os/rootfs:tree"] to container_image()',
+                )
+            return image_of(Blob.of_file(trees[0]))
+        if name.startswith(f"{system.NAME}:"):
+            raise ContainerfileError(
+                f"{name}: the version of the base is set in strake.toml, and not by a tag",
+                f"write FROM {system.NAME}",
+            )
+        if name in self._inputs:
+            archives = sorted(self._inputs[name].glob("*.tar"))
+            if len(archives) != 1:
+                raise ContainerfileError(f"the dependency {name} is not a container image")
+            return oci.read_archive(archives[0], self._scratch)
+        pinned = references.pinned(name)
+        if not pinned.archive(self._store).exists():
+            raise ContainerfileError(
+                f"{pinned} has not been downloaded",
+                "write the digest in the Containerfile itself, or in build_args",
+            )
+        self.bases.add(str(pinned))
+        return oci.read_archive(pinned.archive(self._store), self._scratch)
+
+    def _files(self, name: str, index: int) -> Tree:
+        """Return the files that `--from=NAME` refers to."""
+        if not name:
+            return self._context
+        folder = self._inputs.get(name) if self._plan.find(name, index) is None else None
+        if folder and not (folder / "image.tar").exists():
+            return _context(folder)
+        return self._named(name, index).tree
+
+    def _perform(self, stage: Stage, instruction: Instruction, index: int) -> None:
+        self._log(f"{instruction.where}: {instruction}")
+        tree = None
+        if instruction.name == "ARG":
+            inherited = {
+                n: v for n, v in self._plan.arguments.items() if n in instruction.text.split()
+            }
+            stage.arguments |= plan.declared(
+                instruction, stage.variables, inherited | {**self._given}
+            )
+            return
+        if instruction.name in ("ADD", "COPY"):
+            source = self._files(stage.expand(instruction.flag("from")), index)
+            tree = copy.copy(stage, instruction, source, self._scratch)
+        elif instruction.name == "RUN":
+            if stage.is_system:
+                system.check_command(run.script_of(instruction))
+            mounts = run.mounts(stage, instruction, lambda name: self._files(name, index))
+            tree = self._runner.run(stage, instruction, mounts)
+        elif instruction.name == "WORKDIR":
+            tree = copy.workdir(stage, instruction)
+        else:
+            settings.INSTRUCTIONS[instruction.name](stage, instruction)
+        path = self._scratch / f"layer-{next(self._layer_numbers)}.tar"
+        has_layer = tree is not None and stage.commit(tree, instruction.where, path)
+        stage.record(str(instruction), has_layer=has_layer)
+
+
+def _context(root: Path) -> Tree:
+    """Return the files of a directory, without those that its ignore file names."""
+    listing = next((root / name for name in _IGNORE_FILES if (root / name).is_file()), None)
+    is_ignored = ignore.matcher(textfile.read(listing) if listing else "")
+    tree = layers.empty()
+    for node in from_directory(root, ""):
+        if not is_ignored(node.path):
+            add_node(tree, node)
+    return tree

@@ -1,0 +1,188 @@
+"""COPY, ADD and WORKDIR, which change a tree in memory."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import posixpath
+import re
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from tools.containerfile import ignore, words
+from tools.containerfile.errors import ContainerfileError
+from tools.containerfile.stage import Stage
+from tools.containerfile.syntax import Instruction, json_form
+from tools.image import layers
+from tools.image.layers import Tree
+from tools.image.nodes import Blob, Kind, Node, directory, file, parents, real_path
+
+_DECOMPRESS: Mapping[bytes, Callable[[bytes], bytes]] = {
+    b"\x1f\x8b": gzip.decompress,
+    b"BZh": bz2.decompress,
+    b"\xfd7zXZ\0": lzma.decompress,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Writer:
+    """The destination of a copy, with the owner and mode that the instruction asks for."""
+
+    tree: Tree
+    owner: tuple[int, int] | None = None
+    mode: int | None = None
+
+    def resolve(self, path: str) -> str:
+        real = real_path(self.tree, path)
+        if real is None:
+            raise ContainerfileError(f"/{path} is below a file, or in a loop of symlinks")
+        return real
+
+    def is_directory(self, path: str) -> bool:
+        node = self.tree.get(self.resolve(path))
+        return node is not None and node.kind is Kind.DIRECTORY
+
+    def make_directory(self, path: str) -> str:
+        real = self.resolve(path)
+        for each in reversed([real, *parents(real)]):
+            if each not in self.tree:
+                self.tree[each] = self._owned(directory(each, ""))
+        if not self.is_directory(real):
+            raise ContainerfileError(f"/{path} is not a directory")
+        return real
+
+    def put(self, node: Node, path: str) -> None:
+        folder, name = posixpath.split(path)
+        if name.startswith(layers.WHITEOUT):
+            raise ContainerfileError(f"/{path}: an image cannot have a file with this name")
+        if node.kind is Kind.DIRECTORY:
+            is_new = self.resolve(path) not in self.tree
+            real = self.make_directory(path)
+            if not is_new:
+                return
+        else:
+            real = posixpath.join(self.make_directory(folder), name)
+            if real in self.tree and self.tree[real].kind is Kind.DIRECTORY:
+                raise ContainerfileError(f"a file cannot replace the directory /{path}")
+        is_link = node.kind is Kind.SYMLINK
+        mode = node.mode if is_link or self.mode is None else self.mode
+        self.tree[real] = self._owned(replace(node, path=real, mode=mode))
+
+    def put_contents(self, source: Mapping[str, Node], folder: str, destination: str) -> None:
+        self.make_directory(destination)
+        for path in layers.below(source, folder):
+            self.put(source[path], posixpath.join(destination, path[len(folder) :].lstrip("/")))
+
+    def _owned(self, node: Node) -> Node:
+        return node if self.owner is None else replace(node, uid=self.owner[0], gid=self.owner[1])
+
+
+def copy(stage: Stage, instruction: Instruction, source: Mapping[str, Node], scratch: Path) -> Tree:
+    """Return the stage's tree after COPY or ADD from `source`. Raises ContainerfileError."""
+    *patterns, last = json_form(instruction.text) or words.split(instruction.text)
+    if not patterns:
+        raise ContainerfileError(f"{instruction.name} needs a source and a destination")
+    writer = _Writer(dict(stage.tree), _owner(stage, instruction), _mode(stage, instruction))
+    target = stage.expand(last)
+    destination = stage.absolute(target)
+    into = posixpath.basename(target) in ("", ".") or writer.is_directory(destination)
+    found = [each for word in patterns for each in _sources(stage, instruction, word, source)]
+    if len(found) > 1 and not into:
+        raise ContainerfileError(f"with several sources, {target} must end with /")
+    for name, node in found:
+        if node.kind is Kind.DIRECTORY:
+            writer.put_contents(source, node.path, destination)
+        elif instruction.name == "ADD" and (unpacked := _unpacked(node, scratch)):
+            writer.put_contents(unpacked, "", destination)
+        else:
+            path = posixpath.join(destination, name) if into else destination
+            writer.put(replace(node, target=""), path)
+    return writer.tree
+
+
+def workdir(stage: Stage, instruction: Instruction) -> Tree:
+    """Set the working directory, and return the tree with it. It belongs to the stage's user."""
+    path = stage.absolute(stage.expand(instruction.text))
+    stage.settings["WorkingDir"] = f"/{path}"
+    writer = _Writer(dict(stage.tree), user(stage))
+    writer.make_directory(path)
+    return writer.tree
+
+
+def user(stage: Stage) -> tuple[int, int]:
+    """Return the UID and GID that USER has selected. Raises ContainerfileError."""
+    name, _, group = (stage.settings.get("User") or "0").partition(":")
+    primary = "".join(stage.account("passwd", name)[3:4])
+    return stage.numeric_id("passwd", name), stage.numeric_id("group", group or primary or "0")
+
+
+def _owner(stage: Stage, instruction: Instruction) -> tuple[int, int] | None:
+    name, _, group = stage.expand(instruction.flag("chown")).partition(":")
+    if not name and not group:
+        return None
+    uid = stage.numeric_id("passwd", name or "0")
+    return uid, stage.numeric_id("group", group) if group else uid
+
+
+def _mode(stage: Stage, instruction: Instruction) -> int | None:
+    text = stage.expand(instruction.flag("chmod"))
+    if text and not re.fullmatch(r"0?[0-7]{1,4}", text):
+        raise ContainerfileError(f"--chmod={text} is not an octal mode", "write --chmod=755")
+    return int(text, 8) if text else None
+
+
+def _sources(
+    stage: Stage, instruction: Instruction, word: str, source: Mapping[str, Node]
+) -> Iterator[tuple[str, Node]]:
+    """Yield the name and the node of everything that a source argument refers to."""
+    for heredoc in instruction.heredocs:
+        if heredoc.marker == word:
+            text = heredoc.text
+            text = text if heredoc.quoted else words.expand_heredoc(text, stage.variables)
+            yield heredoc.name, file(heredoc.name, text.encode(), "")
+            return
+    text = stage.expand(word)
+    if re.match(r"\w+://|git@", text):
+        raise ContainerfileError(
+            f"{text} cannot be downloaded, because the build has no network",
+            "commit the file beside the Containerfile, or copy it from an image that is pinned",
+        )
+    path = layers.normalized(text)
+    paths = [path]
+    if real_path(source, path) not in source:
+        literal = re.split(r"[*?[]", path)[0].rpartition("/")[0]
+        real = posixpath.join(
+            real_path(source, literal) or literal, path[len(literal) :].lstrip("/")
+        )
+        paths = sorted(filter(ignore.pattern(real).fullmatch, source.keys() - {""}))
+    nodes = [(each, source.get(real_path(source, each) or "")) for each in paths]
+    if not nodes or any(node is None for _, node in nodes):
+        place = instruction.flag("from")
+        raise ContainerfileError(
+            f"{text} is not in {place or 'the build context'}",
+            "" if place else "check the path, .containerignore, and the sources of the target",
+        )
+    yield from ((posixpath.basename(each), node) for each, node in nodes if node)
+
+
+def _unpacked(node: Node, scratch: Path) -> Tree | None:
+    """Return the files of a tar archive, which may be compressed, or None for any other file."""
+    assert node.blob is not None
+    data = node.blob.read()
+    for magic, decompress in _DECOMPRESS.items():
+        if data.startswith(magic):
+            try:
+                data = decompress(data)
+            except (OSError, EOFError, ValueError, lzma.LZMAError, zlib.error) as error:
+                raise ContainerfileError(f"{node.path} is damaged: {error}") from error
+            break
+    if data[257:262] != b"ustar":
+        return None
+    path = scratch / f"{node.blob.sha256}.added"
+    path.write_bytes(data)
+    tree = layers.empty()
+    layers.apply(tree, layers.read(Blob.of_file(path)))
+    return tree

@@ -1,0 +1,88 @@
+"""Run the command of a RUN instruction in new namespaces, with a stage's directory as its root.
+
+This is `tools.sandbox.enter` with a writable root, a user of the caller's choice, and a record of
+chown calls. The only argument is the path of the JSON configuration that `run` writes. The exit
+status is as in `tools.sandbox.enter`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import Any
+
+from tools.containerfile.owners import Recorder
+from tools.sandbox import enter
+from tools.sandbox.enter import libc
+
+MODULE = "tools.containerfile.launcher"
+_NAMESPACES = (
+    enter.CLONE_NEWNS
+    | enter.CLONE_NEWUTS
+    | enter.CLONE_NEWIPC
+    | enter.CLONE_NEWPID
+    | enter.CLONE_NEWNET
+)
+_READ_ONLY = ("proc/sys", "proc/sysrq-trigger", "proc/irq", "proc/bus", "proc/fs")
+
+
+def become(uid: int, gid: int, namespaces: int = 0) -> None:
+    """Enter a new user namespace whose only user is the caller. Raises SetupError."""
+    outer_uid, outer_gid = os.geteuid(), os.getegid()
+    enter.check(libc.unshare(enter.CLONE_NEWUSER | namespaces), "create a user namespace")
+    enter.write("/proc/self/setgroups", "deny")
+    enter.write("/proc/self/uid_map", f"{uid} {outer_uid} 1")
+    enter.write("/proc/self/gid_map", f"{gid} {outer_gid} 1")
+
+
+def _change_root(config: dict[str, Any]) -> None:
+    root, staging = config["root"], config["staging"]
+    enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
+    enter.bind(root, root, True)
+    for source, target in config["binds"]:
+        enter.bind(source, f"{root}/{target}", True)
+    enter.make_dev(staging, [], False)
+    enter.mount(f"{staging}/dev", f"{root}/dev", None, enter.MS_BIND | enter.MS_REC)
+    enter.mount("proc", f"{root}/proc", "proc", enter.MS_NOSUID | enter.MS_NODEV | enter.MS_NOEXEC)
+    for path in filter(os.path.exists, (f"{root}/{each}" for each in _READ_ONLY)):
+        enter.bind(path, path, False)
+    enter.pivot_root(root)
+
+
+def _init(config: dict[str, Any]) -> int:
+    """Run as PID 1. When it exits, the kernel kills whatever the command has left running."""
+    libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    enter.check(libc.sethostname(b"localhost", len(b"localhost")), "set the host name")
+    enter.loopback_up()
+    with open(config["owners"], "w") as report:
+        _change_root(config)
+        libc.prctl(enter.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+        os.chdir(config["cwd"])
+        os.umask(0o022)
+        recorder = Recorder()
+        if (program := os.fork()) == 0:
+            for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
+                signal.signal(ignored_by_python, signal.SIG_DFL)
+            enter.execute(config)
+        recorder.start()
+        while (ended := os.wait())[0] != program:
+            pass
+        json.dump(list(recorder.owners().items()), report)
+    return enter.exit_code(ended[1])
+
+
+def _launch(config: dict[str, Any]) -> int:
+    libc.prctl(enter.PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    become(config["uid"], config["gid"], _NAMESPACES)
+    if (child := os.fork()) == 0:
+        os._exit(enter.guarded(_init, config))
+    return enter.exit_code(os.waitpid(child, 0)[1])
+
+
+if __name__ == "__main__":
+    import warnings  # noqa: F401  (os.execvpe imports it, when the host's files are gone)
+
+    sys.exit(enter.guarded(_launch, json.loads(Path(sys.argv[1]).read_text())))

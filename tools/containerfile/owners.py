@@ -1,0 +1,114 @@
+"""Record a command's calls of chown(2) instead of performing them, with seccomp_unotify(2).
+
+The command's user namespace has one user, so the kernel would refuse any other owner.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import os
+import resource
+import struct
+import threading
+from contextlib import suppress
+
+from tools.sandbox.enter import libc
+
+_CHOWN, _FCHOWN, _LCHOWN, _FCHOWNAT, _SECCOMP = 92, 93, 94, 260, 317
+_X86_64 = 0xC000003E
+_LOAD, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
+_ALLOW, _NOTIFY = 0x7FFF0000, 0x7FC00000
+_SET_MODE_FILTER, _NEW_LISTENER = 1, 8
+_RECEIVE, _SEND = 0xC0502100, 0xC0182101
+_REQUEST, _RESPONSE = struct.Struct("QIIiIQ6Q"), struct.Struct("QqiI")
+_AT_FDCWD, _AT_SYMLINK_NOFOLLOW = -100, 0x100
+_PATH_MAX = 4096
+_FILTER = (
+    (_LOAD, 0, 0, 4),
+    (_JUMP_IF_EQUAL, 0, 5, _X86_64),
+    (_LOAD, 0, 0, 0),
+    (_JUMP_IF_EQUAL, 4, 0, _CHOWN),
+    (_JUMP_IF_EQUAL, 3, 0, _FCHOWN),
+    (_JUMP_IF_EQUAL, 2, 0, _LCHOWN),
+    (_JUMP_IF_EQUAL, 1, 0, _FCHOWNAT),
+    (_RETURN, 0, 0, _ALLOW),
+    (_RETURN, 0, 0, _NOTIFY),
+)
+
+
+class Recorder:
+    """The supervisor of this process's future children. It must share their root directory.
+
+    If the kernel refuses the filter, nothing is recorded, and chown fails for other owners.
+    """
+
+    def __init__(self) -> None:
+        self._owners: dict[int, tuple[int, int]] = {}
+        self._device = os.stat("/").st_dev
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *row) for row in _FILTER))
+        program = struct.pack("HP", len(_FILTER), ctypes.addressof(code))
+        self._listener: int = libc.syscall(_SECCOMP, _SET_MODE_FILTER, _NEW_LISTENER, program)
+
+    def start(self) -> None:
+        """Answer calls from now on. Call this after the last fork."""
+        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+        if self._listener >= 0:
+            threading.Thread(target=self._serve, daemon=True).start()
+
+    def owners(self) -> dict[int, tuple[int, int]]:
+        """Return the requested UID and GID by inode. -1 means that the ID was not changed."""
+        return dict(self._owners)
+
+    def _serve(self) -> None:
+        while True:
+            # Receiving and sending fail if a signal has interrupted the caller.
+            with suppress(OSError):
+                request = fcntl.ioctl(self._listener, _RECEIVE, bytes(_REQUEST.size))
+                key, pid, _, call, _, _, *arguments = _REQUEST.unpack(request)
+                error = 0
+                try:
+                    self._record(pid, call, arguments)
+                except OSError as failure:
+                    error = -(failure.errno or 1)
+                fcntl.ioctl(self._listener, _SEND, _RESPONSE.pack(key, 0, error, 0))
+
+    def _record(self, pid: int, call: int, arguments: list[int]) -> None:
+        if call == _FCHOWNAT:
+            folder, address, uid, gid, flags = arguments[:5]
+        elif call == _FCHOWN:
+            folder, address, uid, gid, flags = arguments[0], 0, arguments[1], arguments[2], 0
+        else:
+            folder, (address, uid, gid) = _AT_FDCWD, arguments[:3]
+            flags = _AT_SYMLINK_NOFOLLOW if call == _LCHOWN else 0
+        uid, gid = _signed(uid), _signed(gid)
+        if call == _FCHOWN and uid in (-1, os.getuid()) and gid in (-1, os.getgid()):
+            return  # sed -i and useradd preserve what stat(2) shows, which is not the real owner
+        handle = _open(pid, _signed(folder), _string(pid, address) if address else b"", flags)
+        status = os.fstat(handle)
+        # The first handle stays open, so that no later file can get the same inode.
+        if status.st_dev != self._device or status.st_ino in self._owners:
+            os.close(handle)
+        if status.st_dev == self._device:
+            old = self._owners.get(status.st_ino, (-1, -1))
+            self._owners[status.st_ino] = old[0] if uid < 0 else uid, old[1] if gid < 0 else gid
+
+
+def _signed(argument: int) -> int:
+    return ctypes.c_int32(argument).value
+
+
+def _string(pid: int, address: int) -> bytes:
+    with open(f"/proc/{pid}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), _PATH_MAX, address).partition(b"\0")[0]
+
+
+def _open(pid: int, folder: int, path: bytes, flags: int) -> int:
+    start = b"/proc/%d/cwd" % pid if folder == _AT_FDCWD else b"/proc/%d/fd/%d" % (pid, folder)
+    if not path:
+        return os.open(start, os.O_PATH)
+    if path.startswith(b"/proc/self/"):
+        path = path.replace(b"self", b"%d" % pid, 1)
+    follow = os.O_NOFOLLOW if flags & _AT_SYMLINK_NOFOLLOW else 0
+    return os.open(os.path.join(start, path), os.O_PATH | follow)

@@ -1,0 +1,137 @@
+"""Download the pinned images that a Containerfile names into the store.
+
+    python3 -m tools.containerfile.pull --store DIR --spec step.json
+
+This is the only part of a build that uses the network, and podman's logins and mirrors. Everything
+is verified against the pinned digest. An image that is in the store is not requested again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from tuf.api.exceptions import DownloadError
+
+from services.lib.oci import artifact, endpoints, reference
+from services.lib.trust import HttpFetcher
+from services.lib.trust.registry import Registry
+from tools.containerfile import plan, references, words
+from tools.containerfile.errors import ContainerfileError, located
+from tools.containerfile.references import Pinned
+from tools.containerfile.spec import Log, Spec, main
+from tools.image import oci
+from tools.image.nodes import Blob
+
+_DOCKER_INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
+_ACCEPT = {"Accept": ",".join((artifact.INDEX, oci.MANIFEST, _DOCKER_INDEX, oci.DOCKER_MANIFEST))}
+_SHA256 = re.compile(r"sha256:([0-9a-f]{64})")
+
+
+def pull_all(spec: Spec, store: Path, log: Log) -> None:
+    """Download the images that the store lacks. Raises ContainerfileError."""
+    for where, name in _named_images(spec.plan(), spec.build_args):
+        with located(where):
+            pinned = references.pinned(name)
+            if not pinned.archive(store).exists():
+                log(f"fetch {pinned}")
+                pull(pinned, store, endpoints.Places())
+
+
+def _named_images(stages: plan.Plan, given: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for stage in stages.stages:
+        names, variables = [(stage.where, stage.base)], dict(stages.arguments)
+        for each in stage.instructions:
+            # A variable of the base image is not known yet. The build reports what that breaks.
+            with suppress(ContainerfileError):
+                if each.name == "ARG":
+                    variables |= plan.declared(each, variables, given)
+                for flag, value in each.flags:
+                    options = f"{flag}={words.expand(value, variables)}".removeprefix("mount=")
+                    names += [(each.where, n) for n in re.findall(r"(?:^|,)from=([^,]+)", options)]
+        yield from (entry for entry in names if "@" in entry[1])
+
+
+def pull(pinned: Pinned, store: Path, places: endpoints.Places) -> None:
+    """Download an image from the first of its mirrors that has it. Raises StrakeError."""
+    http, target = HttpFetcher(), pinned.archive(store)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    *mirrors, own = endpoints.endpoints(reference.parse(f"oci://{pinned.repository}"), places)
+    for endpoint in (*mirrors, own):
+        try:
+            with tempfile.TemporaryDirectory(dir=target.parent) as name:
+                scratch, registry = Path(name), Registry(endpoint, http.client, places)
+                image = _download(registry, http, pinned, scratch)
+                oci.write_archive(oci.layout(image, pinned.repository), scratch / "image")
+                (scratch / "image").replace(target)
+                return
+        except DownloadError as error:
+            if endpoint is own:
+                hint = getattr(error, "hint", "")
+                if getattr(error, "status_code", 0) == 404:
+                    hint = "check the name and the digest; the registry may have deleted the image"
+                raise ContainerfileError(f"cannot download {pinned}: {error}", hint) from error
+        except (LookupError, TypeError, ValueError) as error:
+            raise ContainerfileError(f"{pinned} is not a container image") from error
+
+
+def _download(registry: Registry, http: HttpFetcher, pinned: Pinned, scratch: Path) -> oci.Image:
+    manifest = _manifest(registry, http, f"sha256:{pinned.sha256}")
+    if "manifests" in manifest:
+        fitting = [each for each in manifest["manifests"] if _fits(each.get("platform", {}))]
+        if not fitting:
+            raise ContainerfileError(f"{pinned} has no image for linux/amd64")
+        manifest = _manifest(registry, http, fitting[0]["digest"])
+    config = _blob(registry, http, manifest["config"], scratch).read()
+    if not _fits(json.loads(config)):
+        raise ContainerfileError(f"{pinned} is not an image for linux/amd64")
+    stored = [_blob(registry, http, each, scratch) for each in manifest["layers"]]
+    return oci.assemble(config, stored, scratch)
+
+
+def _fits(platform: Mapping[str, str]) -> bool:
+    return (platform.get("os"), platform.get("architecture")) == ("linux", "amd64")
+
+
+def _manifest(registry: Registry, http: HttpFetcher, digest: str) -> dict[str, Any]:
+    path = f"manifests/sha256:{_hex(digest)}"
+    with registry.get(path, _ACCEPT, http.progress(digest)) as response:
+        data = response.read(artifact.MAX_MANIFEST_BYTES)
+    _verify(hashlib.sha256(data).hexdigest(), digest)
+    return dict(json.loads(data))
+
+
+def _blob(registry: Registry, http: HttpFetcher, entry: Mapping[str, Any], scratch: Path) -> Blob:
+    digest, path = entry["digest"], scratch / _hex(entry["digest"])
+    with path.open("wb") as out:
+        for chunk in http.download(registry, f"blobs/{digest}", digest, None):
+            out.write(chunk)
+            if out.tell() > entry["size"]:
+                break
+    blob = Blob.of_file(path)
+    _verify(blob.sha256, digest)
+    return blob
+
+
+def _hex(digest: str) -> str:
+    if not (match := _SHA256.fullmatch(digest)):
+        raise ValueError(digest)
+    return match[1]
+
+
+def _verify(found: str, digest: str) -> None:
+    if found != _hex(digest):
+        raise ContainerfileError(
+            f"the registry's copy of {digest} has another digest",
+            "the registry or a proxy has damaged it",
+        )
+
+
+if __name__ == "__main__":
+    main(pull_all)

@@ -1,0 +1,117 @@
+"""The rules for a Containerfile that extends the operating system with `FROM strake`.
+
+Only the root slot comes with a release. What a machine mounts over it, above all /var, would hide
+the files that the Containerfile has put there.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+
+from tools.containerfile.errors import ContainerfileError
+from tools.containerfile.stage import Stage
+from tools.containerfile.syntax import Instruction
+from tools.image import layers
+from tools.image.layers import Tree
+from tools.image.nodes import Kind, Node
+
+NAME = "strake"
+
+_LINKED = {
+    "var/local": "usr/local",
+    "var/opt": "opt",
+    "var/srv": "srv",
+    "var/home": "home",
+    "var/roothome": "root",
+}
+_TEMPORARY = ("tmp", "run", "var/tmp", "var/cache", "var/log", "var/roothome/.cache")
+_COVERED = ("var", "boot", "dev", "media", "mnt", "oem", "proc", "state", "sys", "etc/selinux")
+_ONLY_FOR_CONTAINERS = ("CMD", "ENTRYPOINT", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME")
+_PACKAGE_MANAGER = re.compile(
+    r"""(?:^|[;&|(\n]|\b(?:then|do|else)\s)\s*(?:\["|sudo\s+|env\s+|\w+=\S*\s+)*(?:/usr/bin/)?"""
+    r"""(apt-get|apt|aptitude|dpkg|dnf5?|microdnf|yum|rpm|rpm-ostree|apk|zypper)(?![\w./=-])"""
+)
+_MAX_LISTED = 10
+
+
+def directories() -> tuple[str, ...]:
+    """Return the directories that a machine creates at boot, and that commands expect."""
+    local = (f"var/local/{name}" for name in ("bin", "lib", "sbin", "share"))
+    return (*_LINKED, *local, "var/cache", "var/lib", "var/log", "var/tmp")
+
+
+def check_command(script: str) -> None:
+    """Raise ContainerfileError if a RUN command calls a package manager."""
+    if match := _PACKAGE_MANAGER.search(script):
+        raise ContainerfileError(
+            f"{match[1]} cannot run: the system has no package manager, and RUN has no network",
+            "list the Debian packages under packages in the [add] table of brand.toml, and lock"
+            " them; they are installed before the Containerfile runs",
+            command="./strake lock",
+        )
+
+
+def check_instruction(instruction: Instruction) -> None:
+    """Raise ContainerfileError if an instruction would have no effect on a machine."""
+    if instruction.name in _ONLY_FOR_CONTAINERS:
+        raise ContainerfileError(
+            f"{instruction.name} has no effect on a machine, which boots systemd",
+            "remove it; to start a program, COPY a unit to /usr/lib/systemd/system, and RUN"
+            " systemctl enable",
+        )
+
+
+def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) -> Tree:
+    """Return the layer that the stage adds to the system, without temporary files.
+
+    Raises:
+        ContainerfileError: a machine would not see some of the files.
+    """
+    added = stage.tree.keys() - base.keys()
+    temporary = {path for path in added if _is_in(path, _TEMPORARY)}
+    if files := sorted(p for p in temporary if stage.tree[p].kind is not Kind.DIRECTORY):
+        log(f"leave out {len(files)} temporary files, such as /{_as_written(files[0])}")
+    hidden = {path for path in added - temporary if _is_in(path, _COVERED)}
+    leaves = hidden - {path.rpartition("/")[0] for path in added}
+    if lost := sorted(leaves - set(directories())):
+        raise _hidden_error(stage, lost)
+    dropped = temporary | hidden
+    return layers.changes(base, {p: node for p, node in stage.tree.items() if p not in dropped})
+
+
+def _is_in(path: str, folders: tuple[str, ...]) -> bool:
+    return any(f"{path}/".startswith(f"{folder}/") for folder in folders)
+
+
+def _as_written(path: str) -> str:
+    for target, link in _LINKED.items():
+        if _is_in(path, (target,)):
+            return link + path.removeprefix(target)
+    return path
+
+
+def _hidden_error(stage: Stage, paths: list[str]) -> ContainerfileError:
+    first, *others = paths
+    written = _as_written(first)
+    place = f"/{written}" if written == first else f"/{written} is /{first}, which"
+    lines = [f"{stage.written_by[first]}: {place} would be hidden on a machine"]
+    lines += [f"  {stage.written_by[p]}: so would /{_as_written(p)}" for p in others[:_MAX_LISTED]]
+    lines += [f"  and {len(others) - _MAX_LISTED} more"] * (len(others) > _MAX_LISTED)
+    return ContainerfileError("\n".join(lines), _remedy(first, stage.tree[first]))
+
+
+def _remedy(path: str, node: Node) -> str:
+    if not _is_in(path, ("var",)):
+        return "a machine mounts something else there; put the file below /usr or /etc"
+    reason = "/var belongs to the machine, and updates do not change it"
+    if _is_in(path, ("var/local",)):
+        return f"{reason}; use /usr{path.removeprefix('var/local')}"
+    if _is_in(path, ("var/opt",)):
+        return f"{reason}; use /usr/lib{path.removeprefix('var/opt')}"
+    if node.kind is Kind.DIRECTORY:
+        return f"{reason}; use StateDirectory= in a unit, or `d /{path}` in /usr/lib/tmpfiles.d"
+    return (
+        f"{reason}; put the file below /usr, or in /usr/share/factory/{path} with the line"
+        f" `C /{path}` in /usr/lib/tmpfiles.d, which copies it once"
+    )
