@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from cli.commands.export_image import image
 from cli.commands.export_oci import oci
 from cli.commands.export_ostree import ostree
 from cli.groups import SubcommandGroup
@@ -16,3 +17,4 @@ def export() -> None:
 
 export.add_command(oci)
 export.add_command(ostree)
+export.add_command(image)

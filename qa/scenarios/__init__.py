@@ -21,7 +21,8 @@ turns an open cluster into a secure one while a client writes.
 Containers: `gear_application` builds, deploys and moves an application from the repositories of
 `git_server`. `host_containers` runs the images of `signed_images`, rkt and systemd-nspawn.
 `plain_host` runs gear from the installed package on ordinary Debian. `isolation` shows what SELinux
-denies to containers.
+denies to containers. `product_images` cuts and updates the product of `product_sources`, which has
+a Containerfile and carries an image.
 
 Compatibility: `manuals` runs the commands from the manuals of CoreOS and its successors, with
 `registry` as a mock container registry.

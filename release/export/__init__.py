@@ -2,4 +2,5 @@
 
 - `oci`: the repository as an OCI artifact, in a registry or a directory. Machines update from it.
 - `ostree`: each channel as an OSTree ref, for reading.
+- `tree_image`: each release's root file system as a container image.
 """

@@ -73,7 +73,7 @@ def test_stages_give_the_same_image_in_another_directory_at_another_time(tmp_pat
 
 
 def test_run_sees_only_loopback_and_none_of_the_hosts_files(project: Project) -> None:
-    command = f"test ! -e {project.folder} && test ! -w /proc/sys/kernel/panic"
+    command = f"test ! -e {project.folder} && grep -q '/proc/sys proc ro' /proc/mounts"
     image = project.build(f"FROM base\nRUN {command} && ip -o link show up | cut -d: -f2 > /nics")
     assert text_of(image, "nics") == " lo\n"
 

@@ -109,6 +109,12 @@ class RegistryDestination:
                 "another export may be running, or a cache is in the way; export again",
             )
 
+    def tag_manifest(self, manifest: bytes) -> None:
+        """Point the tag at the manifest of a container image, and read it back."""
+        self._put_manifest(self._registry.reference.tag, artifact.MANIFEST, manifest)
+        if self.current() != manifest:
+            raise ExportError(f"{self} does not serve what was pushed", "export again")
+
     def _put_manifest(self, tag: str, kind: str, data: bytes) -> None:
         body = Body.of(data)
         self._retried(f"the tag {tag}", lambda: self._send("PUT", f"manifests/{tag}", kind, body))

@@ -1,0 +1,181 @@
+"""The root file system of a published release as a container image.
+
+The image is made from the signed root slot and file list, so a cut builds nothing more, and anyone
+who can read the repository gets the same image ID.
+"""
+
+from __future__ import annotations
+
+import gzip
+import json
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from release import channel_log
+from release.channel_log import Entry
+from release.export.oci import ExportError, RegistryDestination
+from release.slot_files import extract_slot
+from services.lib.files import atomic_writer
+from services.lib.oci import reference
+from services.lib.oci.artifact import File
+from services.lib.oci.endpoints import Places
+from services.lib.trust import Session
+from services.lib.version import Version
+from tools.containerfile.stage import image_of
+from tools.image import layers, oci, tarball
+from tools.image.nodes import Blob, Kind, Node
+
+_RELEASE = "tuf.release"
+"""The annotation that holds the digest of the release's manifest."""
+
+
+@dataclass(frozen=True, slots=True)
+class Exported:
+    """A release's image. `new` is false if the destination had it already."""
+
+    version: str
+    id: str
+    tags: tuple[str, ...]
+    new: bool
+
+
+def select(
+    session: Session, channels: Sequence[str], version: Version | None
+) -> list[tuple[Entry, list[str]]]:
+    """Return the releases, oldest first, each with the channels in which it is the newest.
+
+    Raises:
+        ExportError: there is no such release.
+    """
+    found: dict[Version, tuple[Entry, list[str]]] = {}
+    for channel in channels:
+        for age, entry in enumerate(channel_log.entries(session, channel)):
+            if version in (None, entry.version):
+                found.setdefault(entry.version, (entry, []))[1].extend([channel] * (age == 0))
+    if not found:
+        raise ExportError(
+            f"there is no release {f'{version} ' if version else ''}in {', '.join(channels)}",
+            "list the releases",
+            command="./strake log",
+        )
+    return [found[each] for each in sorted(found)]
+
+
+def to_archive(session: Session, entry: Entry, path: Path) -> Exported:
+    """Write an archive that podman and Docker can load. Raises StrakeError."""
+    tag = f"localhost/{entry.manifest.fields.get('brand', 'release')}:{entry.version}"
+    with tempfile.TemporaryDirectory() as name:
+        image, archive = _image(session, entry, Path(name)), Path(name, "image.tar")
+        oci.write_archive(oci.layout(image, tag), archive)
+        with archive.open("rb") as source, atomic_writer(path) as target:
+            shutil.copyfileobj(source, target)
+    return Exported(str(entry.version), image.id, (tag,), new=True)
+
+
+def to_registry(
+    session: Session,
+    releases: Sequence[tuple[Entry, Sequence[str]]],
+    url: str,
+    podman: Places,
+    report: Callable[[str], None],
+) -> Iterator[Exported]:
+    """Push the releases that the registry lacks, and tag them with their versions and channels.
+
+    Raises:
+        ExportError: the push failed, or a tag holds something else.
+    """
+    url = url.rstrip("/")
+    if ":" in url.rpartition("/")[2]:
+        raise ExportError(
+            f"{reference.parse(url)} has a tag", "leave it out; versions and channels are the tags"
+        )
+    for entry, channels in releases:
+        own, *others = (RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels))
+        manifest = own.current()
+        if is_new := manifest is None:
+            report(f"pushing the files of {entry.version}")
+        manifest = manifest or _push_blobs(session, entry, own)
+        if _release_of(manifest) != entry.manifest.digest:
+            raise ExportError(f"{own} holds another image", "choose another repository")
+        for tag in (own, *others):
+            if (current := tag.current()) and not _release_of(current):
+                raise ExportError(f"{tag} is not a release's image", "choose another repository")
+            if current != manifest:
+                tag.tag_manifest(manifest)
+        image_id = json.loads(manifest)["config"]["digest"].removeprefix("sha256:")
+        yield Exported(str(entry.version), image_id, tuple(map(str, (own, *others))), is_new)
+
+
+def _release_of(manifest: bytes) -> str:
+    with suppress(ValueError, LookupError, TypeError):
+        return str(json.loads(manifest)["annotations"][_RELEASE])
+    return ""
+
+
+def _push_blobs(session: Session, entry: Entry, destination: RegistryDestination) -> bytes:
+    with tempfile.TemporaryDirectory() as name:
+        scratch = Path(name)
+        image = _image(session, entry, scratch)
+        (scratch / "config").write_bytes(image.config)
+        with (
+            (scratch / "layer.tar").open("rb") as plain,
+            (scratch / "layer").open("wb") as target,
+            gzip.GzipFile("", "wb", 6, target, mtime=0) as zipped,
+        ):
+            shutil.copyfileobj(plain, zipped, 1 << 20)
+        blobs = {part: Blob.of_file(scratch / part) for part in ("config", "layer")}
+        for part, blob in blobs.items():
+            file = File(f"the {part} of {entry.version}", blob.sha256, blob.size)
+            if not destination.has(file):
+                destination.put(file, partial(_chunks, scratch / part))
+    compressed = [oci.descriptor(f"{oci.LAYER}+gzip", blobs["layer"])]
+    annotations = {_RELEASE: entry.manifest.digest}
+    return oci.encode(image.manifest() | {"layers": compressed, "annotations": annotations})
+
+
+def _chunks(path: Path) -> Iterator[bytes]:
+    with path.open("rb") as stream:
+        yield from iter(partial(stream.read, 1 << 20), b"")
+
+
+def _image(session: Session, entry: Entry, scratch: Path) -> oci.Image:
+    rows = json.loads(session.read(channel_log.artifact(session, entry, "files")))
+    session.fetch(channel_log.artifact(session, entry, "slot"), scratch / "slot")
+    extract_slot(scratch / "slot", scratch / "tree")
+    tree = {row["path"]: _node(row, scratch / "tree") for row in rows}
+    tarball.write(tree, scratch / "layer.tar", layers.EPOCH)
+    image = image_of(Blob.of_file(scratch / "layer.tar"))
+    config = json.loads(image.config)
+    config["config"] |= {
+        "Cmd": ["/bin/bash"],
+        "Labels": {
+            "org.opencontainers.image.title": entry.title,
+            "org.opencontainers.image.version": str(entry.version),
+        },
+    }
+    return oci.Image(oci.encode(config), image.layers)
+
+
+def _node(row: Mapping[str, Any], extracted: Path) -> Node:
+    """Join an entry of the file list with its content. Only root could extract the owners."""
+    path, blob = extracted / row["path"], None
+    if "sha256" in row:
+        blob = Blob.of_file(path) if path.is_file() else None
+        if blob is None or blob.sha256 != row["sha256"]:
+            raise ExportError(f"/{row['path']} in the root slot does not match the file list")
+    return Node(
+        row["path"],
+        Kind(row["kind"]),
+        int(row["mode"], 8),
+        row["uid"],
+        row["gid"],
+        target=row.get("target", ""),
+        blob=blob,
+        xattrs=tuple(sorted((n, bytes.fromhex(v)) for n, v in row.get("xattrs", {}).items())),
+    )

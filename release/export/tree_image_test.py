@@ -1,0 +1,68 @@
+"""Debian's docker-registry and skopeo accept the images of releases."""
+
+import json
+import subprocess
+from contextlib import contextmanager
+
+import pytest
+
+from release.export import tree_image
+from release.export.oci import ExportError, testkit
+from release.export.ostree.export_test import LARGE, Publisher
+from release.testkit import ONE, TWO, pinned_root
+from services.lib import trust
+from tools.containerfile.stage import Stage
+from tools.image import oci
+from tools.image.nodes import content
+from tools.testing.programs import programs
+from tools.testing.registry import docker_registry
+
+
+@contextmanager
+def opened(publisher):
+    source = trust.Source.at(str(publisher.repository.store.directory))
+    root = pinned_root(publisher.repository.keys)
+    with trust.session(publisher.directory / "cache", root, source, publisher.now) as session:
+        yield session
+
+
+def push(publisher, url):
+    with opened(publisher) as session:
+        releases = tree_image.select(session, ["alpha"], None)
+        places = testkit.places(publisher.directory)
+        return list(tree_image.to_registry(session, releases, url, places, lambda _: None))
+
+
+def test_a_registry_gets_each_release_once(tmp_path):
+    publisher = Publisher(tmp_path)
+    publisher.publish(ONE)
+    with docker_registry(tmp_path / "registry") as port:
+        name = f"127.0.0.1:{port}/tree"
+        push(publisher, f"oci://{name}")
+        publisher.publish(TWO)
+        pushed = push(publisher, f"oci://{name}")
+        copy = ("--insecure-policy", "copy", "--src-tls-verify=false", f"docker://{name}:alpha")
+        skopeo = programs("registry") / "skopeo"
+        subprocess.run([skopeo, *copy, f"oci-archive:{tmp_path}/copy.tar"], check=True)
+
+        testkit.export(publisher.repository, f"oci://{name}:alpha", now=publisher.now, overwrite=True)
+        with pytest.raises(ExportError, match="alpha is not a release's image"):
+            push(publisher, f"oci://{name}")
+    assert [(each.version, each.new) for each in pushed] == [(str(ONE), False), (str(TWO), True)]
+    image = oci.read_archive(tmp_path / "copy.tar", tmp_path)
+    assert json.loads(image.config)["config"]["Labels"]["org.opencontainers.image.version"] == str(TWO)
+    tree = Stage(image).tree
+    assert content(tree, "usr/bin/same") == LARGE + str(TWO).encode()
+    assert (tree["etc/shadow"].gid, tree["usr/bin/su"].mode) == (42, 0o4755)
+    with opened(publisher) as session:
+        ((entry, _),) = tree_image.select(session, ["alpha"], TWO)
+        written = tree_image.to_archive(session, entry, tmp_path / "tree.tar")
+    assert written.id == image.id == oci.read_archive(tmp_path / "tree.tar", tmp_path).id
+
+
+def test_a_slot_that_differs_from_its_file_list_is_refused(tmp_path):
+    publisher = Publisher(tmp_path)
+    publisher.publish(ONE, listed=TWO)
+    with opened(publisher) as session, pytest.raises(ExportError, match="does not match"):
+        tree_image.to_archive(session, tree_image.select(session, ["alpha"], ONE)[0][0], tmp_path / "a")
+    assert not (tmp_path / "a").exists()
