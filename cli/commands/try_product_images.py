@@ -37,4 +37,4 @@ def product_images() -> None:
         with serve_repository(repository, root) as server:
             image = Image.load(product.first_image)
             setup = UpdateSetup(image, vm_programs(), work, server, disk_size=_DISK_MIB)
-            scenario.run_machine(setup, repository, product.versions, log)
+            scenario.run_machine(setup, product.versions, log)

@@ -91,8 +91,7 @@ def run_machine(setup: UpdateSetup, versions: Sequence[Version], log: Log) -> No
         _expect_edition(machine, EDITIONS[0], f"{first} has booted without a network", log)
 
         setup.server.unplugged = False
-        log(update.update(machine, second))
-        _expect_delta(machine, log)
+        _update_by_delta(machine, second, log)
         setup.server.unplugged = True
         update.expect_version(update.reboot(machine), second)
         _expect_edition(machine, EDITIONS[1], f"{second} has booted without a network", log)
@@ -100,6 +99,16 @@ def run_machine(setup: UpdateSetup, versions: Sequence[Version], log: Log) -> No
         machine.ssh("sudo strakectl rollback", timeout=UPDATE_TIMEOUT_S)
         update.expect_version(update.reboot(machine), first)
         _expect_edition(machine, EDITIONS[0], f"{first} is back", log)
+
+
+def _update_by_delta(machine: Machine, version: Version, log: Log) -> None:
+    command = f"sudo strakectl update --to {version} --dry-run --json"
+    preview = json.loads(machine.ssh(command, timeout=UPDATE_TIMEOUT_S).text)
+    log(update.update(machine, version))
+    journal = machine.ssh("sudo journalctl --boot --unit update-engine.service --output cat").text
+    if not preview["exact"] or "downloading blocks instead" in journal:
+        raise ScenarioError(f"the update to {version} did not use a delta: {preview}\n{journal}")
+    log(f"the delta to {version} has {preview['bytes']:,} bytes")
 
 
 def _expect_edition(machine: Machine, edition: str, situation: str, log: Log) -> None:

@@ -42,7 +42,7 @@ def test_a_registry_gets_each_release_once(tmp_path):
         publisher.publish(TWO)
         pushed = push(publisher, f"oci://{name}")
         copy = ("--insecure-policy", "copy", "--src-tls-verify=false", f"docker://{name}:alpha")
-        skopeo = programs("registry") / "skopeo"
+        skopeo = programs("registries") / "skopeo"
         subprocess.run([skopeo, *copy, f"oci-archive:{tmp_path}/copy.tar"], check=True)
 
         testkit.export(publisher.repository, f"oci://{name}:alpha", now=publisher.now, overwrite=True)
