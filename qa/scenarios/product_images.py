@@ -48,7 +48,9 @@ def cut_product(root: Path, work: Path, log: Log) -> Product:
     def strake(*arguments: str) -> None:
         log(f"strake {' '.join(arguments)}")
         place = directory if directory.exists() else root
-        settings = {key: value for key, value in os.environ.items() if not key.startswith("STRAKE_")}
+        settings = {
+            key: value for key, value in os.environ.items() if not key.startswith("STRAKE_")
+        }
         proc.run([place / "strake", *arguments], base=settings, cwd=place, on_line=log)
 
     strake("new", str(directory))

@@ -96,7 +96,9 @@ def to_registry(
             f"{reference.parse(url)} has a tag", "leave it out; versions and channels are the tags"
         )
     for entry, channels in releases:
-        own, *others = (RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels))
+        own, *others = (
+            RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels)
+        )
         manifest = own.current()
         if is_new := manifest is None:
             report(f"pushing the files of {entry.version}")

@@ -45,12 +45,16 @@ def test_a_registry_gets_each_release_once(tmp_path):
         skopeo = programs("registries") / "skopeo"
         subprocess.run([skopeo, *copy, f"oci-archive:{tmp_path}/copy.tar"], check=True)
 
-        testkit.export(publisher.repository, f"oci://{name}:alpha", now=publisher.now, overwrite=True)
+        testkit.export(
+            publisher.repository, f"oci://{name}:alpha", now=publisher.now, overwrite=True
+        )
         with pytest.raises(ExportError, match="alpha is not a release's image"):
             push(publisher, f"oci://{name}")
     assert [(each.version, each.new) for each in pushed] == [(str(ONE), False), (str(TWO), True)]
     image = oci.read_archive(tmp_path / "copy.tar", tmp_path)
-    assert json.loads(image.config)["config"]["Labels"]["org.opencontainers.image.version"] == str(TWO)
+    assert json.loads(image.config)["config"]["Labels"]["org.opencontainers.image.version"] == str(
+        TWO
+    )
     tree = Stage(image).tree
     assert content(tree, "usr/bin/same") == LARGE + str(TWO).encode()
     assert (tree["etc/shadow"].gid, tree["usr/bin/su"].mode) == (42, 0o4755)
@@ -64,5 +68,7 @@ def test_a_slot_that_differs_from_its_file_list_is_refused(tmp_path):
     publisher = Publisher(tmp_path)
     publisher.publish(ONE, listed=TWO)
     with opened(publisher) as session, pytest.raises(ExportError, match="does not match"):
-        tree_image.to_archive(session, tree_image.select(session, ["alpha"], ONE)[0][0], tmp_path / "a")
+        tree_image.to_archive(
+            session, tree_image.select(session, ["alpha"], ONE)[0][0], tmp_path / "a"
+        )
     assert not (tmp_path / "a").exists()

@@ -45,7 +45,9 @@ def test_generated_files_cover_the_layer(tmp_path: Path) -> None:
     paths = members(build)
     assert bytecode.cache_path(MODULE) in paths
     assert not {"usr/bin/tool", "etc/systemd/system/m.target.wants/a.service"} & paths.keys()
-    origins = {row["path"]: row["origin"] for row in json.loads((build.out / "tree.json").read_text())}
+    origins = {
+        row["path"]: row["origin"] for row in json.loads((build.out / "tree.json").read_text())
+    }
     assert (origins[first.path], origins[link.path]) == ("Containerfile", "tools")
 
 
@@ -64,7 +66,9 @@ def test_the_layer_is_checked(tmp_path: Path, node: Node, message: str) -> None:
 
 def test_carried_images_share_their_layers(tmp_path: Path) -> None:
     build = step(tmp_path)
-    brand = shutil.copytree(build.inputs["brand"], tmp_path / "brand", copy_function=shutil.copyfile)
+    brand = shutil.copytree(
+        build.inputs["brand"], tmp_path / "brand", copy_function=shutil.copyfile
+    )
     with (brand / "brand.toml").open("a") as settings:
         settings.write('[[container_image]]\nname = "a"\n')
         settings.write('[[container_image]]\nname = "b"\ntag = "example.org/b:2"\n')
