@@ -23,8 +23,10 @@ from pants.engine.fs import (
     CreateDigest,
     Digest,
     DigestContents,
+    DigestEntries,
     DigestSubset,
     FileContent,
+    FileEntry,
     MergeDigests,
     PathGlobs,
     RemovePrefix,
@@ -147,6 +149,14 @@ async def build_image(request: ImageRequest) -> StepOutputs:
     dependencies = await Get(UnexpandedTargets, Addresses, addresses)
     inputs = await MultiGet(Get(StepInput, StepInputRequest(each)) for each in dependencies)
     layout.merged_inputs(({each.name: each.path} for each in inputs), address.spec)
+    placed, merged, recipe = await MultiGet(
+        Get(Digest, AddPrefix(context.digest, _CONTEXT)),
+        Get(Digest, MergeDigests(each.digest for each in inputs)),
+        Get(Digest, DigestSubset(context.digest, PathGlobs([containerfile]))),
+    )
+    input_tree = await Get(Digest, AddPrefix(merged, layout.INPUTS))
+    contents = await Get(Digest, MergeDigests([placed, input_tree]))
+    entries = await Get(DigestEntries, Digest, contents)
     spec = {
         "name": address.spec,
         "context": _CONTEXT,
@@ -157,22 +167,17 @@ async def build_image(request: ImageRequest) -> StepOutputs:
         "stage": target[fields.StageField].value or "",
         "build_args": dict(target[fields.BuildArgsField].value or {}),
         "inputs": {each.name: f"{layout.INPUTS}/{each.name}" for each in inputs},
+        "executables": [e.path for e in entries if isinstance(e, FileEntry) and e.is_executable],
         "system": target[fields.SystemField].value,
     }
     encoded = json.dumps(spec, sort_keys=True).encode()
-    spec_file, placed, merged, recipe = await MultiGet(
-        Get(Digest, CreateDigest([FileContent(layout.SPEC, encoded)])),
-        Get(Digest, AddPrefix(context.digest, _CONTEXT)),
-        Get(Digest, MergeDigests(each.digest for each in inputs)),
-        Get(Digest, DigestSubset(context.digest, PathGlobs([containerfile]))),
-    )
+    spec_file = await Get(Digest, CreateDigest([FileContent(layout.SPEC, encoded)]))
     (text,) = await Get(DigestContents, Digest, recipe)
     if b"sha256:" in text.content + encoded:
         alone = await Get(Digest, AddPrefix(recipe, _CONTEXT))
         files = await Get(Digest, MergeDigests([spec_file, alone]))
         await Get(ProgramOutputs, ProgramRequest(address, "pull", files))
-    input_tree = await Get(Digest, AddPrefix(merged, layout.INPUTS))
-    files = await Get(Digest, MergeDigests([spec_file, placed, input_tree]))
+    files = await Get(Digest, MergeDigests([spec_file, contents]))
     built = await Get(ProgramOutputs, ProgramRequest(address, "step", files))
     return StepOutputs(built.digest)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from services.lib import textfile
 from tools.containerfile import copy, ignore, plan, references, run, settings, system
 from tools.containerfile.errors import ContainerfileError, located
+from tools.containerfile.spec import Log, Spec
 from tools.containerfile.stage import Stage, image_of
 from tools.containerfile.syntax import Instruction
 from tools.image import layers, oci
@@ -26,33 +27,19 @@ class _StageFailed(Exception):
 
 
 class Build:
-    """One build.
-
-    Args:
-        context: the directory that COPY reads.
-        inputs: the directories of the target's dependencies, by name.
-        given: the values of build arguments.
-        store: where `pull` has put the base images.
+    """One build. `store` is where `pull` has put the base images.
 
     Attributes:
         bases: the pinned images that the build has used.
     """
 
-    def __init__(
-        self,
-        stages: plan.Plan,
-        *,
-        context: Path,
-        inputs: Mapping[str, Path],
-        given: Mapping[str, str],
-        store: Path,
-        scratch: Path,
-        log: Callable[[str], None],
-    ) -> None:
+    def __init__(self, spec: Spec, stages: plan.Plan, store: Path, scratch: Path, log: Log) -> None:
         self.bases: set[str] = set()
-        self._plan, self._inputs, self._given = stages, inputs, given
+        self._plan, self._given = stages, spec.build_args
+        self._inputs = {name: Path(path) for name, path in spec.inputs.items()}
+        self._executables = frozenset(map(Path, spec.executables))
         self._store, self._scratch, self._log = store, scratch, log
-        self._context = _context(context)
+        self._context = _context(Path(spec.context), self._executables)
         self._runner = run.Runner(scratch, log)
         self._built: dict[int, Stage] = {}
         self._outside: dict[str, Stage] = {}
@@ -125,7 +112,7 @@ class Build:
             return self._context
         folder = self._inputs.get(name) if self._plan.find(name, index) is None else None
         if folder and not (folder / "image.tar").exists():
-            return _context(folder)
+            return _context(folder, self._executables)
         return self._named(name, index).tree
 
     def _perform(self, stage: Stage, instruction: Instruction, index: int) -> None:
@@ -156,12 +143,13 @@ class Build:
         stage.record(str(instruction), has_layer=has_layer)
 
 
-def _context(root: Path) -> Tree:
+def _context(root: Path, executables: frozenset[Path]) -> Tree:
     """Return the files of a directory, without those that its ignore file names."""
     listing = next((root / name for name in _IGNORE_FILES if (root / name).is_file()), None)
     is_ignored = ignore.matcher(textfile.read(listing) if listing else "")
     tree = layers.empty()
     for node in from_directory(root, ""):
         if not is_ignored(node.path):
-            add_node(tree, node)
+            is_plain = node.blob is not None and root / node.path not in executables
+            add_node(tree, replace(node, mode=0o644 if is_plain else 0o755))
     return tree

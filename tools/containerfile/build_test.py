@@ -80,13 +80,14 @@ def test_run_sees_only_loopback_and_none_of_the_hosts_files(project: Project) ->
 
 def test_copy_and_add(project: Project) -> None:
     write_layer(archive := project.folder / "x.tar", file("deep/file", b"deep", ""))
-    project.write({"a.conf": "a", "b.conf": "b", "x.tgz": gzip.compress(archive.read_bytes(), 1)})
-    image = project.build("""\
+    project.write({"a.conf": "a", "b.conf": "b", "run": ""})
+    project.write({"x.tgz": gzip.compress(archive.read_bytes(), 1)})
+    text = """\
 FROM scratch
 ENV NAME="two words" DIR=/etc/app
 COPY --chmod=600 *.conf $DIR/
 COPY ["a.conf", "/$NAME"]
-COPY b.conf /etc
+COPY b.conf optional* run /etc
 COPY <<EOF <<'RAW' /texts/
 "$NAME"
 EOF
@@ -94,7 +95,9 @@ $NAME
 RAW
 ADD x.tgz /unpacked
 COPY x.tgz /
-""")
+"""
+    image = project.build(text, executables=["context/run"])
+    assert (attributes(image, "etc/run"), attributes(image, "etc/b.conf")) == ("0:0 755", "0:0 644")
     assert attributes(image, "etc/app/b.conf") == "0:0 600"
     paths = ("two words", "etc/b.conf", "texts/EOF", "texts/RAW", "unpacked/deep/file")
     assert [text_of(image, path) for path in paths] == [

@@ -90,6 +90,8 @@ def copy(stage: Stage, instruction: Instruction, source: Mapping[str, Node], scr
     destination = stage.absolute(target)
     into = posixpath.basename(target) in ("", ".") or writer.is_directory(destination)
     found = [each for word in patterns for each in _sources(stage, instruction, word, source)]
+    if not found:
+        raise _missing(" ".join(patterns), instruction)
     if len(found) > 1 and not into:
         raise ContainerfileError(f"with several sources, {target} must end with /")
     for name, node in found:
@@ -152,20 +154,24 @@ def _sources(
         )
     path = layers.normalized(text)
     paths = [path]
-    if real_path(source, path) not in source:
+    if real_path(source, path) not in source and re.search(r"[*?[]", path):
         literal = re.split(r"[*?[]", path)[0].rpartition("/")[0]
         real = posixpath.join(
             real_path(source, literal) or literal, path[len(literal) :].lstrip("/")
         )
         paths = sorted(filter(ignore.pattern(real).fullmatch, source.keys() - {""}))
-    nodes = [(each, source.get(real_path(source, each) or "")) for each in paths]
-    if not nodes or any(node is None for _, node in nodes):
-        place = instruction.flag("from")
-        raise ContainerfileError(
-            f"{text} is not in {place or 'the build context'}",
-            "" if place else "check the path, .containerignore, and the sources of the target",
-        )
+    nodes = [(each, source.get(real_path(source, each) or each)) for each in paths]
+    if any(node is None for _, node in nodes):
+        raise _missing(text, instruction)
     yield from ((posixpath.basename(each), node) for each, node in nodes if node)
+
+
+def _missing(text: str, instruction: Instruction) -> ContainerfileError:
+    place = instruction.flag("from")
+    return ContainerfileError(
+        f"{text} is not in {place or 'the build context'}",
+        "" if place else "check the path, .containerignore, and the sources of the target",
+    )
 
 
 def _unpacked(node: Node, scratch: Path) -> Tree | None:

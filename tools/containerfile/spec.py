@@ -6,7 +6,7 @@ import argparse
 import json
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -28,6 +28,7 @@ class Spec:
         containerfile: the path of the Containerfile in the context.
         origin: the context's path in the source tree, for messages.
         inputs: the directories of the dependencies, by name.
+        executables: the executable files in these directories. Their modes on disk are unreliable.
         system: whether the result is a layer for the root slot instead of an image.
     """
 
@@ -40,6 +41,7 @@ class Spec:
     stage: str = ""
     build_args: Mapping[str, str] = field(default_factory=dict)
     inputs: Mapping[str, str] = field(default_factory=dict)
+    executables: Sequence[str] = ()
     system: bool = False
 
     @property

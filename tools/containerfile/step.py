@@ -32,15 +32,7 @@ def build(spec: Spec, store: Path, log: Log) -> None:
     (store / "work").mkdir(parents=True, exist_ok=True)
     scratch = Path(tempfile.mkdtemp(prefix="step-", dir=store / "work"))
     try:
-        builder = Build(
-            stages,
-            context=Path(spec.context),
-            inputs={name: Path(path) for name, path in spec.inputs.items()},
-            given=spec.build_args,
-            store=store,
-            scratch=scratch,
-            log=log,
-        )
+        builder = Build(spec, stages, store, scratch, log)
         stage = builder.stage(index)
         facts: dict[str, object] = {"bases": sorted(builder.bases)}
         if spec.system:
