@@ -14,6 +14,8 @@ Each `*_step` module is a build step that runs in the sandbox:
 The steps are built from these modules:
 
     nodes, tarball                       the in-memory file tree, and its tar serialization
+    layers, oci                          container images: their layers, and their archives
+    additions                            a brand's Containerfile and carried container images
     debs, merge                          unpacking of packages, in place of dpkg
     apply, bytecode, certificates,       the work of maintainer scripts
     linker_cache
