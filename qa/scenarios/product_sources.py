@@ -27,6 +27,9 @@ Pull=never
 Network=none
 Volume=/var/lib/agent:/report
 
+[Quadlet]
+DefaultDependencies=false
+
 [Service]
 Type=oneshot
 RemainAfterExit=yes
