@@ -71,7 +71,12 @@ _DOWNLOAD_SETTINGS = (
     "SSL_CERT_FILE",
     "XDG_CONFIG_HOME",
     "XDG_RUNTIME_DIR",
-    *(spell(f"{name}_proxy") for name in ("http", "https", "no") for spell in (str, str.upper)),
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
 )
 
 
