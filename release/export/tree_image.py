@@ -73,8 +73,8 @@ def to_archive(session: Session, entry: Entry, path: Path) -> Exported:
     with tempfile.TemporaryDirectory() as name:
         image, archive = _image(session, entry, Path(name)), Path(name, "image.tar")
         oci.write_archive(oci.layout(image, tag), archive)
-        with archive.open("rb") as source, atomic_writer(path) as target:
-            shutil.copyfileobj(source, target)
+        with atomic_writer(path) as target:
+            target.writelines(_chunks(archive))
     return Exported(str(entry.version), image.id, (tag,), new=True)
 
 

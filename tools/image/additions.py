@@ -112,7 +112,8 @@ def add_images(
             "update BUILD",
             command="./strake lock",
         )
-    nodes, lines = [], []
+    nodes: list[Node] = []
+    lines = []
     for each in carried:
         image = oci.read_archive(outputs[each.name] / "image.tar", scratch)
         nodes += _image_nodes(each, image, outputs[each.name])
