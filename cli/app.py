@@ -11,6 +11,7 @@ import click
 
 from cli.command_table import COMMANDS
 from cli.exit_status import PROGRAM_NAME_ENV
+from cli.remote import check_options, remote_options
 from tools.workspace import repo_root
 
 
@@ -82,7 +83,9 @@ def _print_version(ctx: click.Context, option: click.Parameter, requested: bool)
     callback=_print_version,
     help="Show the version and commit of this source tree.",
 )
-def strake() -> None:
+@remote_options
+@click.pass_context
+def strake(context: click.Context) -> None:
     """Build, test, release and benchmark Strake.
 
     \b
@@ -94,3 +97,4 @@ def strake() -> None:
     Build results are cached by content in $XDG_CACHE_HOME/strake (~/.cache/strake). The cache can
     be deleted at any time.
     """
+    check_options(context)

@@ -60,6 +60,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
             "Development": (
                 ("doctor", "doctor", "Check that this host can build and boot the image."),
                 ("run", "run", "Run etcd, fleetctl and other programs from source."),
+                ("worker", "worker", "Run the build steps that other hosts send with --remote."),
                 ("bench", "bench", "Run benchmarks."),
                 ("torture", "torture", "Run fault-injection tests against a service."),
                 ("completion", "completion", "Print a shell completion script."),
@@ -74,5 +75,10 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
 def command_name() -> str:
     """Return the command being run or completed, or an empty string if there is none."""
     args = os.environ.get("COMP_WORDS", "").split() if COMPLETE_ENV in os.environ else sys.argv
-    name = next(iter(args[1:]), "")
+    words = iter(args[1:])
+    name = next(words, "")
+    while name.startswith("--remote"):  # These options precede the command, and each has a value.
+        if "=" not in name:
+            next(words, "")
+        name = next(words, "")
     return name if name in COMMANDS else ""

@@ -35,6 +35,7 @@ STANDALONE_COMMANDS = (
     "new",
     "verify",
     "doctor",
+    "worker",
     "completion",
     "manual",
 )

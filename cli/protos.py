@@ -23,16 +23,19 @@ Compiler = Callable[[Path, Iterable[str], Path], None]
 """A function that compiles the named files below a root into an output directory."""
 
 
-def activate(root: Path, cache: Path) -> None:
+def activate(root: Path, cache: Path, pattern: str = GENERATED_FROM) -> None:
     """Make the generated modules of a source tree importable. Raises the errors of `prepare`."""
-    output = prepare(root, cache)
-    for directory in sorted({path.parent.relative_to(root) for path in root.glob(GENERATED_FROM)}):
+    output = prepare(root, cache, pattern)
+    for directory in sorted({path.parent.relative_to(root) for path in root.glob(pattern)}):
         package = importlib.import_module(".".join(directory.parts))
         package.__path__.append(str(output / directory))
 
 
-def prepare(root: Path, cache: Path) -> Path:
+def prepare(root: Path, cache: Path, pattern: str = GENERATED_FROM) -> Path:
     """Return the directory with a source tree's generated modules, creating it if necessary.
+
+    Args:
+        pattern: the glob of the `.proto` files. It defaults to those of the services.
 
     Raises:
         CacheError: the cache cannot be written.
@@ -43,7 +46,7 @@ def prepare(root: Path, cache: Path) -> Path:
         protoc = install_locked(root / LOCK, cache / "protoc", "the protobuf compiler")
         _compile(protoc, root, names, target)
 
-    return generated(root, sorted(root.glob(GENERATED_FROM)), cache, compiler)
+    return generated(root, sorted(root.glob(pattern)), cache, compiler)
 
 
 def generated(root: Path, files: Iterable[Path], cache: Path, compiler: Compiler) -> Path:

@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import click
 
-from cli import scratch_cleanup
+from cli import remote, scratch_cleanup
 from cli.completers import complete_brands, complete_targets
 from cli.paths import assembled_product
 from cli.progress import Durations, Progress
@@ -83,10 +83,14 @@ def run_build(*targets: str, run: str = "") -> pants.BuildResult:
     targets = tuple(map(product_target, targets))
     started = time.monotonic()
     scratch_cleanup.sweep(store_dir() / "work")
-    durations = Durations(cache_dir() / "durations.json")
+    endpoint = remote.configured()
+    options = remote.pants_options(endpoint) if endpoint else ()
+    durations = Durations(cache_dir() / f"durations{'-remote' if endpoint else ''}.json")
     with Progress(durations, run=run, targets=targets) as progress:
-        built = pants.package(targets, repo_root(), store_dir(), progress.report)
+        built = pants.package(targets, repo_root(), store_dir(), progress.report, options=options)
     steps = "up to date" if progress.steps_run == 0 else f"{progress.steps_run} steps ran"
+    if endpoint and progress.steps_run:
+        steps += f" on {endpoint.url}"
     seconds = time.monotonic() - started
     what = f"{targets[0]} is" if len(targets) == 1 else f"{len(targets)} targets are"
     click.echo(f"{what} built ({steps}, {seconds:.1f} s)", err=True)

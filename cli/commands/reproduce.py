@@ -18,6 +18,7 @@ from cli.paths import CallerPath
 from cli.progress import Durations
 from cli.rebuilders import rebuilders_option
 from cli.release_options import complete_versions, keys_option, repository_option
+from cli.remote import stay_local
 from services.lib.version import parse_version
 from tools import reproduce as builds
 from tools.debian import lock, toolstree
@@ -76,8 +77,11 @@ def reproduce(
     result is recorded in a signed statement, which is stored with the repository. Use --add to
     import statements from other rebuilders.
 
+    All builds run on this host, even with --remote.
+
     Exits with status 1 if any artifact differs. For a target, diffoscope shows the differences.
     """
+    stay_local("reproduce trusts neither a worker nor a cache")
     target = product_target(target or image_target(brand))
     if _VERSION.fullmatch(target):
         options = Options(repository, keys, brand, trusted, key, threshold, status, add, as_json)

@@ -19,6 +19,7 @@ from cli.commands.try_encryption import encryption
 from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
 from cli.commands.try_product_images import product_images
+from cli.commands.try_remote import remote
 from cli.commands.try_rollout import rollout
 from cli.commands.try_secure import secure
 from cli.commands.try_setup import new_lab, timed_log
@@ -77,6 +78,7 @@ try_.add_command(container_build)
 try_.add_command(isolation)
 try_.add_command(console)
 try_.add_command(product_images)
+try_.add_command(remote)
 
 
 @try_.command()

@@ -30,7 +30,8 @@ SITE_PACKAGES = "site-packages"
 
 NO_PATH_MAP: Mapping[str, str] = MappingProxyType({})
 
-ARGV = (f"{STORE}/bin/python3", "-s", "-B", "-m", DRIVER, "--store", STORE, "--spec", SPEC)
+DRIVER_OPTIONS = ("--store", STORE, "--spec", SPEC)
+ARGV = (f"{STORE}/bin/python3", "-s", "-B", "-m", DRIVER, *DRIVER_OPTIONS)
 
 
 class LayoutError(Exception):

@@ -59,6 +59,7 @@ from pants.util.logging import LogLevel
 from strake import layout
 from strake.container_target import ImageRequest, ImageSourcesField
 from strake.packages import PackageSets, PackageSetsRequest
+from strake.remote import RemoteSteps
 from strake.target_types import (
     StepDebsField,
     StepDependenciesField,
@@ -200,7 +201,7 @@ async def step_input(request: StepInputRequest) -> StepInput:
 
 
 @rule
-async def run_step(request: StepRequest) -> StepOutputs:
+async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     step = request.field_set
     address = step.address
     addresses = await Get(Addresses, DependenciesRequest(step.dependencies))
@@ -251,11 +252,16 @@ async def run_step(request: StepRequest) -> StepOutputs:
         Digest, MergeDigests([own_digest, payload_tree, *(i.digest for i in inputs)])
     )
     input_tree = await Get(Digest, AddPrefix(merged, layout.INPUTS))
+    declared = step.outputs.value or ()
+    argv: tuple[str, ...] = layout.ARGV
+    env = {"PYTHONPATH": layout.SOURCES, "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"}
+    if remote.command:
+        argv, env = (*remote.command, *layout.DRIVER_OPTIONS, "--", *declared), remote.env
     result = await Get(
         FallibleProcessResult,
         Process(
-            argv=layout.ARGV,
-            env={"PYTHONPATH": layout.SOURCES, "PATH": "/usr/bin:/bin:/usr/sbin:/sbin"},
+            argv=argv,
+            env=env,
             input_digest=await Get(Digest, MergeDigests([source_tree, input_tree, files])),
             append_only_caches={"strake": layout.STORE},
             output_directories=(layout.OUT,),
@@ -279,7 +285,6 @@ async def run_step(request: StepRequest) -> StepOutputs:
             )
         )
     produced = await Get(Snapshot, RemovePrefix(result.output_digest, layout.OUT))
-    declared = step.outputs.value or ()
     if missing := layout.missing_outputs(declared, produced.files):
         raise StepFailed(f"error: {address.spec} did not produce {', '.join(missing)}")
     return StepOutputs(await Get(Digest, DigestSubset(produced.digest, PathGlobs(declared))))
