@@ -2,9 +2,13 @@ python_sources()
 
 python_tests(
     name="tests",
-    runtime_package_dependencies=[":server"],
     dependencies=["tests/graph:build-tool"],
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
+    overrides={
+        "cache_test.py": {"runtime_package_dependencies": [":server"]},
+        # The step's program is a string literal that imports the guest module.
+        "execution_test.py": {"dependencies": ["tests/graph:build-tool", "tools/sandbox/guest.py"]},
+    },
     timeout=1200,
 )
 

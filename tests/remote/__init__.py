@@ -1,1 +1,1 @@
-"""Tests of the Pants remote cache, against a local BuildGrid server."""
+"""Tests of the remote cache and of remote execution, against servers on this host."""

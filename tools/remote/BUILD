@@ -1,7 +1,10 @@
 protobuf_sources(name="protos")
 
 python_sources(
+    sources=["*.py", "!*_test.py", "!testkit.py"],
     overrides={"dispatch.py": {"dependencies": ["3rdparty/debian:locks"]}},
 )
+
+python_test_utils(name="kit", sources=["testkit.py"])
 
 python_tests(name="tests")

@@ -51,7 +51,10 @@ def run_step(
     """
     spec = StepSpec.parse(spec_file.read_text())
     packages = {one for path in (spec.tools, *spec.debs) for one in lock.load_packages(path)}
-    python = toolstree.materialise(lock.load(_PYTHON_LOCK).subset("cpython311"), store)
+    interpreter = lock.load(_PYTHON_LOCK).subset("cpython311")
+    if not toolstree.tree_path(interpreter, store).exists():
+        log("unpack the Python interpreter for workers (first use only)")
+    python = toolstree.materialise(interpreter, store)
     inputs = action.runtime_files(python) | action.package_files(packages, store)
     for name in (str(spec_file), *filter(os.path.exists, _SANDBOX_DIRECTORIES)):
         inputs |= merkle.scan(Path(name), name)
