@@ -7,9 +7,11 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
+import grpc
 import pytest
 
-from tools.remote import action, client
+from tools.remote import action, client, merkle, protocol
+from tools.remote import reapi_pb2 as pb
 from tools.remote.endpoint import Endpoint
 from tools.remote.errors import RemoteError, WorkerError
 from tools.remote.merkle import File
@@ -101,6 +103,35 @@ def test_abandoned_action_is_killed(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             time.sleep(0.05)
         assert "cancelled" in log[1]
     assert not any((tmp_path / "worker/work").iterdir())
+
+
+def test_methods_that_only_other_clients_use(tmp_path: Path) -> None:
+    blobs: merkle.Blobs = {}
+    command = pb.Command(
+        arguments=["/bin/sh", "-c", "/bin/mkdir -p d/e; echo text > d/e/f"],
+        working_directory="cwd",
+        output_directories=["d"],
+    )
+    request = pb.Action(
+        command_digest=merkle.add(blobs, command.SerializeToString()),
+        input_root_digest=merkle.build({"cwd": None}, blobs),
+    )
+    digest = merkle.add(blobs, request.SerializeToString())
+    with worker(tmp_path) as endpoint, grpc.insecure_channel(endpoint.address) as channel:
+
+        def call(method: str, message: object) -> bytes:
+            return channel.unary_unary(method)(message.SerializeToString())
+
+        run(endpoint, action.Action(digest, blobs, ()), tmp_path)
+        found = call(protocol.GET_ACTION_RESULT, pb.GetActionResultRequest(action_digest=digest))
+        (output,) = pb.ActionResult.FromString(found).output_directories
+        wanted = pb.BatchReadBlobsRequest(digests=[output.tree_digest, digest_of(b"absent")])
+        read = pb.BatchReadBlobsResponse.FromString(call(protocol.BATCH_READ_BLOBS, wanted))
+        assert [one.status.code for one in read.responses] == [0, 5]
+        (file,) = pb.Tree.FromString(read.responses[0].data).children[0].files
+        with client.Client(endpoint) as connection:
+            rest = connection.read(f"main/blobs/{file.digest.hash}/5", offset=2)
+            assert [one.data for one in rest] == [b"xt\n"]
 
 
 def test_storage_rejects_wrong_content(tmp_path: Path) -> None:
