@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
 
+from services.lib.proc import run
 from tests.graph.tree import create_repository
 from tools.debian import lock
 from tools.remote import dispatch
@@ -64,13 +66,11 @@ def test_step_on_an_empty_worker_equals_the_local_step(
 ) -> None:
     prepare(tmp_path / "step")
     monkeypatch.chdir(tmp_path / "step")
-    monkeypatch.setattr(step, "_SOURCES", tmp_path / "step/src")
     write_spec()
     options = ["--store", str(store_dir()), "--spec", "step.json"]
-    assert step.main(options) == 0
+    run([sys.executable, "-B", "-m", step.__name__, *options], env={"PYTHONPATH": "src"})
     local = Path("out/sub/result").read_bytes()
     shutil.rmtree("out")
-    capsys.readouterr()
 
     with worker(tmp_path / "worker") as endpoint:
         options += ["--endpoint", endpoint.dump(), "--"]

@@ -7,4 +7,5 @@ python_sources(
 
 python_test_utils(name="kit", sources=["testkit.py"])
 
-python_tests(name="tests")
+# gRPC's threads must not be in the process of another test that forks.
+python_tests(name="tests", batch_compatibility_tag="remote-execution")
