@@ -48,10 +48,9 @@ class _Trial:
         self.failures: list[str] = []
 
     def reconnect(self) -> None:
-        """Connect again after a reboot, with the same local port, and log in."""
+        """Replace the tunnel, and keep its local port. That ends the browser's connections."""
         self._connection.close()
         self.tunnel = self._connection.enter_context(connected(self._machine, self.tunnel.port))
-        self.console.log_in()
 
     def step(self, name: str, action: Callable[[Console], object]) -> None:
         """Run a step. If it fails, save a screenshot."""
@@ -77,13 +76,16 @@ class _Trial:
     def finish(self) -> None:
         """Take the screenshots, and check that no process stays behind."""
         self.step(f"save screenshots of every page in {self._pictures}", self._photograph)
-        self.step("close the tab, and wait for all processes to exit", self._wait_until_idle)
+        self.step("disconnect, and wait for all processes to exit", self._wait_until_idle)
 
     def _photograph(self, console: Console) -> None:
         if problems := list(base.photograph(console, self._pictures)):
             raise ScenarioError("; ".join(problems))
 
     def _wait_until_idle(self, console: Console) -> None:
+        # Chromium keeps spare connections open after it has left a page.
+        console.browser.call("Page.navigate", url="about:blank")
+        self.reconnect()
         self._log(f"no process is left after {base.wait_until_idle(console):.0f} s")
 
 
@@ -129,6 +131,7 @@ def run_in_machine(setup: UpdateSetup, target: Version, pictures: Path, log: Log
                 console_updates.reboot(console)
                 update.expect_version(update.wait_booted(machine, mark), version)
                 trial.reconnect()
+                console.log_in()
                 trial.step("check that the disk is mounted", console_storage.check_mounted)
 
             log(f"SELinux: {console.run('cat /sys/fs/selinux/enforce || echo absent')}")

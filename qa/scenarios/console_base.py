@@ -133,8 +133,7 @@ def photograph(console: Console, directory: Path) -> Iterator[str]:
 
 
 def wait_until_idle(console: Console) -> float:
-    """Close the tab, and return the seconds until the web console's last process has exited."""
-    console.browser.call("Page.navigate", url="about:blank")
+    """Return the seconds until the web console's last process has exited."""
     started = time.monotonic()
     while running := console.run(_PROCESSES).strip():
         if time.monotonic() - started > _IDLE_S:
