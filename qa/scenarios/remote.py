@@ -90,7 +90,8 @@ def run_remote(strake: Sequence[str], work: Path, local: Digests, build: Build, 
     if different:
         raise RemoteScenarioError(
             f"{len(different)} of {len(paths)} files differ from the local build",
-            "check that the target is reproducible with ./strake reproduce",
+            "check that the target is reproducible",
+            command="./strake reproduce",
         )
     log("the worker's result is bit-identical to the local build")
 

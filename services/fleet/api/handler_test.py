@@ -332,7 +332,7 @@ def test_a_browser_gets_a_page(api):
     assert response.status == 200
     policy = response.headers["Content-Security-Policy"]
     for tag in ("script", "style"):
-        content = text.partition(f"<{tag}>")[2].partition(f"</{tag}>")[0]
+        content = text.partition(f"<{tag}")[2].partition(">")[2].partition(f"</{tag}>")[0]
         digest = b64encode(sha256(content.encode()).digest()).decode()
         assert f"{tag}-src 'sha256-{digest}'" in policy
     assert "://" not in text  # The page refers to no external resources.

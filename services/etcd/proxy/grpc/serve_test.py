@@ -173,7 +173,10 @@ def test_namespace_registration_and_metrics_address(member, direct, tmp_path):
         assert api.LeaseTimeToLive(ID=lease, keys=True).keys == [b"k"]
         done = api.Txn(compare=[{"key": b"k", "version": 1}], success=[nested])
         assert done.responses[0].response_txn.responses[0].response_put.prev_kv.key == b"k"
-        assert [watch.receive().events[0].prev_kv.key for _ in range(2)] == [b"", b"k"]
+        events = list(watch.receive().events)
+        if len(events) < 2:  # One response can carry both.
+            events += watch.receive().events
+        assert [event.prev_kv.key for event in events] == [b"", b"k"]
         assert api.Range(key=b"\0", range_end=b"\0", serializable=True).count == 4
         with pytest.raises(grpc.RpcError, match="key is not provided"):
             api.Put(key=b"")
