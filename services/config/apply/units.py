@@ -19,7 +19,8 @@ MISSPELLED = {
 }
 """Common wrong names. A config that turns one off means the real unit, and must not get reboots."""
 BOOT_TARGETS = tuple(
-    f"{name}.target" for name in "local-fs swap sysinit sockets timers paths basic default".split()
+    f"{name}.target"
+    for name in "local-fs swap sysinit sockets timers paths basic remote-fs default".split()
 )
 """Each target is started explicitly, because systemd does not pull in new dependencies of a target
 that it has already reached.
