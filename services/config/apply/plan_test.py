@@ -7,7 +7,6 @@ import pytest
 from services.config.apply.machine import Node, Volume
 from services.config.apply.plan import Plan, plan
 from services.config.apply.steps import MakeLink, Remove, Run, Write
-from services.config.apply.units import BOOT_TARGETS
 from services.config.desired import (
     DesiredState,
     Directory,
@@ -161,7 +160,9 @@ HELLO = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n
             [
                 "write /etc/containers/systemd/web.container (0 bytes)",
                 "run systemctl daemon-reload",
-                f"run systemctl --no-block start {' '.join(BOOT_TARGETS)}",
+                "run systemctl --no-block start local-fs.target swap.target sysinit.target"
+                " sockets.target timers.target paths.target basic.target remote-fs.target"
+                " default.target",
             ],
             id="a Quadlet file starts at the first boot",
         ),
