@@ -123,6 +123,7 @@ def photograph(console: Console, directory: Path) -> Iterator[str]:
     links = "[...document.querySelectorAll('#host-apps .nav-item > a')]"
     for path in dict.fromkeys(console.browser.evaluate(f"{links}.map(link => link.pathname)")):
         console.visit(path)
+        console.wait_for("document.body.innerText.trim() !== 'Loading'")
         for width in WIDTHS:
             console.resize(width)
             time.sleep(_SETTLE_S)
