@@ -29,8 +29,8 @@ _DISK_SERIAL = "console"
 _DISK_BYTES = 512 << 20
 _SYSTEM_DISK_MIB = 4096
 _AUTHORIZE = "install -d -o core -m 700 ~core/.ssh && cat >>~core/.ssh/authorized_keys"
-_NO_UPDATE_CHECKS = "systemctl mask --now update-engine.timer update-engine-boot.timer"
-"""The timers would otherwise install the next release before the page does."""
+_NO_UPDATE_CHECKS = "systemctl stop update-engine.timer && systemctl mask update-engine.timer"
+"""The timer would otherwise install the next release before the page does."""
 
 
 class _Trial:
