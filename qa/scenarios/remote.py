@@ -90,8 +90,7 @@ def run_remote(strake: Sequence[str], work: Path, local: Digests, build: Build, 
     if different:
         raise RemoteScenarioError(
             f"{len(different)} of {len(paths)} files differ from the local build",
-            "check that the target is reproducible",
-            command="./strake reproduce",
+            "check that two local builds of the target give the same files",
         )
     log("the worker's result is bit-identical to the local build")
 
