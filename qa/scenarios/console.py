@@ -1,7 +1,8 @@
 """Administer a machine in the web console, with Chromium and through an SSH tunnel.
 
-In namespaces, the scenario covers what needs no kernel, disk or boot loader of its own. A virtual
-machine also downloads the extension, limits a container, mounts a disk, updates and rolls back.
+Both variants log in and use Cockpit's own pages. In namespaces, the scenario goes on to etcd and
+fleet. A virtual machine downloads the extension, limits a container, mounts a disk, updates and
+rolls back.
 """
 
 from __future__ import annotations
@@ -13,7 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 
 from qa.scenarios import console_base as base
-from qa.scenarios import console_containers, console_lab, console_storage, console_updates, update
+from qa.scenarios import (
+    console_cluster,
+    console_containers,
+    console_lab,
+    console_storage,
+    console_updates,
+    update,
+)
 from qa.scenarios.console_session import Console
 from qa.scenarios.isolation import require_no_denials
 from qa.scenarios.update import Log, UpdateSetup
@@ -111,6 +119,8 @@ def run_in_namespaces(
         _trial(ssh.Login(port, key), programs, pictures, log) as trial,
     ):
         trial.use_standard_pages()
+        trial.step("stop and start a fleet unit, and cordon the machine", console_cluster.use_fleet)
+        trial.step("edit a key in etcd, and watch another one", console_cluster.use_etcd)
         trial.finish()
 
 

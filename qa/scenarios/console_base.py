@@ -9,6 +9,7 @@ from pathlib import Path
 
 from qa.scenarios.console_session import Console
 from qa.scenarios.update_progress import ScenarioError
+from tools.testing.browser import BrowserError
 
 _UNIT = "console-trial.service"
 _LINE = "started <b>number</b>"
@@ -119,18 +120,31 @@ def see_podman(console: Console) -> None:
 
 
 def photograph(console: Console, directory: Path) -> Iterator[str]:
-    """Save a screenshot of each page in the menu at each width. Yield what is wrong with them."""
+    """Save screenshots of each page in the menu, and of its tabs. Yield what is wrong with them."""
     links = "[...document.querySelectorAll('#host-apps .nav-item > a')]"
+    tabs = "[...document.querySelectorAll('nav.tabs > a')].map(tab => tab.id)"
     for path in dict.fromkeys(console.browser.evaluate(f"{links}.map(link => link.pathname)")):
+        name = path.strip("/").replace("/", "-")
         console.visit(path)
-        console.wait_for("document.body.innerText.trim() !== 'Loading'")
-        for width in WIDTHS:
-            console.resize(width)
-            time.sleep(_SETTLE_S)
-            console.screenshot(directory / f"{path.strip('/').replace('/', '-')}-{width}.png")
-            if console.scrolls_sideways():
-                yield f"{path} scrolls sideways at {width} px"
-        console.resize(WIDTHS[0])
+        yield from _photograph(console, directory, name)
+        for tab in console.evaluate(tabs)[1:]:
+            console.click(f"#{tab}")
+            console.wait_for(f"document.getElementById({tab!r}).ariaCurrent === 'true'")
+            yield from _photograph(console, directory, f"{name}-{tab.removeprefix('tab-')}")
+
+
+def _photograph(console: Console, directory: Path, name: str) -> Iterator[str]:
+    try:
+        console.wait_for(r"!/^\s*Loading\b/m.test(document.body.innerText)")
+    except BrowserError:
+        yield f"{name} does not finish loading"
+    for width in WIDTHS:
+        console.resize(width)
+        time.sleep(_SETTLE_S)
+        console.screenshot(directory / f"{name}-{width}.png")
+        if console.scrolls_sideways():
+            yield f"{name} scrolls sideways at {width} px"
+    console.resize(WIDTHS[0])
 
 
 def wait_until_idle(console: Console) -> float:

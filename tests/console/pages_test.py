@@ -176,6 +176,27 @@ def test_progress_is_live_and_a_failure_is_not_hidden(machine: Machine, browser:
     assert_fits_as_text(browser)
 
 
+def test_the_slots_are_read_again_only_when_the_status_changes(
+    machine: Machine, browser: Browser
+) -> None:
+    machine.open("updates")
+    browser.evaluate("import('../common/page.js').then(m => m.refresh()).then(() => done = true)")
+    browser.wait_for("window.done")
+    assert machine.commands.count("strakectl status --json") >= 2
+    assert machine.commands.count("rpm-ostree status --json") == 1
+    machine.set_updates(STAGED)
+    browser.evaluate("mock.refresh()")
+    browser.wait_for_text("#slots", "boots next")
+
+
+def test_the_cause_of_disabled_updates_is_shown_once(machine: Machine, browser: Browser) -> None:
+    off = Settings(updates_off_reason="masked", notes=("the timer is masked",))
+    machine.set_updates(replace(IDLE, settings=off))
+    machine.open("updates")
+    assert "Automatic updates are off\nthe timer is masked" in browser.text("#status")
+    assert browser.text("#status").count("the timer is masked") == 1
+
+
 def test_a_waiting_reboot_names_the_holder(machine: Machine, browser: Browser) -> None:
     holder = Holder("69d2", MARKUP, NOW, "updating to 362.0.0").as_json(NOW)
     notice = Notice("the reboot lock is taken", "wait", (holder,))

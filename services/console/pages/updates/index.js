@@ -18,8 +18,9 @@ watchProgress();
 
 async function load() {
   const tab = currentTab(TITLES);
-  const own = TABS[tab].load().catch((error) => error);
-  const status = await ctl(["status"]);
+  const loadingStatus = ctl(["status"]);
+  const own = TABS[tab].load(loadingStatus).catch((error) => error);
+  const status = await loadingStatus;
   tellShell(summary(status));
   return { status, tab, own: await own };
 }

@@ -37,8 +37,16 @@ const STRATEGIES = {
   reboot: "Automatic, without a lock",
 };
 
-export function load() {
-  return runJson(["rpm-ostree", "status", "--json"]);
+/** The slots, and the agent's status at the time they were read. */
+let known = null;
+
+/** Return the slots. Reading them is slow, and they do not change unless the status does. */
+export async function load(loadingStatus) {
+  const read = () => runJson(["rpm-ostree", "status", "--json"]);
+  const [status, first] = await Promise.all([loadingStatus, known ? null : read()]);
+  const key = JSON.stringify(status);
+  if (known?.key !== key) known = { key, slots: first ?? (await read()) };
+  return known.slots;
 }
 
 export function view(status, own) {
@@ -67,7 +75,7 @@ function state(status) {
     { title: "Status", id: "status", actions: shown },
     step ? h("div", { id: "progress" }, stepView(step)) : alert(kind, title, ...lines),
     staged(status) && status.error && problem(status.error, "The last update attempt failed"),
-    warnings(status.notes),
+    warnings(status.notes.filter((note) => step || !lines.includes(note))),
   );
 }
 

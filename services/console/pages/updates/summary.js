@@ -21,7 +21,9 @@ export function summary(status) {
     return say("danger", "The last update attempt failed", `${dateTime(time)}: ${message}`, hint);
   }
   if (status.restart) return say("info", "A reboot was requested", ...reboot(status));
-  if (!status.automatic_updates) return say("warning", "Automatic updates are off");
+  if (!status.automatic_updates) {
+    return say("warning", "Automatic updates are off", ...status.notes);
+  }
   if (waiting) return say("info", "Waiting for the update server", waiting.message);
   if (status.pin) {
     return say("info", `Pinned to ${status.pin}`, "No other release is installed until you unpin.");
