@@ -69,6 +69,15 @@ class ArtifactSet:
         """Return the path of an output file of a role's target. It need not be an artifact."""
         return ArtifactSpec(self.addresses[role], file, "", "").path(root)
 
+    def extension_archives(self, root: Path) -> dict[str, Path]:
+        """Return the tar archives that the build made of system extensions, by artifact name."""
+        found = {
+            each.name: each.path(root).with_suffix(".tar")
+            for each in self.specs
+            if each.kind == Kind.SYSEXT
+        }
+        return {name: path for name, path in found.items() if path.is_file()}
+
     def by_kind(self, kind: str) -> ArtifactSpec:
         """Return the only artifact of the given kind."""
         (found,) = (each for each in self.specs if each.kind == kind)

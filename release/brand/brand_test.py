@@ -380,6 +380,14 @@ def test_shipped_files_pass_the_rebranding_scan(tmp_path: Path) -> None:
     assert [str(trace) for trace in found.traces] == []
 
 
+def test_an_extension_is_scanned_with_its_full_paths(tmp_path: Path) -> None:
+    rules = ScanRules(words=("strake",), allow=("usr/lib/strake",))
+    (tmp_path / "usr").mkdir()
+    extension = image(tmp_path / "usr", **{"lib/strake/a": "", "share/b": "Made by Strake"})
+    found = find_traces(rules, image(tmp_path, a=""), [], [extension])
+    assert [trace.location for trace in found.traces] == ["/usr/share/b"]
+
+
 def test_a_brand_without_words_is_not_searched(tmp_path: Path) -> None:
     assert find_traces(ScanRules(), tmp_path / "none.tar", []) == ScanResult()
 

@@ -58,16 +58,21 @@ class ScanResult:
             yield f"scanned only the first {_PREFIX_BYTES >> 20} MiB: {names}"
 
 
-def find_traces(clean: ScanRules, tree: Path, artifacts: Iterable[Path]) -> ScanResult:
+def find_traces(
+    clean: ScanRules, tree: Path, artifacts: Iterable[Path], extensions: Iterable[Path] = ()
+) -> ScanResult:
     """Scan the root file system, given as the tar archive `tree`, and the artifacts.
 
     Do not pass the root slot as an artifact. It stores path components separately, so allowed
-    phrases such as `usr/lib/strake` would not match. The tar archive has the full paths.
+    phrases such as `usr/lib/strake` would not match. The tar archive has the full paths. For the
+    same reason, `extensions` are the tar archives of system extensions, which contain their /usr.
     """
     if not clean.words:
         return ScanResult()
     scanner = _Scanner(clean)
     traces = [*scanner.image(tree)]
+    for archive in extensions:
+        traces += scanner.image(archive, "/usr/")
     partly_scanned = []
     for artifact in sorted(artifacts):
         traces += scanner.first_match(f"{artifact.name} (file name)", artifact.name.encode())
@@ -89,11 +94,11 @@ class _Scanner:
         phrases = sorted(clean.allow, key=len, reverse=True)
         self._allowed = re.compile(_any_of(phrases)) if phrases else None
 
-    def image(self, tree: Path) -> Iterator[Trace]:
+    def image(self, tree: Path, prefix: str = "/") -> Iterator[Trace]:
         """Yield the first match in each path, symlink target and file of a tar archive."""
         with tarfile.open(tree) as archive:
             for member in archive:
-                path = "/" + member.name.removeprefix("./")
+                path = prefix + member.name.removeprefix("./")
                 stream = archive.extractfile(member) if member.isreg() else None
                 yield from self.first_match(f"{path} (file name)", path.encode())
                 if member.issym():

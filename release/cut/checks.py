@@ -11,7 +11,7 @@ import json
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -44,6 +44,7 @@ class Candidate:
         roots: the TUF root metadata from the key ceremony.
         boot_test: boots the disk image in a directory and returns the problems found.
         log: prints a notice that is not an error.
+        archives: the tar archives of system extensions that have one, by artifact name.
     """
 
     root: Path
@@ -56,6 +57,7 @@ class Candidate:
     roots: Sequence[Metadata[Root]]
     boot_test: Callable[[Path], tuple[str, ...]]
     log: Callable[[str], None]
+    archives: Mapping[str, Path] = field(default_factory=dict)
     _json_cache: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def path(self, kind: str) -> Path:
@@ -186,8 +188,9 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 
 def _traces(candidate: Candidate) -> Iterator[str]:
     artifacts = set(candidate.directory.iterdir()) - {candidate.path(Kind.SLOT)}
+    artifacts -= {candidate.directory / name for name in candidate.archives}
     clean = allow_internal_names(candidate.brand.clean, candidate.root)
-    found = find_traces(clean, candidate.tree, artifacts)
+    found = find_traces(clean, candidate.tree, artifacts, candidate.archives.values())
     for note in found.notes():
         candidate.log(note)
     yield from map(str, found.traces)

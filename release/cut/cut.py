@@ -196,6 +196,7 @@ def _check(
         request.repository.keys.complete_roots(),
         effects.boot_test,
         effects.log,
+        built.extension_archives(request.root),
     )
     verdicts = run_checks(candidate, effects.log)
     _require_checks_passed(verdicts)

@@ -15,6 +15,8 @@ from services.lib.proc import run
 from tools.native import emit
 from tools.native.interpreters import DEFAULT_INTERPRETER, Interpreter
 
+GROUP = "services"
+"""The name of the library. Its symbols contain it, so it must not name a brand."""
 EMIT_TIMEOUT_S = 900.0
 COMPILE_TIMEOUT_S = 600.0
 FLAGS = ("-O1", "-fPIC", "-fno-plt", "-fno-semantic-interposition", "-fwrapv", "-DNDEBUG", "-w")
@@ -64,7 +66,7 @@ def _emit(
 ) -> dict[str, object]:
     files = [module.replace(".", "/") + ".py" for module in modules]
     done = run(
-        [python.program, Path(emit.__file__).resolve(), work, "strake", *files],
+        [python.program, Path(emit.__file__).resolve(), work, GROUP, *files],
         # The order of sets in mypyc must not vary, or the library would not be reproducible.
         env={"PYTHONPATH": str(mypyc), "PYTHONDONTWRITEBYTECODE": "1", "PYTHONHASHSEED": "0"},
         cwd=root,
