@@ -122,14 +122,15 @@ def see_podman(console: Console) -> None:
 def photograph(console: Console, directory: Path) -> Iterator[str]:
     """Save screenshots of each page in the menu, and of its tabs. Yield what is wrong with them."""
     links = "[...document.querySelectorAll('#host-apps .nav-item > a')]"
-    tabs = "[...document.querySelectorAll('nav.tabs > a')].map(tab => tab.id)"
+    tabs = "[...document.querySelectorAll('nav.tabs > [aria-current=false]')].map(tab => tab.id)"
     for path in dict.fromkeys(console.browser.evaluate(f"{links}.map(link => link.pathname)")):
         name = path.strip("/").replace("/", "-")
         console.visit(path)
         yield from _photograph(console, directory, name)
-        for tab in console.evaluate(tabs)[1:]:
+        for tab in console.evaluate(tabs):
             console.click(f"#{tab}")
             console.wait_for(f"document.getElementById({tab!r}).ariaCurrent === 'true'")
+            console.evaluate("document.activeElement.blur()")
             yield from _photograph(console, directory, f"{name}-{tab.removeprefix('tab-')}")
 
 

@@ -28,7 +28,7 @@ from services.lib.files import sha256
 from services.lib.version import load_version
 from tools.brand import load_brand
 from tools.elf.policy import Policy
-from tools.image import apply, config, debs, derive, layout, merge, tarball, tree_checks
+from tools.image import apply, config, debs, derive, layout, merge, ordering, tarball, tree_checks
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
 from tools.image.nodes import Kind, Node, directory, file, from_directory
@@ -152,12 +152,14 @@ def check_merged(tree: Mapping[str, Node], image: Mapping[str, Node], name: str)
     """Check that the extension works when it is merged over the OS image.
 
     Raises:
-        TreeError: a library is missing, a symlink is dangling, or a file is setuid.
+        TreeError: a library is missing, a symlink is dangling, a file is setuid, or units have an
+            ordering cycle.
     """
     merged = {**image, **tree}
     elf_report = tree_checks.report(merged, Policy())
     lines = [v.line() for v in elf_report.violations if v.path.lstrip("/") in tree]
     lines += [line for line in apply.dangling_links(merged, ()) if line[1:].split(" ")[0] in tree]
+    lines += ordering.cycles(merged)
     if lines:
         raise TreeError(f"{name} has {len(lines)} problems:\n  " + "\n  ".join(lines))
 

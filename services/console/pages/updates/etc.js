@@ -36,6 +36,8 @@ const REASONS = new Map([
   ["restore", "Before files were restored"],
   ["manual", "Taken by hand"],
 ]);
+/** Files that cannot be restored, because they hold the machine's accounts and identity. */
+const PER_MACHINE = /^\/etc\/(passwd|group|g?shadow|sub[ug]id|machine-id)$/;
 const MAX_LINES = 2000;
 const diffs = new Map();
 
@@ -59,7 +61,7 @@ function files(rows) {
     action(text, () => perform(path), { name: `${text} ${path}`, kind: "link" });
   const offers = ({ path, state }) => [
     state === "conflict" && named("Keep", keep, path),
-    state !== "added" && named("Restore", restore, path),
+    state !== "added" && !PER_MACHINE.test(path) && named("Restore", restore, path),
   ];
   return table({
     id: "files",
