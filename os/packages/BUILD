@@ -1,12 +1,16 @@
 # One target per package set in packages.toml. Steps refer to them in `tools` or `debs`.
 for name in (
-    "cockpit",
+    "bios",
     "buildkit",
+    "cockpit",
     "diff",
     "docker",
     "formats",
+    "grub",
     "image",
     "kbuild",
+    "kubernetes",
+    "metal",
     "mkimage",
     "peers",
     "plainhost",

@@ -12,6 +12,7 @@ import lzma
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import product
 from pathlib import Path
 
 from tools.debian import release, signature
@@ -22,7 +23,6 @@ from tools.debian.mirrors import DebianMirror
 from tools.debian.transport import MIRROR_HINT, Transport
 from tools.debian.wanted import Suite
 
-COMPONENT = "main"
 ARCH = "amd64"
 
 _INRELEASE_LIMIT = 8 << 20
@@ -50,7 +50,7 @@ def fetch_suite(
     gpgv: Sequence[str] = ("gpgv",),
     note: Callable[[str], None] = lambda _: None,
 ) -> SuiteIndex:
-    """Fetch and verify a suite's indices for `main` and amd64.
+    """Fetch and verify a suite's indices for its components and amd64.
 
     Raises:
         SignatureError: InRelease is not signed by a pinned key or has expired, or an index does not
@@ -65,16 +65,17 @@ def fetch_suite(
     verified = release.parse(text)
     release.check(verified, suite.name, now)
     parts = []
-    for arch in (ARCH, "all") if verified.splits_arch_all else (ARCH,):
+    architectures = (ARCH, "all") if verified.splits_arch_all else (ARCH,)
+    for component, arch in product(suite.components, architectures):
         note(f"{suite.name}: {arch} package index")
-        file = verified.files.get(f"{COMPONENT}/binary-{arch}/Packages.xz")
+        file = verified.files.get(f"{component}/binary-{arch}/Packages.xz")
         if file is None:
             raise SignatureError(
-                f"{suite.name}: the release file lists no package index for {arch}"
+                f"{suite.name}: the release file lists no package index for {arch} in {component}"
             )
         parts.append(_index(base, file, verified.by_hash, transport, store, suite.name))
     locked = LockedSuite(suite.name, hashlib.sha256(signed).hexdigest(), verified.epoch)
-    return SuiteIndex(suite, locked, text, "\n\n".join(parts))
+    return SuiteIndex(suite, locked, text, "\n\n".join(filter(None, parts)))
 
 
 def _index(

@@ -18,12 +18,14 @@ from pathlib import Path
 from services.lib.debian_version import Version
 from services.lib.proc import run
 from tools.debian import closure, deb822
-from tools.debian.archive import ARCH, COMPONENT, SuiteIndex
+from tools.debian.archive import ARCH, SuiteIndex
 from tools.debian.errors import ResolveError
 from tools.debian.lock import LockedPackage
 from tools.debian.wanted import PackageList, PackageSet
 
 _HOST = "archive.invalid"
+_COMPONENT = "main"
+"""apt sees the packages of all components as one index."""
 _INSTALL = re.compile(r"Inst (\S+?)(?::\S+)? (?:\[\S+\] )?\((\S+) ")
 _REMOVE = re.compile(r"(?:Remv|Purg) (\S+)")
 
@@ -191,12 +193,13 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
     for index in indices:
         suite = index.suite
         sources.append(
-            f"deb [arch={ARCH} trusted=yes] http://{_HOST}/{suite.archive} {suite.name} {COMPONENT}"
+            f"deb [arch={ARCH} trusted=yes] http://{_HOST}/{suite.archive}"
+            f" {suite.name} {_COMPONENT}"
         )
         # Use the file names that `apt-get update` would use (URItoFileName).
         stem = f"{_HOST}_{suite.archive}_dists_{suite.name}"
         (lists / f"{stem}_Release").write_text(index.release_text, "utf-8")
-        (lists / f"{stem}_{COMPONENT}_binary-{ARCH}_Packages").write_text(
+        (lists / f"{stem}_{_COMPONENT}_binary-{ARCH}_Packages").write_text(
             f"{index.packages}\n", "utf-8"
         )
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")

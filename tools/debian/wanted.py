@@ -1,6 +1,7 @@
 """The package list, `packages.toml`: the packages of each set, and files to omit from the image.
 
-    [[suite]]                   name, archive ("debian" or "debian-security")
+    [[suite]]                   name, archive ("debian" or "debian-security"), and components
+                                (by default only "main")
     [groups.NAME.packages]      packages that several sets share: name = "reason"
     [groups.NAME.omit]          the same as in a set
     [sets.NAME]                 about, groups, on (a base set that this set extends)
@@ -28,6 +29,7 @@ from tools.debian.lock import ARCHIVES
 
 _SUITE = StringFormat(r"[a-z0-9][a-z0-9./+-]*", "a suite such as trixie-updates")
 _ARCHIVE = StringFormat("|".join(ARCHIVES), f"one of {', '.join(ARCHIVES)}")
+_COMPONENT = StringFormat("main|non-free-firmware", "main or non-free-firmware")
 _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
@@ -39,6 +41,7 @@ class Suite:
 
     name: str
     archive: str
+    components: tuple[str, ...] = ("main",)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +103,11 @@ def load(path: Path) -> PackageList:
         sets = top.table("sets").tables()
         return PackageList(
             suites=tuple(
-                Suite(row.string("name", _SUITE), row.string("archive", _ARCHIVE))
+                Suite(
+                    row.string("name", _SUITE),
+                    row.string("archive", _ARCHIVE),
+                    row.strings("components", _COMPONENT, ("main",)),
+                )
                 for row in top.table_array("suite", "name", required=True)
             ),
             sets=_ordered([_set(name, table, groups, sets) for name, table in sets.items()]),
@@ -143,10 +150,12 @@ def _set(
 
 
 def _ordered(sets: Collection[PackageSet]) -> tuple[PackageSet, ...]:
-    # A set inherits the omitted packages of its base set.
-    base = {item.name: item.omit for item in sets}
+    # A set inherits the omitted packages of its base set, except those that it requests.
+    base = {item.name: set(item.omit) for item in sets}
     merged = [
-        replace(item, omit=tuple(sorted({*item.omit, *base[item.on]}))) if item.on else item
+        replace(item, omit=tuple(sorted({*item.omit, *(base[item.on] - set(item.packages))})))
+        if item.on
+        else item
         for item in sets
     ]
     return tuple(sorted(merged, key=lambda item: (bool(item.on), item.name)))

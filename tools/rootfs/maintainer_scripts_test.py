@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import tomllib
 from pathlib import Path
 
@@ -11,7 +12,10 @@ REVIEWS = "os/rootfs/maintainer-scripts.toml"
 
 def test_every_package_is_reviewed_once():
     lock = json.loads(Path("os/packages/packages.lock").read_text())
-    packages = {row["name"] for row in lock["packages"] if {"image", "docker"} & set(row["sets"])}
+    shipped = {"image", "metal", "docker", "kubernetes"}
+    packages = {row["name"] for row in lock["packages"] if shipped & set(row["sets"])}
+    # The name of the kernel's package changes with its version.
+    packages = {re.sub(r"^linux-image-\d.*", "linux-image-amd64", name) for name in packages}
     reviewed = [
         name for names in tomllib.loads(Path(REVIEWS).read_text()).values() for name in names
     ]
