@@ -46,6 +46,28 @@ CONSOLE_SERVICES = (
 IMAGE_WHEELS = ("protobuf", "securesystemslib", "tuf", "urllib3")
 """Dependencies of the services that Debian does not provide in the required version."""
 
+SHIPPED_WHEELS = (("default.lock", IMAGE_WHEELS), ("mypyc.lock", ("mypy",)))
+"""The Python packages in the image. The compiled modules contain mypyc's runtime, part of mypy."""
+
+IMAGE_OUTPUTS = (
+    "bzImage",
+    "disk.raw.zst",
+    "image.json",
+    "root.slot",
+    "slot.json",
+    "strake.efi",
+    "uki.json",
+)
+
+SBOM_OUTPUTS = (
+    "sbom.spdx.json",
+    "sbom.cdx.json",
+    "packages.json",
+    "packages.json.xz",
+    "files.json.xz",
+    "symbols.json",
+)
+
 PIP_SETTINGS = (
     "PIP_INDEX_URL",
     "PIP_EXTRA_INDEX_URL",
@@ -84,7 +106,7 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         ("gz", ["disk.raw.gz"], "formats", []),
         ("vagrant", ["vagrant.box"], "mkimage", []),
         ("pxe", ["vmlinuz", "root.cpio.zst", "boot.ipxe"], "formats", [":initrd"]),
-        ("iso", ["system.iso"], "formats", [":initrd", uki]),
+        ("iso", ["system.iso"], "formats", [":initrd", uki, "os/image:bios"]),
     ):
         strake_step(  # noqa: F821
             name=name,
@@ -102,23 +124,10 @@ def release_sbom(tree, kernel, brand, debs, version="release:version"):
         name="papers",
         program="release.sbom.step",
         tools="os/packages:mkimage",
-        debs=["os/packages:cockpit", *debs, "os/packages:source"],
+        debs=["os/packages:cockpit", *debs, "os/packages:grub", "os/packages:source"],
         dependencies=[tree, kernel, brand, version, "3rdparty/python:locks"],
-        # The compiled modules contain mypyc's runtime library, which is part of mypy.
-        params={
-            "shipped": {"default.lock": IMAGE_WHEELS, "mypyc.lock": ["mypy"]},
-            "extensions": ["cockpit"],
-        },
-        outputs=[
-            "sbom.spdx.json",
-            "sbom.cdx.json",
-            "cockpit.spdx.json",
-            "cockpit.cdx.json",
-            "packages.json",
-            "packages.json.xz",
-            "files.json.xz",
-            "symbols.json",
-        ],
+        params={"shipped": dict(SHIPPED_WHEELS), "extensions": ["cockpit"]},
+        outputs=[*SBOM_OUTPUTS, "cockpit.spdx.json", "cockpit.cdx.json"],
     )
 
 
@@ -134,6 +143,7 @@ def brand_image(
     *,
     containerfile=False,
     images=(),
+    flavors=(),
 ):
     """Define all targets of a brand in the current directory.
 
@@ -147,6 +157,7 @@ def brand_image(
         containerfile: whether the brand has a Containerfile that extends its root file system.
         images: the container images that releases carry: names of directories in images/, or
             addresses of `container_image` targets.
+        flavors: the flavors to build besides the default one. There is only `metal`.
     """
     files(  # noqa: F821
         name="brand",
@@ -192,7 +203,9 @@ def brand_image(
             dependencies=[":config"],
             outputs=["bzImage", "config", "System.map", "kernel.json"],
         )
-    image_steps(base, own_kernel, debs, containerfile, images)
+    inputs, params = image_steps(base, own_kernel, debs, containerfile, images)
+    if "metal" in flavors:
+        metal_steps(":brand", debs, inputs, params)
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
     for name in extensions:
@@ -213,7 +226,7 @@ def brand_image(
         )
 
 
-def tree_step(name, base, outputs, inputs=(), params=None):
+def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
     """Define a step that builds a brand's root tree, with further `inputs`."""
     strake_step(  # noqa: F821
         name=name,
@@ -221,7 +234,7 @@ def tree_step(name, base, outputs, inputs=(), params=None):
         tools="os/packages:mkimage",
         dependencies=[
             base,
-            ":brand",
+            brand,
             "release:version",
             "os/rootfs:compiled",
             "os/rootfs:overlay",
@@ -266,24 +279,121 @@ def container_steps(base, containerfile, images):
 
 
 def image_steps(base, kernel, debs, containerfile=False, images=()):
-    """Define a brand's steps from the root tree to the image formats and the SBOM."""
+    """Define a brand's steps from the root tree to the image formats and the SBOM.
+
+    Return the further inputs and the parameters of its tree step.
+    """
     inputs, params = container_steps(base, containerfile, images)
     tree_step("tree", base, ["root.tar", "tree.json", "elf.json"], inputs, params)
     disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=not inputs)
     image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
     release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)
+    return inputs, params
+
+
+def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=None):
+    """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
+
+    `tree_inputs` and `tree_params` are what the brand adds to its tree step.
+    """
+    debs, own = [*debs, "os/packages:metal"], {"flavor": "metal"}
+
+    def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
+        strake_step(  # noqa: F821
+            name=name,
+            program=program,
+            tools=f"os/packages:{tools}",
+            debs=debs,
+            dependencies=dependencies,
+            params={**own, **params},
+            outputs=outputs,
+        )
+
+    base, kernel, tree, slot, uki = (
+        f":metal-{name}" for name in ("base", "kernel", "tree", "slot", "uki")
+    )
+    release, layout = [brand, "release:version"], "os/image:layout.toml"
+    step(
+        "metal-base",
+        "tools.image.metal_base_step",
+        ["os/packages:packages.toml", "os/metal:modules.toml"],
+        ["base.tar", "base.json"],
+        debs=debs,
+    )
+    step(
+        "metal-kernel",
+        "tools.image.metal_kernel_step",
+        [base, "os/metal:modules.toml", "os/metal:initrd"],
+        ["bzImage", "config", "initrd", "kernel.json"],
+    )
+    tree_step(
+        "metal-tree",
+        base,
+        ["root.tar", "tree.json", "elf.json"],
+        ["os/metal:changes", *tree_inputs],
+        {**own, **(tree_params or {})},
+        brand,
+    )
+    step(
+        "metal-slot",
+        "tools.image.slot_step",
+        [tree, layout],
+        ["root.slot", "slot.json"],
+        budget=not tree_inputs,
+    )
+    step(
+        "metal-uki",
+        "tools.image.uki_step",
+        [slot, kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"],
+        ["strake.efi", "systemd-boot.efi", "uki.json"],
+    )
+    step(
+        "metal",
+        "tools.image.disk_step",
+        [
+            slot,
+            uki,
+            kernel,
+            layout,
+            "os/image:bios",
+            "os/image:loader.conf",
+            "os/image:startup.nsh",
+        ],
+        [*IMAGE_OUTPUTS, "initrd"],
+    )
+    step(
+        "metal-papers",
+        "release.sbom.step",
+        [tree, kernel, *release, "3rdparty/python:locks"],
+        list(SBOM_OUTPUTS),
+        debs=[*debs, "os/packages:grub", "os/packages:source"],
+        shipped=dict(SHIPPED_WHEELS),
+    )
+    templates = "os/image/formats:templates"
+    step(
+        "metal-initrd",
+        "tools.formats.initrd_step",
+        [tree, slot, kernel, templates],
+        ["root.cpio.zst"],
+    )
+    inputs = [":metal", ":metal-initrd", *release, "os/image/formats:formats.toml", templates]
+    for name, more, outputs in (
+        ("pxe", [], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
+        ("iso", [uki, "os/image:bios"], ["system.iso"]),
+    ):
+        step(f"metal-{name}", "tools.formats.step", inputs + more, outputs, "formats", format=name)
 
 
 def disk_steps(
-    base, tree, kernel, brand, image="image", docker="docker", *, cockpit="cockpit", budget=True
+    base, tree, kernel, brand, image="image", docker="docker", *, cockpit="cockpit", kubernetes="kubernetes", budget=True
 ):
     """Define the steps from a root tree to a bootable disk, and the optional downloads.
 
     The targets are `slot` (the root file system with its dm-verity hash tree), `uki` (the signed
-    unified kernel image), the disk, the extensions with Docker Engine and the web console, and
-    `toolbox` (a container image with debugging tools). `image`, `docker` and `cockpit` name the
-    targets of the disk and the extensions. The other arguments are target addresses. Without
-    `budget`, the slot may fill its partition.
+    unified kernel image), the disk, the extensions with Docker Engine, the web console and the host
+    for Kubernetes, and `toolbox` (a container image with debugging tools). `image`, `docker`,
+    `cockpit` and `kubernetes` name the targets of the disk and the extensions. The other arguments
+    are target addresses. Without `budget`, the slot may fill its partition.
     """
     strake_step(  # noqa: F821
         name="slot",
@@ -308,36 +418,30 @@ def disk_steps(
             ":slot",
             ":uki",
             kernel,
+            "os/image:bios",
             "os/image:layout.toml",
             "os/image:loader.conf",
             "os/image:startup.nsh",
         ],
-        outputs=[
-            "bzImage",
-            "disk.raw.zst",
-            "image.json",
-            "root.slot",
-            "slot.json",
-            "strake.efi",
-            "uki.json",
-        ],
+        outputs=list(IMAGE_OUTPUTS),
     )
-    strake_step(  # noqa: F821
-        name=docker,
-        program="tools.image.sysext_step",
-        tools="os/packages:mkimage",
-        debs=["os/packages:docker"],
-        dependencies=[
-            base,
-            brand,
-            "release:version",
-            "os/image:docker",
-            "os/image:layout.toml",
-            "os/packages:packages.toml",
-        ],
-        params={"name": "docker"},
-        outputs=["docker.raw", "docker.json"],
-    )
+    for name, target in (("docker", docker), ("kubernetes", kubernetes)):
+        strake_step(  # noqa: F821
+            name=target,
+            program="tools.image.sysext_step",
+            tools="os/packages:mkimage",
+            debs=[f"os/packages:{name}"],
+            dependencies=[
+                base,
+                brand,
+                "release:version",
+                f"os/image:{name}",
+                "os/image:layout.toml",
+                "os/packages:packages.toml",
+            ],
+            params={"name": name},
+            outputs=[f"{name}.raw", f"{name}.json"],
+        )
     strake_step(  # noqa: F821
         name=cockpit,
         program="tools.image.console_step",

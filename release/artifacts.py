@@ -14,7 +14,7 @@ from pathlib import Path
 
 from release.errors import ReleaseError
 from release.manifest import Kind
-from services.lib import textfile, toml
+from services.lib import flavors, textfile, toml
 from services.lib.toml import StringFormat
 from services.lib.version import Version
 from tools.brand import Brand
@@ -102,6 +102,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
             row["kind"],
         )
         for row in rows
+        if row["flavor"] in (flavors.DEFAULT, *brand.flavors)
     ]
     for each in table.load(root / FORMATS_FILE):
         for output, published in each.files.items():
@@ -144,7 +145,7 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
         return dict(default)
     folder = BRANDS / brand.directory.name
     addresses = {role: f"{folder}:{role}" for role in default}
-    addresses["formats"] = str(folder)
+    addresses["formats"], addresses["bios"] = str(folder), default["bios"]
     if not brand.kernel_fragments:
         addresses["kernel"] = default["kernel"]
     return addresses
@@ -155,7 +156,11 @@ def _load(path: Path) -> tuple[dict[str, str], list[dict[str, str]], dict[str, s
         targets = top.table("default").mapping(values=toml.NON_EMPTY)
         target = StringFormat("|".join(map(re.escape, targets)), f"one of {', '.join(targets)}")
         rows = [
-            {**row.fields("file", "name", "kind"), "target": row.string("target", target)}
+            {
+                **row.fields("file", "name", "kind"),
+                "target": row.string("target", target),
+                "flavor": row.string("flavor", default=flavors.DEFAULT),
+            }
             for row in top.table_array("artifact", "name", required=True)
         ]
         packages = top.table("packages", required=False).mapping(values=toml.NON_EMPTY)

@@ -17,7 +17,8 @@ the channel, because a promotion republishes the same bytes.
 The `kind` of an artifact is a short word. Updates rely on two kinds, which must each occur exactly
 once: `slot` (the root file system with its dm-verity hash tree) and `uki` (the signed unified
 kernel image). Any number of artifacts may be of the kind `sysext`: a system extension, whose file
-name ends in `<version>-<extension>.raw`.
+name ends in `<version>-<extension>.raw`. The kinds of a further flavor start with its name, as in
+`metal-slot` and `metal-uki`.
 
 To publish a release, call:
 
@@ -40,6 +41,7 @@ from pathlib import Path
 from release.canonical import Json, encode
 from release.errors import ManifestError
 from services.lib.files import sha256
+from services.lib.flavors import DEFAULT
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.version import Version, VersionError, parse_version
 
@@ -110,6 +112,13 @@ class Manifest:
     def digest(self) -> str:
         """The SHA-256 of the canonical encoding, which identifies the release."""
         return hashlib.sha256(self.encode()).hexdigest()
+
+    @property
+    def flavors(self) -> tuple[str, ...]:
+        """The flavors of the release, the default one first."""
+        suffix = f"-{Kind.SLOT}"
+        kinds = sorted(each.kind for each in self.artifacts if each.kind.endswith(suffix))
+        return (DEFAULT, *(kind.removesuffix(suffix) for kind in kinds))
 
     def by_kind(self, kind: str) -> Artifact:
         """Return the only artifact of the given kind.

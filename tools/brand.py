@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from services.lib import textfile, toml
+from services.lib import flavors, textfile, toml
 from services.lib.errors import StrakeError
 from services.lib.toml import StringFormat, Table
 from services.lib.version import BRANCHES, Version
@@ -37,9 +37,10 @@ _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
 _EXTENSION = StringFormat(
-    r"(?!(cockpit|docker)$)[a-z][a-z0-9-]{0,31}",
-    "up to 32 lowercase letters, digits and -, other than cockpit and docker",
+    r"(?!(cockpit|docker|kubernetes)$)[a-z][a-z0-9-]{0,31}",
+    "up to 32 lowercase letters, digits and -, other than cockpit, docker and kubernetes",
 )
+_FLAVOR = StringFormat(flavors.METAL, flavors.METAL)
 _IMAGE = StringFormat(
     r"(?=.{1,32}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "up to 32 lowercase letters, digits and -"
 )
@@ -116,6 +117,7 @@ class Brand:
         kernel_fragments: kernel config fragments to apply after the base's fragments.
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
         images: the container images that releases carry, which are built from `images/`.
+        flavors: the flavors that releases have besides the default one.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
 
@@ -140,6 +142,7 @@ class Brand:
     licence: str = ""
     extensions: tuple[str, ...] = ()
     images: tuple[CarriedImage, ...] = ()
+    flavors: tuple[str, ...] = ()
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -184,6 +187,7 @@ def _brand(top: Table, directory: Path) -> Brand:
         licence=top.string("licence", _LICENCE, ""),
         extensions=tuple(dict.fromkeys(add.strings("extensions", _EXTENSION, ()))),
         images=_images(top),
+        flavors=tuple(dict.fromkeys(add.strings("flavors", _FLAVOR, ()))),
     )
 
 
@@ -252,10 +256,11 @@ PINNED_ROOT = "usr/lib/strake/trust/root.json"
 """The pinned TUF root in an image, which `services.lib.trust` reads."""
 
 
-def render_files(brand: Brand, version: Version) -> dict[str, bytes]:
+def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) -> dict[str, bytes]:
     """Return the branded files of an image by relative path. Reads the logo and the TUF root."""
+    variant = "" if flavor == flavors.DEFAULT else f'VARIANT_ID="{flavor}"\n'
     files = {
-        "usr/lib/os-release": os_release(brand, version).encode(),
+        "usr/lib/os-release": (os_release(brand, version) + variant).encode(),
         "etc/issue": render_issue(brand, version).encode(),
         "etc/issue.net": f"{brand.pretty_name(version)}\n".encode(),
         "etc/motd": render(brand.motd, brand, version).encode(),

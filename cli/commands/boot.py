@@ -12,11 +12,12 @@ from typing import TypeVar
 
 import click
 
-from cli.commands.build import brand_option, image_target, run_build
+from cli.commands.build import brand_option, flavor_option, image_target, run_build
 from cli.paths import CallerPath
 from cli.progress import spinner
 from qa.cloud_mocks import Instance
 from qa.cloud_mocks.guest import GUESTS, mock_cloud
+from services.lib import flavors
 from services.lib.proc import Output, run
 from tools.vm import console
 from tools.vm.check import BootReport, boot_check
@@ -68,6 +69,15 @@ _OPTIONS = (
 )
 
 
+firmware_option = click.option(
+    "--firmware",
+    default="uefi",
+    show_default=True,
+    type=click.Choice(["uefi", "bios"]),
+    help="The machine's firmware.",
+)
+
+
 def _machine_options(command: Command) -> Command:
     for option in reversed(_OPTIONS):
         command = option(command)
@@ -77,6 +87,8 @@ def _machine_options(command: Command) -> Command:
 @click.command()
 @_machine_options
 @brand_option
+@flavor_option
+@firmware_option
 @click.option(
     "--config",
     type=CallerPath(dir_okay=False, exists=True),
@@ -100,6 +112,8 @@ def boot(
     disk_size: int | None,
     image: Path | None,
     brand: str,
+    flavor: str,
+    firmware: str,
     config: Path | None,
     cloud: str | None,
     tpm: bool,
@@ -115,6 +129,8 @@ def boot(
     ./strake boot --check         report boot times, memory and failed units
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
+    ./strake boot --flavor metal  boot the flavor for physical servers
+    ./strake boot --firmware bios boot with a BIOS instead of UEFI
     ./strake boot --config FILE   provision the machine with FILE
     ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
     ./strake boot --cloud ec2 --config FILE    pass FILE as EC2 user data
@@ -124,6 +140,10 @@ def boot(
     """
     if as_json and not check:
         raise click.UsageError("--json requires --check")
+    if direct and firmware == "bios":
+        raise click.UsageError("--direct and --firmware exclude each other")
+    if image and flavor != flavors.DEFAULT:
+        raise click.UsageError("--image and --flavor exclude each other")
     with claim(vm_dir(), name):
         pass  # Fail before the build if the name is invalid or in use.
     options = Options(
@@ -132,6 +152,7 @@ def boot(
         cpus=cpus,
         accel=accel,
         direct=direct,
+        bios=firmware == "bios",
         disk_size=disk_size,
         keep=keep,
         tpm=tpm,
@@ -139,7 +160,9 @@ def boot(
         extra=fw_cfg_args(config) if config and not cloud else (),
     )
     directory = (
-        (_caller_dir() / image) if image else image_dir(run_build(image_target(brand)).artifacts)
+        (_caller_dir() / image)
+        if image
+        else image_dir(run_build(image_target(brand, flavor)).artifacts)
     )
     programs = vm_programs()
     with contextlib.ExitStack() as stack:

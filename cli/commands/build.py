@@ -16,6 +16,7 @@ from cli import remote, scratch_cleanup
 from cli.completers import complete_brands, complete_targets
 from cli.paths import assembled_product
 from cli.progress import Durations, Progress
+from services.lib import flavors
 from services.lib.files import sha256
 from tools.buildsystem import pants
 from tools.workspace import cache_dir, repo_root, store_dir
@@ -45,18 +46,33 @@ def brand_option(function: _Command) -> _Command:
     )(function)
 
 
-def image_target(brand: str) -> str:
-    """Return the target of a brand's disk image. Raises BrandError if the brand is unknown."""
+flavor_option = click.option(
+    "--flavor",
+    default=flavors.DEFAULT,
+    show_default=True,
+    type=click.Choice(flavors.ALL),
+    help="The flavor of the image. metal has the drivers and tools for physical servers.",
+)
+
+
+def image_target(brand: str, flavor: str = flavors.DEFAULT) -> str:
+    """Return the target of a brand's disk image. Raises BrandError if it has no such image."""
     if brand == "strake":
-        return IMAGE
+        return IMAGE if flavor == flavors.DEFAULT else f"os/image:{flavor}"
     # Imported lazily: booting the default brand does not need the release code.
     from cli.release_options import brand_dir
     from release.brand import find_inconsistencies
-    from tools.brand import load_brand
+    from tools.brand import BrandError, load_brand
 
-    for line in find_inconsistencies(repo_root(), load_brand(brand_dir(brand))):
+    selected = load_brand(brand_dir(brand))
+    for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
-    return f"os/brands/{brand}:image"
+    if flavor not in (flavors.DEFAULT, *selected.flavors):
+        raise BrandError(
+            f"{selected.name} has no flavor {flavor}",
+            f'add flavors = ["{flavor}"] to [add] in brand.toml, and lock the brand again',
+        )
+    return f"os/brands/{brand}:{'image' if flavor == flavors.DEFAULT else flavor}"
 
 
 def product_target(address: str) -> str:

@@ -24,7 +24,7 @@ from cli.release_options import (
 from release import repository as repositories
 from release.delta.sandboxed import generate_delta
 from release.repository import DeltaGenerator, Repository, RepositoryError, State, load_state
-from services.lib.trust.layout import CHANNELS, Channel
+from services.lib.trust.layout import CHANNELS, Channel, delta_flavor
 from services.lib.version import parse_version
 from tools.workspace import repo_root
 
@@ -103,7 +103,7 @@ def promote(
     min_version = parse_version(floor) if floor else None
     repo = open_repository(repository, keys, brand)
     files = (repo.store.targets / source / version).glob("*")
-    size = sum(path.stat().st_size for path in files if path.suffix != ".difference")
+    size = sum(path.stat().st_size for path in files if delta_flavor(path.name) is None)
     with DelayedProgressBar("checking the release's files") as bar:
         bar.set_total(size)
         offer = repositories.promote(

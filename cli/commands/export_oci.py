@@ -23,7 +23,7 @@ from cli.release_options import (
 from cli.repository_reader import location_option, root_option
 from release.artifacts import FORMATS_FILE
 from release.export import oci as exports
-from services.lib import trust
+from services.lib import flavors, trust
 from services.lib.oci import reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
@@ -131,7 +131,8 @@ def oci(
 
 def _installation_kinds() -> frozenset[str]:
     """Return the kinds of the disk image and of the platforms' formats."""
-    return frozenset({"disk", *(row.name for row in table.load(repo_root() / FORMATS_FILE))})
+    kinds = {"disk", *(row.name for row in table.load(repo_root() / FORMATS_FILE))}
+    return frozenset(flavors.qualified(kind, flavor) for kind in kinds for flavor in flavors.ALL)
 
 
 def _open(destination: str, podman: Places, stack: ExitStack) -> exports.Destination:

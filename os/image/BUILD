@@ -9,6 +9,7 @@ file(name="cmdline.toml", source="cmdline.toml")
 file(name="loader.conf", source="loader.conf")
 file(name="startup.nsh", source="startup.nsh")
 files(name="docker", sources=["docker/**"])
+files(name="kubernetes", sources=["kubernetes/**"])
 files(name="cockpit", sources=["cockpit/**"])
 
 # The unit that loads container images from the root slot, for brands that carry some.
@@ -24,6 +25,17 @@ strake_step(
     outputs=["base.tar", "base.json"],
 )
 
+# GRUB, for machines with a BIOS. All brands and flavors share it.
+files(name="grub", sources=["grub/*.cfg"])
+
+strake_step(
+    name="bios",
+    program="tools.image.bios_step",
+    tools="os/packages:bios",
+    dependencies=[":grub"],
+    outputs=["bios.img", "eltorito.img", "hybrid.img"],
+)
+
 disk_steps(
     base=":base",
     tree="os/rootfs:tree",
@@ -32,4 +44,7 @@ disk_steps(
     image="strake",
     docker="docker-sysext",
     cockpit="cockpit-sysext",
+    kubernetes="kubernetes-sysext",
 )
+
+metal_steps("os/brands/strake:brand")

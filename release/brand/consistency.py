@@ -30,6 +30,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_kernel(brand, built="kernel=True" in text),
         *_check_extensions(brand, text),
         *_check_containers(brand, text),
+        *_check_flavors(brand, text),
         *_check_symlinks(brand),
     ]
 
@@ -111,6 +112,16 @@ def _check_containers(brand: Brand, build_file: str) -> list[str]:
             f"{_IMAGES}/{name} exists, but brand.toml has no [[container_image]] for it"
         )
     return problems
+
+
+def _check_flavors(brand: Brand, build_file: str) -> list[str]:
+    argument = re.search(r"\bflavors\s*=\s*[\[(]([^\])]*)", re.sub(r"#.*", "", build_file))
+    built = set(re.findall(r"\w+", argument[1] if argument else ""))
+    # The targets of the default brand are not in its directory.
+    if built == set(brand.flavors) or "brand_image(" not in build_file:
+        return []
+    remedy = f"./strake brand lock {brand.directory.name}"
+    return [f"brand.toml and BUILD list different flavors: {remedy}"]
 
 
 def _check_symlinks(brand: Brand) -> list[str]:

@@ -23,7 +23,8 @@ from tuf.api.metadata import Metadata, Root
 from release.brand.names import allow_internal_names
 from release.brand.traces import find_traces
 from release.cut import modules
-from release.manifest import Kind, Manifest
+from release.manifest import Artifact, Kind, Manifest
+from services.lib import flavors
 from services.lib.disk import verity
 from services.lib.files import link_or_copy
 from services.lib.version import BRANCHES, Version
@@ -45,6 +46,7 @@ class Candidate:
         boot_test: boots the disk image in a directory and returns the problems found.
         log: prints a notice that is not an error.
         archives: the tar archives of system extensions that have one, by artifact name.
+        flavor: the flavor to check. `tree` is its tree, and kinds of artifacts refer to its own.
     """
 
     root: Path
@@ -58,11 +60,16 @@ class Candidate:
     boot_test: Callable[[Path], tuple[str, ...]]
     log: Callable[[str], None]
     archives: Mapping[str, Path] = field(default_factory=dict)
+    flavor: str = flavors.DEFAULT
     _json_cache: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
+    def artifact(self, kind: str) -> Artifact:
+        """Return the flavor's only artifact of the given kind."""
+        return self.manifest.by_kind(flavors.qualified(kind, self.flavor))
+
     def path(self, kind: str) -> Path:
-        """Return the path of the only artifact of the given kind."""
-        return self.directory / self.manifest.by_kind(kind).name
+        """Return the path of the flavor's only artifact of the given kind."""
+        return self.directory / self.artifact(kind).name
 
     def read_json(self, kind: str) -> Any:
         """Parse a JSON artifact. The result is cached, because several checks read the SBOMs."""
@@ -111,7 +118,7 @@ def _identity(candidate: Candidate) -> Iterator[str]:
 def _digests(candidate: Candidate) -> Iterator[str]:
     image = candidate.read_json("image-facts")["files"]
     for kind, file in (("disk", "disk.raw.zst"), ("slot", "root.slot"), ("uki", "strake.efi")):
-        if candidate.manifest.by_kind(kind).sha256 != image[file]["sha256"]:
+        if candidate.artifact(kind).sha256 != image[file]["sha256"]:
             yield f"the {kind} artifact does not match the digest in image.json"
 
 
@@ -187,8 +194,14 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 
 
 def _traces(candidate: Candidate) -> Iterator[str]:
-    artifacts = set(candidate.directory.iterdir()) - {candidate.path(Kind.SLOT)}
-    artifacts -= {candidate.directory / name for name in candidate.archives}
+    # The check of the default flavor covers the artifacts of all flavors.
+    artifacts = [
+        candidate.directory / each.name
+        for each in candidate.manifest.artifacts
+        if candidate.flavor == flavors.DEFAULT
+        and not each.kind.endswith(Kind.SLOT)
+        and each.name not in candidate.archives
+    ]
     clean = allow_internal_names(candidate.brand.clean, candidate.root)
     found = find_traces(clean, candidate.tree, artifacts, candidate.archives.values())
     for note in found.notes():

@@ -6,7 +6,7 @@ import datetime
 import fcntl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release import notes as release_notes
@@ -23,6 +23,7 @@ from release.keys import RsaSigner, is_test_key
 from release.manifest import Manifest, Policy, Release
 from release.repository import DeltaGenerator, GenerateDelta, Repository, add, load_state
 from release.signing import ArtifactSigner, sign_release
+from services.lib import flavors
 from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL
 from services.lib.version import Version
 from tools.brand import Brand
@@ -200,6 +201,11 @@ def _check(
     )
     verdicts = run_checks(candidate, effects.log)
     _require_checks_passed(verdicts)
+    for flavor in request.brand.flavors:
+        effects.log(f"check the flavor {flavor}")
+        tree = built.output(flavors.qualified("tree", flavor), "root.tar", request.root)
+        own = replace(candidate, tree=tree, archives={}, flavor=flavor)
+        _require_checks_passed(run_checks(own, effects.log))
     return verdicts
 
 
@@ -231,18 +237,23 @@ def _sign_for_secure_boot(
     signer = request.boot_signing() if new_version else None
     built = artifact_set(request.root, brand, version)
     effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
-    effects.build((built.addresses["uki"],))
+    roles = [flavors.qualified("uki", flavor) for flavor in (flavors.DEFAULT, *brand.flavors)]
+
+    def build_unsigned() -> tuple[bytes, ...]:
+        effects.build(tuple(built.addresses[role] for role in roles))
+        facts = (built.output(role, "uki.json", request.root) for role in roles)
+        return tuple(dict.fromkeys(x for each in facts for x in secureboot.unsigned_payloads(each)))
+
+    payloads = build_unsigned()
     _require_clean_tree(tree)
-    facts = built.output("uki", "uki.json", request.root)
-    if not (payloads := secureboot.unsigned_payloads(facts)):
+    if not payloads:
         return
     effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
     file = BRANDS / brand.directory.name / signatures.SIGNATURES_FILE
     try:
         signer = signer or request.boot_signing()
         secureboot.sign(brand, payloads, signer)
-        effects.build((built.addresses["uki"],))
-        secureboot.sign(brand, secureboot.unsigned_payloads(facts), signer)
+        secureboot.sign(brand, build_unsigned(), signer)
         tree.commit(f"Sign the UKI of {version}", file)
     except BaseException:
         tree.restore(file)

@@ -13,7 +13,8 @@ from release.errors import ReleaseError
 from release.manifest import Artifact, Kind, Manifest, describe_file, load_manifest, parse_manifest
 from release.repository import Payload, Repository, State, load_state
 from release.repository.documents import file_target, location
-from services.lib.trust.layout import CHANNELS, Blob, parse_delta, release_role
+from services.lib import flavors
+from services.lib.trust.layout import CHANNELS, Blob, delta_flavor, parse_delta, release_role
 from services.lib.version import Version
 
 KINDS = ("packages", "files", "kernel-facts", "elf", "symbols", "slot", "uki")
@@ -124,7 +125,7 @@ def _delta_sizes(state: State | None, version: Version) -> dict[Version, int]:
     for name in CHANNELS:
         role = state.roles.get(release_role(name, version)) if state else None
         for path, file in role.signed.targets.items() if role else ():
-            if origin := parse_delta(path, file.custom):
+            if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom)):
                 found[origin[0]] = file.length
     return found
 

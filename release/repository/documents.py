@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from securesystemslib.signer import Key
 from tuf.api.metadata import DelegatedRole, Delegations, TargetFile, Targets
 
+from services.lib.flavors import DEFAULT
 from services.lib.trust.layout import (
     MAX_RECENT_RELEASES,
     ROLE_PATHS,
@@ -47,10 +48,15 @@ def file_target(channel: str, version: Version, blob: Blob) -> TargetFile:
 
 
 def delta_target(
-    channel: str, version: Version, old: Version, root_hash: str, content: tuple[str, int]
+    channel: str,
+    version: Version,
+    old: Version,
+    root_hash: str,
+    content: tuple[str, int],
+    flavor: str = DEFAULT,
 ) -> TargetFile:
     """Return the TUF target entry for a delta. `content` is the delta's SHA-256 and size."""
-    file = file_target(channel, version, Blob(delta_name(old), *content))
+    file = file_target(channel, version, Blob(delta_name(old, flavor), *content))
     file.unrecognized_fields["custom"] = delta_custom(old, root_hash)
     return file
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import datetime
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -33,13 +33,16 @@ from release.repository.errors import (
 )
 from release.repository.state import State
 from release.repository.store import Copy, Progress, Store, Transaction, file_sha256
+from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
     CHANNELS,
     Blob,
     Channel,
+    FlavorFiles,
     Offer,
     Withdrawal,
+    delta_flavor,
     parse_delta,
     release_role,
     target_path,
@@ -128,8 +131,12 @@ def add(
             )
         )
         transaction.copy(copies, progress)
-        slot, uki = (sources[blob.name][0] for blob in (offer.slot, offer.uki))
-        new = Payload(offer.version, slot, uki)
+        new = {
+            each.flavor: Payload(
+                offer.version, sources[each.slot.name][0], sources[each.uki.name][0]
+            )
+            for each in offer.all_flavors
+        }
         generated = _add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
         _add_to_channel(edit, channel, offer, blobs, generated)
         repository.publish(edit)
@@ -161,24 +168,17 @@ def promote(
         edit.refuse_test_keys(destination)
         offer = _find_offer(edit.state, source, version)
         policy = _policy(offer, rollout, min_version)
-        promoted = Offer(
-            version,
-            offer.manifest,
-            offer.slot,
-            offer.uki,
-            now.replace(microsecond=0),
-            policy.min_version,
-            policy.rollout,
-        )
+        since = now.replace(microsecond=0)
+        promoted = replace(offer, since=since, floor=policy.min_version, rollout=policy.rollout)
         _require_unpublished(edit.state, destination, promoted)
         listed = edit.state.roles[release_role(source, version)].signed.targets
         ready = {
-            origin[0]: (origin[1], file)
+            (origin[0], delta_flavor(path) or DEFAULT): (origin[1], file)
             for path, file in listed.items()
             if (origin := parse_delta(path, file.custom))
         }
         needed = delta_sources(edit.state.channel(destination), version, promoted.floor)
-        unneeded = {file.path for old, (_, file) in ready.items() if old not in needed}
+        unneeded = {file.path for (old, _), (_, file) in ready.items() if old not in needed}
         files = [file for path, file in listed.items() if path not in unneeded]
         blobs = [Blob(file.path.rpartition("/")[2], *_content(file)) for file in files]
         for blob in (*blobs, offer.manifest):
@@ -190,11 +190,14 @@ def promote(
                 )
             transaction.link(old, location(file_target(destination, version, blob)))
         reused = [
-            delta_target(destination, version, old, root_hash, _content(file))
-            for old, (root_hash, file) in ready.items()
+            delta_target(destination, version, old, root_hash, _content(file), flavor)
+            for (old, flavor), (root_hash, file) in ready.items()
             if old in needed
         ]
-        new = _payload(repository, edit.state, source, version, offer)
+        new = {
+            each.flavor: _payload(repository, edit.state, source, version, offer, each)
+            for each in offer.all_flavors
+        }
         generated = _add_deltas(
             repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
         )
@@ -302,16 +305,25 @@ def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str,
 
 
 def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
-    slot, uki = (manifest.by_kind(kind) for kind in (Kind.SLOT, Kind.UKI))
+    default, *others = (
+        FlavorFiles(flavor, *(_blob(manifest, qualified(k, flavor)) for k in (Kind.SLOT, Kind.UKI)))
+        for flavor in manifest.flavors
+    )
     return Offer(
         version=manifest.version,
         manifest=Blob(MANIFEST, manifest.digest, len(manifest.encode())),
-        slot=Blob(slot.name, slot.sha256, slot.size),
-        uki=Blob(uki.name, uki.sha256, uki.size),
+        slot=default.slot,
+        uki=default.uki,
         since=now.replace(microsecond=0),
         floor=policy.min_version,
         rollout=policy.rollout,
+        flavors=tuple(others),
     )
+
+
+def _blob(manifest: Manifest, kind: str) -> Blob:
+    artifact = manifest.by_kind(kind)
+    return Blob(artifact.name, artifact.sha256, artifact.size)
 
 
 def _find_offer(state: State, channel: str, version: Version) -> Offer:
@@ -357,16 +369,21 @@ def _require_unpublished(state: State, channel: str, offer: Offer) -> None:
 
 
 def _payload(
-    repository: Repository, state: State, channel: str, version: Version, like: Offer
+    repository: Repository,
+    state: State,
+    channel: str,
+    version: Version,
+    like: Offer,
+    files: FlavorFiles,
 ) -> Payload:
     """Return the paths of the published root slot and UKI of a release.
 
     A withdrawn release has no offer any more, but its role still lists its files. The file names
-    are therefore derived from `like`, the offer of another release.
+    are therefore derived from `files`, a flavor in the offer `like` of another release.
     """
     listed = state.roles[release_role(channel, version)].signed.targets
     paths = []
-    for blob in (like.slot, like.uki):
+    for blob in (files.slot, files.uki):
         name = blob.name.replace(str(like.version), str(version))
         file = listed.get(target_path(channel, version, name))
         paths.append(repository.store.targets / (location(file) if file else name))
@@ -379,28 +396,33 @@ def _add_deltas(
     transaction: Transaction,
     channel: str,
     offer: Offer,
-    new: Payload,
+    new: Mapping[str, Payload],
     delta_generator: DeltaGenerator | None,
-    ready: Collection[Version] = (),
+    ready: Collection[tuple[Version, str]] = (),
 ) -> list[TargetFile]:
     """Generate the deltas that a channel's machines need, and copy them into `targets/`.
 
-    Source versions in `ready` are skipped. Return the TUF target entries of the new deltas.
+    `new` has the release's files by flavor. The source versions and flavors in `ready` are skipped.
+    Return the TUF target entries of the new deltas.
     """
     if delta_generator is None:
         return []
-    olds = [
-        _payload(repository, edit.state, channel, each, offer)
-        for each in delta_sources(edit.state.channel(channel), offer.version, offer.floor)
-        if each not in ready
-    ]
+    versions = delta_sources(edit.state.channel(channel), offer.version, offer.floor)
     targets = []
-    with tempfile.TemporaryDirectory() as scratch:
-        for generated in generate_deltas(delta_generator, olds, new, Path(scratch)):
-            content = generated.sha256, generated.size
-            file = delta_target(channel, offer.version, generated.old, generated.root_hash, content)
-            transaction.copy([Copy(generated.path, location(file), *content)])
-            targets.append(file)
+    for files in offer.all_flavors:
+        olds = [
+            _payload(repository, edit.state, channel, each, offer, files)
+            for each in versions
+            if (each, files.flavor) not in ready
+        ]
+        with tempfile.TemporaryDirectory() as scratch:
+            for made in generate_deltas(delta_generator, olds, new[files.flavor], Path(scratch)):
+                content = made.sha256, made.size
+                file = delta_target(
+                    channel, offer.version, made.old, made.root_hash, content, files.flavor
+                )
+                transaction.copy([Copy(made.path, location(file), *content)])
+                targets.append(file)
     return targets
 
 

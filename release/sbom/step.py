@@ -36,6 +36,7 @@ from services.lib.files import sha256
 from services.lib.version import Version, load_version
 from tools import wheel_licences
 from tools.brand import Brand, load_brand
+from tools.image import flavor
 from tools.sandbox import guest
 
 _SOURCE = "linux-source-"
@@ -47,6 +48,7 @@ _OWN_LICENCE = "Apache-2.0"
 
 def build(step: guest.Step) -> None:
     """Write the output files."""
+    step = flavor.with_plain_inputs(step)
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
     extensions = {
         name: [p for p in step.packages if p["sets"] == [name]]
@@ -151,14 +153,15 @@ def kernel(
     The component has the source package's version, because vulnerabilities are tracked by it.
     """
     facts = json.loads((step.inputs["kernel"] / "kernel.json").read_text())
+    origin = "as Debian compiled it" if facts.get("prebuilt") else "compiled from Debian's source"
     return Component(
         name="linux",
         version=metadata.version,
         role=Role.KERNEL,
         purl=collect.purl(metadata, "all", distribution),
         licence=_LICENCE_OF_LINUX,
-        supplier=vendor,
-        summary=f"Kernel {facts['version']}, compiled from Debian's source",
+        supplier="Debian" if facts.get("prebuilt") else vendor,
+        summary=f"Kernel {facts['version']}, {origin}",
         hashes=(sha256(step.inputs["kernel"] / "bzImage"),),
         source=(metadata.source, metadata.source_version),
     )

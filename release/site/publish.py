@@ -24,9 +24,11 @@ from release.site.page import (
     release_path,
 )
 from release.site.theme import Theme
+from services.lib import flavors
 from services.lib.trust.layout import (
     CHANNELS,
     MAX_RECENT_RELEASES,
+    delta_flavor,
     labelled_keys,
     parse_delta,
     release_role,
@@ -87,7 +89,7 @@ def _entries(store: Store, state: State, name: str) -> Iterator[Entry]:
         found = tuple(
             (origin[0], file.length)
             for path, file in role.targets.items()
-            if (origin := parse_delta(path, file.custom))
+            if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom))
         )
         yield replace(entry, deltas=found)
 

@@ -28,6 +28,7 @@ from release.verify.deltas import ApplyDelta, check_deltas
 from release.verify.metadata import check_published_metadata
 from release.verify.report import FileReport, Problem, ReleaseReport, Report
 from services.lib.errors import StrakeError
+from services.lib.flavors import qualified
 from services.lib.trust import Channel, Delta, NotFoundError, Offer, Session, Target, TrustError
 from services.lib.trust.fetch import open_file
 from services.lib.trust.file_names import MANIFEST
@@ -237,7 +238,12 @@ def _compare(release: _Release, offer: Offer) -> None:
     manifest = release.manifest
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
-    for kind, blob in ((Kind.SLOT, offer.slot), (Kind.UKI, offer.uki)):
+    offered = [
+        (qualified(kind, each.flavor), blob)
+        for each in offer.all_flavors
+        for kind, blob in ((Kind.SLOT, each.slot), (Kind.UKI, each.uki))
+    ]
+    for kind, blob in offered:
         same = [each for each in manifest.artifacts if each.kind == kind]
         if [(each.name, each.sha256, each.size) for each in same] != [
             (blob.name, blob.sha256, blob.size)

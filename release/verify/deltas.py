@@ -37,9 +37,9 @@ def check_deltas(
             `scratch`.
     """
     offers = session.channel(channel)
-    new = offers.offer(version)
     for delta in session.differences(channel, version):
-        old = offers.offer(delta.version)
+        ends = (offers.offer(each) for each in (delta.version, version))
+        old, new = (each and each.of_flavor(delta.flavor) for each in ends)
         if old is None or new is None:
             continue
         try:

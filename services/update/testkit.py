@@ -38,9 +38,11 @@ class SmallRelease:
         return {"strake.root.erofs": self.slot, "strake.efi": self.kernel}
 
 
-def small_release(directory: Path, version: str, changed: int = 3) -> SmallRelease:
+def small_release(
+    directory: Path, version: str, changed: int = 3, arguments: str = ""
+) -> SmallRelease:
     """Build a release in which `changed` blocks differ from those of every other release."""
-    common, own = random.Random(0), random.Random(version)
+    common, own = random.Random(0), random.Random(version + arguments)
     path = directory / f"{version}.slot"
     blocks = [common.randbytes(verity.BLOCK) for _ in range(BLOCKS)]
     for at in own.sample(range(BLOCKS), changed):
@@ -51,7 +53,7 @@ def small_release(directory: Path, version: str, changed: int = 3) -> SmallRelea
     line = (
         f'dm-mod.create="root,,,ro,0 {params.data_blocks * 8} verity 1 {part} {part} 4096 4096'
         f" {params.data_blocks} {params.hash_start} sha256 {params.root_hash} {params.salt}"
-        f' 1 panic_on_corruption" strake.version={version}'
+        f' 1 panic_on_corruption" strake.version={version}{arguments}'
     )
     return SmallRelease(version, path.read_bytes(), minimal_uki(line), line, params.partition_uuid)
 

@@ -54,22 +54,27 @@ def cmdline(signed: str) -> str:
 
 
 def write_iso(job: Job) -> None:
-    """Write a UEFI-bootable ISO 9660 image whose ESP holds the boot loader, kernel and initrd."""
+    """Write an ISO 9660 image whose ESP holds the kernel and initrd, for UEFI and for a BIOS."""
     root = job.step.build / "iso"
     root.mkdir()
     esp = root / "esp.img"
     entry = job.step.build / "entry.conf"
     arguments = " ".join((cmdline(str(job.metadata["cmdline"])), *_LIVE_ARGUMENTS))
     entry.write_text(job.template("entry.conf", quote_loader_value, cmdline=arguments))
-    loader = job.step.inputs["uki"] / "systemd-boot.efi"
+    loader, grub = job.step.inputs["uki"] / "systemd-boot.efi", job.step.inputs["bios"]
     # coreos-install needs the boot loader and the UKI, in addition to the root slot in memory.
     kernel = f"EFI/Linux/{job.brand.id}_{job.version}.efi"
     for path, source in {
         "EFI/BOOT/BOOTX64.EFI": loader,
         kernel: job.step.inputs["uki"] / "strake.efi",
+        "loader/bios.img": grub / "bios.img",
+        "loader/eltorito.img": grub / "eltorito.img",
     }.items():
-        (root / path).parent.mkdir(parents=True)
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
         copy(source, root / path)
+    (root / "loader/bios.cfg").write_text(
+        f"loopback esp /{esp.name}\nlinux (esp)/vmlinuz {arguments}\ninitrd (esp)/root.cpio.zst\n"
+    )
     files = {
         "EFI/BOOT/BOOTX64.EFI": loader,
         "loader/loader.conf": job.step.inputs["templates"] / "loader.conf",
@@ -90,6 +95,9 @@ def write_iso(job: Job) -> None:
             "--set_all_file_dates", f"={job.step.epoch}",
             "-o", job.target(),
             "-V", volume,
+            "-b", "loader/eltorito.img", "-no-emul-boot", "-boot-load-size", "4",
+            "-boot-info-table", "--grub2-boot-info", "--grub2-mbr", grub / "hybrid.img",
+            "-eltorito-alt-boot",
             "-e", esp.name,
             "-no-emul-boot",
             # The El Torito size field is too small for the real size. Firmware reads a value

@@ -1,6 +1,7 @@
 """Build step that creates an initrd for booting the root slot from memory.
 
-Inputs: `tree` (root.tar), `slot` (root.slot, slot.json), `templates` (init).
+Inputs: `tree` (root.tar), `slot` (root.slot, slot.json), `templates` (init). With the
+parameter `flavor`, the input `kernel` has an initrd with drivers, which this one follows.
 
 Output: root.cpio.zst, which contains the root slot, a few programs from the image, and `init`.
 `init` opens the slot with dm-verity and its root hash, as the kernel does when it boots from disk.
@@ -17,6 +18,7 @@ from tools.elf.tree import from_tar
 from tools.formats import closure
 from tools.formats.cpio import Member, directory, encode
 from tools.formats.table import TemplateValues
+from tools.image import flavor
 from tools.sandbox import guest
 
 PROGRAMS = ("sh", "mount", "umount", "sleep", "switch_root", "veritysetup")
@@ -29,6 +31,7 @@ _LEVEL = 3
 
 def build(step: guest.Step) -> None:
     """Build root.cpio.zst."""
+    step = flavor.with_plain_inputs(step)
     slot = step.inputs["slot"]
     metadata = json.loads((slot / "slot.json").read_text())
     values = {"root_hash": metadata["root_hash"], "hash_offset": str(metadata["erofs_bytes"])}
@@ -38,15 +41,25 @@ def build(step: guest.Step) -> None:
     guest.progress(f"add {len(programs)} paths of programs and libraries to the initrd")
     members = [
         *programs,
-        *(directory(path) for path in _DIRECTORIES),
-        *(Member(name, stat.S_IFLNK | 0o777, f"usr/{name}".encode()) for name in _MERGED_USR_LINKS),
+        *skeleton(),
         Member("init", stat.S_IFREG | 0o755, init.encode()),
         Member("root.slot", stat.S_IFREG | 0o400, (slot / "root.slot").read_bytes()),
     ]
     plain = step.build / "root.cpio"
     with plain.open("wb") as out:
         out.writelines(encode(members))
-    run(["zstd", "-q", f"-{_LEVEL}", "-T1", plain, "-o", step.out / "root.cpio.zst"])
+    run(["zstd", "-q", f"-{_LEVEL}", "-T1", plain])
+    parts = [step.inputs["kernel"] / "initrd"] if "kernel" in step.inputs else []
+    with (step.out / "root.cpio.zst").open("wb") as out:
+        out.writelines(part.read_bytes() for part in (*parts, step.build / "root.cpio.zst"))
+
+
+def skeleton() -> list[Member]:
+    """Return the mount points of an initrd, and its links into /usr."""
+    return [
+        *(directory(path) for path in _DIRECTORIES),
+        *(Member(name, stat.S_IFLNK | 0o777, f"usr/{name}".encode()) for name in _MERGED_USR_LINKS),
+    ]
 
 
 if __name__ == "__main__":

@@ -8,13 +8,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
 
+from services.lib import flavors
 from services.lib.proc import run
 from services.lib.version import Version
 from tools.brand import Brand
 from tools.formats.blocks import Disk
 from tools.formats.errors import FormatError
 from tools.formats.table import Format, TemplateValues
-from tools.image import derive
+from tools.image import derive, flavor
 from tools.sandbox.guest import Step
 
 
@@ -61,7 +62,9 @@ class Job:
 
     def published_name(self, output: str | None = None) -> str:
         """Return the name under which an output file is published."""
-        return self.names.render(self.spec.files[output or self.spec.main], self.spec.name)
+        version = flavors.suffixed(str(self.version), flavor.of(self.step))
+        pattern = self.spec.files[output or self.spec.main]
+        return self.names.render(pattern, self.spec.name, version=version)
 
     def template(self, file: str, quote: Callable[[str], str], /, **values: str) -> str:
         """Render a template. `quote` escapes each value for the template's language."""

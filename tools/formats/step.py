@@ -3,7 +3,7 @@
 Inputs: the outputs of the image step (under any name), `formats.toml`, `templates`, `brand` and
 `version`. Some formats also need the outputs of the `uki` and `initrd` steps.
 
-Parameter: `format`, a name from formats.toml.
+Parameters: `format`, a name from formats.toml, and `flavor`.
 
 Outputs: the files that formats.toml lists for the format.
 """
@@ -18,6 +18,7 @@ from tools.brand import load_brand
 from tools.formats import diskless, disks, table
 from tools.formats.errors import FormatError
 from tools.formats.job import Job, load_image_metadata
+from tools.image import flavor
 from tools.sandbox import guest
 
 WRITERS: Mapping[str, Callable[[Job], None]] = MappingProxyType(
@@ -38,6 +39,7 @@ WRITERS: Mapping[str, Callable[[Job], None]] = MappingProxyType(
 
 def build(step: guest.Step) -> None:
     """Write the files of the requested format."""
+    step = flavor.with_plain_inputs(step)
     formats = table.load(step.inputs["formats.toml"])
     spec = table.find(formats, str(step.params["format"]))
     if spec.writer not in WRITERS:

@@ -8,6 +8,8 @@ Each `*_step` module is a build step that runs in the sandbox:
     uki_step       kernel + root hash → strake.efi, a signed unified kernel image (UKI)
     disk_step      slot + UKI + partition layout → disk.raw.zst, image.json
     sysext_step    packages → a system extension, as a discoverable disk image with dm-verity
+    metal_base_step, metal_kernel_step   the same with Debian's kernel; its initrd
+    bios_step      GRUB's modules + scripts → the loaders for machines with a BIOS
     console_step   Cockpit's packages + pages, backends, brand → the extension `cockpit`
     toolbox_step   packages → toolbox.tar, a container image with debugging tools
 

@@ -45,6 +45,18 @@ def apply_tree_config(tree: dict[str, Node], config: TreeConfig) -> None:
         _change(tree, change)
 
 
+def restore(tree: dict[str, Node], packaged: Mapping[str, Node], patterns: Iterable[str]) -> None:
+    """Put back the files of packages that were removed or replaced.
+
+    Raises:
+        ImageError: no package has a file that matches a pattern.
+    """
+    for pattern in patterns:
+        if not (found := [node for path, node in packaged.items() if fnmatchcase(path, pattern)]):
+            raise ImageError(f"[[restore]] /{pattern}: no package has such a file")
+        overlay(tree, found)
+
+
 def _change(tree: dict[str, Node], change: Change) -> None:
     text = content(tree, change.path).decode("utf-8")
     if text.count(change.old) != 1:

@@ -10,16 +10,20 @@ bytecode. Maintainer scripts are not run.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from services.lib import textfile
 from tools.image import bytecode, config, debs, merge, tarball
-from tools.image.nodes import add_node, directory
+from tools.image.nodes import Node, add_node, directory
 from tools.sandbox import guest
 
 PYTHON_ROOTS = ("usr/lib/python3", "usr/lib/python3.13")
 
 
-def build(step: guest.Step) -> None:
-    """Build base.tar and base.json."""
+def build(
+    step: guest.Step, customize: Callable[[dict[str, Node], guest.Step], None] | None = None
+) -> None:
+    """Build base.tar and base.json. `customize` may change the merged packages."""
     rules = config.parse_package_rules(textfile.read(step.inputs["packages.toml"]), "packages.toml")
     versions = {package["name"]: package["version"] for package in step.packages}
     guest.progress(f"read {len(step.debs)} packages")
@@ -27,6 +31,8 @@ def build(step: guest.Step) -> None:
     tree = merge.merge(packages, rules.conflicts)
     tree.setdefault("", directory("", "base-files"))
     merge.drop(tree, rules.drop)
+    if customize is not None:
+        customize(tree, step)
     if (python := versions.get("python3.13-minimal")) is not None:
         guest.progress("compile Python bytecode")
         bytecode.check_interpreter(python)

@@ -10,6 +10,7 @@ express. Every entry needs a reason, and all paths are absolute. The tables are:
     [[mode]]          override the `mode` and `owner` ("user:group") of `path`
     [[dangling]]      allow symlinks that match `pattern` to have no target at build time
     [[remove]]        remove unused files and directories that match `pattern`
+    [[restore]]       for a flavor: use the packages' files that match `pattern` after all
     [ids]             the UID or GID of each user and group that has none in sysusers.d
 """
 
@@ -57,6 +58,7 @@ class TreeConfig:
     dangling: tuple[str, ...]
     remove: tuple[str, ...]
     ids: Mapping[str, int]
+    restore: tuple[str, ...] = ()
 
 
 def parse(text: str, name: str) -> TreeConfig:
@@ -80,6 +82,7 @@ def parse(text: str, name: str) -> TreeConfig:
             dangling=_patterns(top, "dangling"),
             remove=_patterns(top, "remove"),
             ids=top.table("ids", required=False).integer_mapping(1, 65533),
+            restore=_patterns(top, "restore"),
         )
 
 

@@ -1,10 +1,10 @@
 """Build step that assembles the bootable disk image from the UKI and the root slot.
 
-Inputs: `uki` and `slot` (the outputs of those steps), `kernel`, `layout.toml`, `loader.conf` and
-`startup.nsh`.
+Inputs: `uki`, `slot` and `bios` (the outputs of those steps), `kernel`, `layout.toml`,
+`loader.conf` and `startup.nsh`. Parameter: `flavor`.
 
 Outputs: disk.raw.zst, image.json (partitions and digests), and copies of root.slot, slot.json,
-strake.efi, uki.json and bzImage.
+strake.efi, uki.json, bzImage and the kernel's initrd, if it has one.
 
 The step needs no mount, no loop device and no root privileges.
 """
@@ -17,7 +17,7 @@ from pathlib import Path
 
 from services.lib.disk import gpt
 from services.lib.files import sha256
-from tools.image import derive, layout, sparse
+from tools.image import bios, derive, flavor, layout, sparse
 from tools.image.filesystems import Target
 from tools.sandbox import guest
 
@@ -46,13 +46,14 @@ tools would then mistake STATE for the root.
 
 def build(step: guest.Step) -> None:
     """Build the disk image and image.json."""
+    step = flavor.with_plain_inputs(step)
     disk_layout = layout.load(step.inputs["layout.toml"])
     uki = json.loads((step.inputs["uki"] / "uki.json").read_text())
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     table = partition_table(disk_layout, slot["partition_uuid"])
     disk = step.build / "disk.raw"
     guest.progress(f"partition a disk of {table.sectors * gpt.SECTOR >> 20} MiB")
-    write_table(table, disk)
+    write_table(table, disk, (step.inputs["bios"] / "bios.img").read_bytes())
     for spec, partition in zip(disk_layout.partitions, table.partitions, strict=True):
         target = Target(disk, partition, disk_layout.seed, step.epoch)
         if spec.content == "esp":
@@ -65,6 +66,8 @@ def build(step: guest.Step) -> None:
     sparse.compress(disk, step.out / "disk.raw.zst")
     for name, source in _COPIED_INPUTS:
         copy(step.inputs[name] / source, step.out / source)
+    if (initrd := step.inputs["kernel"] / "initrd").exists():
+        copy(initrd, step.out / "initrd")
     metadata = describe(step.out, disk, table, uki, slot)
     (step.out / "image.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
@@ -84,15 +87,17 @@ def partition_table(disk_layout: layout.Layout, root_uuid: str) -> gpt.Table:
         end = at + sectors - 1
         parts.append(gpt.Partition(spec.type, uuid, at, end, spec.label, attributes))
         at += sectors
-    return gpt.Table(derive.uuid(disk_layout.seed, "disk"), at + _ALIGN, tuple(parts))
+    return gpt.Table(
+        derive.uuid(disk_layout.seed, "disk"), at + _ALIGN, tuple(parts), bios.END_SECTOR
+    )
 
 
-def write_table(table: gpt.Table, disk: Path) -> None:
-    """Create a sparse disk image that contains only the partition table."""
+def write_table(table: gpt.Table, disk: Path, bios_loader: bytes = b"") -> None:
+    """Create a sparse disk image that contains only the partition table and a BIOS loader."""
     start, end = gpt.encode(table)
     with disk.open("wb") as out:
         out.truncate(table.sectors * gpt.SECTOR)
-        out.write(start)
+        out.write(bios.installed(start, bios_loader) if bios_loader else start)
         out.seek(-len(end), os.SEEK_END)
         out.write(end)
 
@@ -100,10 +105,14 @@ def write_table(table: gpt.Table, disk: Path) -> None:
 def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
     """Return the source of each file on the ESP. The UKI's name has a boot counter (UAPI.1)."""
     loader = step.inputs["uki"] / "systemd-boot.efi"
+    attempts = step.build / "bios.env"
+    attempts.write_bytes(bios.environment_block({}))
     return {
         "EFI/BOOT/BOOTX64.EFI": loader,
         "EFI/systemd/systemd-bootx64.efi": loader,
         f"EFI/Linux/{name}+{BOOT_TRIES}.efi": step.inputs["uki"] / "strake.efi",
+        "loader/bios.env": attempts,
+        "loader/bios.img": step.inputs["bios"] / "bios.img",
         "loader/loader.conf": step.inputs["loader.conf"],
         "startup.nsh": step.inputs["startup.nsh"],
     }

@@ -2,6 +2,7 @@
 
 seed = "…"                the seed from which UUIDs and serial numbers are derived
 slot_budget_mb = 130      the maximum size of a root slot, in units of 10^6 bytes
+metal_slot_budget_mb      the same for the metal flavor, if it differs
 [[partition]]
 label = "ESP"             the GPT partition name
 type = "…"                the GPT partition type UUID
@@ -39,11 +40,12 @@ class PartitionSpec:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The partition layout of a disk. `slot_budget` is in bytes."""
+    """The partition layout of a disk. The budgets are in bytes."""
 
     seed: str
     slot_budget: int
     partitions: tuple[PartitionSpec, ...]
+    metal_slot_budget: int = 0
 
 
 def load(path: Path) -> Layout:
@@ -59,9 +61,11 @@ def parse(text: str, name: str) -> Layout:
             is not exactly one ESP and one root partition.
     """
     with toml.parse(text, name, DataError) as top:
+        seed, budget = top.string("seed"), top.integer("slot_budget_mb")
         layout = Layout(
-            seed=top.string("seed"),
-            slot_budget=top.integer("slot_budget_mb") * 10**6,
+            seed=seed,
+            slot_budget=budget * 10**6,
+            metal_slot_budget=top.integer("metal_slot_budget_mb", default=budget) * 10**6,
             partitions=tuple(
                 map(_parse_partition, top.table_array("partition", "label", required=True))
             ),

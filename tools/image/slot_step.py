@@ -1,7 +1,7 @@
 """Build step that creates the root slot: an EROFS image followed by its dm-verity hash tree.
 
 Inputs: `tree` (the outputs of tree_step) and `layout.toml`. If the parameter `budget` is false,
-only the size of the partition limits the slot.
+only the size of the partition limits the slot. The parameter `flavor` selects the budget.
 
 Outputs: root.slot, and slot.json with the parameters that the kernel command line and the update
 agent need.
@@ -19,11 +19,13 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 from pathlib import Path
 
+from services.lib import flavors
 from services.lib.disk import verity
 from services.lib.proc import run
-from tools.image import derive, layout
+from tools.image import derive, flavor, layout
 from tools.image.errors import ImageError
 from tools.sandbox import guest
 from tools.selinux import archive
@@ -39,7 +41,10 @@ login prompt by 0.9 s under emulation.
 
 def build(step: guest.Step) -> None:
     """Build root.slot and slot.json."""
+    step = flavor.with_plain_inputs(step)
     disk_layout = layout.load(step.inputs["layout.toml"])
+    if flavor.of(step) == flavors.METAL:
+        disk_layout = replace(disk_layout, slot_budget=disk_layout.metal_slot_budget)
     slot = step.out / "root.slot"
     guest.progress("compress the root file system")
     labelled = step.build / "root.tar"
@@ -98,7 +103,7 @@ def _check_size(size: int, disk_layout: layout.Layout, *, has_budget: bool) -> N
     if has_budget and size > disk_layout.slot_budget:
         raise ImageError(
             f"the root slot has {size} bytes, more than its budget of {disk_layout.slot_budget}",
-            "raise slot_budget_mb in os/image/layout.toml, or find out what grew",
+            "raise the budget in os/image/layout.toml, or find out what grew",
             command="./strake diff",
         )
 

@@ -5,7 +5,8 @@ Inputs: `base` (the outputs of base_step), `overlay` (files that override those 
 input `python` holds the sources of the services, which are installed in /usr/lib/strake/python. The
 optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
 optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
-holds the layer of a brand's Containerfile.
+holds the layer of a brand's Containerfile. With the parameter `flavor`, the input `changes` holds
+that flavor's own overlay and tree.toml.
 
 Parameters: `images` maps the names of carried container images to their inputs; the files that load
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
@@ -16,7 +17,9 @@ Outputs: root.tar, tree.json (the origin, owner, mode and hash of every path) an
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import replace
+from pathlib import Path
 
 from services.lib import textfile
 from services.lib.version import load_version
@@ -29,6 +32,7 @@ from tools.image import (
     certificates,
     config,
     etc_snapshot,
+    flavor,
     linker_cache,
     merge,
     sysusers,
@@ -52,6 +56,7 @@ _SYSUSERS = "usr/lib/sysusers.d/"
 
 def build(step: guest.Step) -> None:
     """Build root.tar, tree.json and elf.json."""
+    step = flavor.with_plain_inputs(step)
     base = tarball.load_index(step.inputs["base"] / "base.json", step.inputs["base"] / "base.tar")
     rules = config.parse(textfile.read(step.inputs["tree.toml"]), "tree.toml")
     policy = parse_policy(textfile.read(step.inputs["setuid.toml"]), "setuid.toml")
@@ -62,6 +67,8 @@ def build(step: guest.Step) -> None:
     brand = load_brand(step.inputs["brand"])
     overlay = from_directory(step.inputs["overlay"], "overlay")
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
+    if "changes" in step.inputs:
+        rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)
@@ -105,10 +112,29 @@ def _rebranded(node: Node, brand: Brand) -> Node:
     return replace(node, blob=Blob.of(rebrand(node.blob.read(), brand)))
 
 
+def _add_flavor(
+    tree: dict[str, Node],
+    packaged: Mapping[str, Node],
+    source: Path,
+    rules: config.TreeConfig,
+    brand: Brand,
+) -> config.TreeConfig:
+    """Apply a flavor's changes. Return `rules` with those of its rules that apply later."""
+    own = config.parse(textfile.read(source / "tree.toml"), "the flavor's tree.toml")
+    apply.restore(tree, packaged, own.restore)
+    merge.drop(tree, own.remove)
+    apply.apply_tree_config(tree, own)
+    overlay = from_directory(source / "overlay", "overlay")
+    apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
+    return replace(
+        rules, modes={**rules.modes, **own.modes}, dangling=(*rules.dangling, *own.dangling)
+    )
+
+
 def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     if brand.overlay is not None:
         apply.overlay(tree, from_directory(brand.overlay, "brand"))
-    files = render_files(brand, load_version(step.inputs["version"]))
+    files = render_files(brand, load_version(step.inputs["version"]), flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
 
 

@@ -1,7 +1,8 @@
 """Build step that creates strake.efi, the signed unified kernel image (UKI) of a release.
 
 Inputs: `kernel` (a directory with bzImage), `slot` (the outputs of slot_step), `cmdline.toml`,
-`brand` and `version`.
+`brand` and `version`. With the parameter `flavor`, `kernel` also has an initrd, and
+`arguments.toml` has further kernel arguments.
 
 Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json.
 
@@ -21,11 +22,11 @@ from functools import partial
 from pathlib import Path
 
 from services.lib import textfile
-from services.lib.disk import pcr_policy
+from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
 from services.lib.version import load_version
 from tools.brand import Brand, load_brand, loader_release
-from tools.image import authenticode, cmdline, signatures
+from tools.image import authenticode, bios, cmdline, flavor, signatures
 from tools.image.errors import ImageError
 from tools.sandbox import guest
 
@@ -38,9 +39,15 @@ POLICY = "the TPM policy"
 
 def build(step: guest.Step) -> None:
     """Build and sign the UKI and the boot loader, and write uki.json."""
+    step = flavor.with_plain_inputs(step)
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
-    arguments = cmdline.parse(textfile.read(step.inputs["cmdline.toml"]), "cmdline.toml")
+    arguments = tuple(
+        argument
+        for name in ("cmdline.toml", "arguments.toml")
+        if name in step.inputs
+        for argument in cmdline.parse(textfile.read(step.inputs[name]), name)
+    )
     line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
     release = kernel_release(kernel.read_bytes())
@@ -106,7 +113,11 @@ def assemble(
     scratch: Path,
     sections: Mapping[str, bytes],
 ) -> None:
-    """Build an unsigned UKI with ukify. `sections` are added at the end, where preinit looks."""
+    """Build an unsigned UKI with ukify. `sections` are added at the end, where preinit looks.
+
+    A file `initrd` beside the kernel becomes its initrd.
+    """
+    initrd = kernel.with_name("initrd")
     for name, content in sections.items():
         (scratch / name).write_bytes(content)
     (scratch / "cmdline").write_text(line)
@@ -116,14 +127,27 @@ def assemble(
             "ukify",
             "build",
             f"--linux={kernel}",
+            *([f"--initrd={initrd}"] if initrd.exists() else []),
             f"--cmdline=@{scratch / 'cmdline'}",
             f"--os-release=@{scratch / 'os-release'}",
             f"--uname={uname}",
             *(f"--section={name}:@{scratch / name}" for name in sections),
-            f"--stub={STUB}",
+            f"--stub={_stub_with_room(scratch)}",
             f"--output={target}",
         ]
     )
+    target.write_bytes(bios.with_map(target.read_bytes(), line))
+
+
+def _stub_with_room(scratch: Path) -> Path:
+    """Return the stub with the section for the BIOS map, which must come before the kernel."""
+    room, sbat, stub = (scratch / name for name in ("room", "sbat", "stub.efi"))
+    room.write_bytes(bytes(bios.SECTION_BYTES))
+    with STUB.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
+        sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))
+    sections = (f"--section={bios.SECTION}:@{room}", f"--sbat=@{sbat}")
+    run(["ukify", "build", f"--stub={STUB}", *sections, f"--output={stub}"])
+    return stub
 
 
 def kernel_release(image: bytes) -> str:

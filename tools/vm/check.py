@@ -114,7 +114,8 @@ def boot_check(
     )
     image = Image.load(directory)
     with launched(image, options, programs, base=base, notify=notify) as machine:
-        return examine(machine, "direct" if options.direct else "uefi", limits, notify)
+        firmware = "bios" if options.bios else "uefi"
+        return examine(machine, "direct" if options.direct else firmware, limits, notify)
 
 
 def examine(

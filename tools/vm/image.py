@@ -64,7 +64,7 @@ class Image:
             raise VmError(
                 f"no bzImage and uki.json next to {self.disk}", _BUILD_HINT, command=_BUILD_COMMAND
             )
-        return DirectBoot(self.kernel, self.cmdline)
+        return DirectBoot(self.kernel, self.cmdline, _optional_file(self.kernel.parent, "initrd"))
 
 
 def raw_disk(image: Image, cache: Path, programs: Programs) -> Path:

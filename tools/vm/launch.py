@@ -15,6 +15,9 @@ from tools.vm.machine import Machine
 from tools.vm.programs import Programs
 from tools.vm.spec import (
     SSH_PORT,
+    VIRTIO_NIC,
+    Bios,
+    Bus,
     Credential,
     DirectBoot,
     Disk,
@@ -38,6 +41,8 @@ class Options:
     accel: str = "auto"
     direct: bool = False
     """Load the kernel without firmware and boot loader."""
+    bios: bool = False
+    """Boot with SeaBIOS instead of UEFI firmware."""
     disk_size: int | None = None
     """The size of the virtual disk, if it should be larger than the image."""
     keep: bool = False
@@ -57,6 +62,9 @@ class Options:
     """Allow outbound connections, for example to pull container images."""
     netdev: str = ""
     """A QEMU `-netdev` value that replaces the default network; see `VmSpec`."""
+    bus: Bus = Bus.VIRTIO
+    """How the system disk is attached."""
+    nic: str = VIRTIO_NIC
     nics: tuple[Nic, ...] = ()
     extra: tuple[str, ...] = ()
 
@@ -143,13 +151,16 @@ def _spec(
     disk: Disk,
     key: Path,
 ) -> VmSpec:
-    boot: Uefi | DirectBoot
-    boot = image.direct() if options.direct else uefi(programs, directory, options.secure_boot)
+    boot: Uefi | Bios | DirectBoot
+    if options.direct or options.bios:
+        boot = image.direct() if options.direct else Bios()
+    else:
+        boot = uefi(programs, directory, options.secure_boot)
     keys = Credential(f"ssh.authorized_keys.{ssh.USER}", ssh.public_key(key).encode())
     return VmSpec(
         name=options.name,
         boot=boot,
-        disks=(disk,),
+        disks=(replace(disk, bus=options.bus),),
         memory=options.memory,
         cpus=options.cpus,
         accel=choice.accel,
@@ -160,6 +171,7 @@ def _spec(
         network=options.network,
         outbound=options.outbound,
         netdev=options.netdev,
+        nic=options.nic,
         nics=options.nics,
         display=options.display,
         extra=options.extra,

@@ -78,14 +78,26 @@ class Credential:
         return ("-smbios", f"type=11,value={_escape(text)}")
 
 
+class Bus(enum.StrEnum):
+    """The way in which a disk is attached. The value is QEMU's device."""
+
+    VIRTIO = "virtio-blk-pci"
+    NVME = "nvme"
+    USB = "usb-storage"
+
+
+VIRTIO_NIC = "virtio-net-pci"
+
+
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """A virtio disk. With `snapshot`, writes go to a temporary file and are discarded on exit."""
+    """A disk. With `snapshot`, writes go to a temporary file and are discarded on exit."""
 
     path: Path
     format: str = "qcow2"
     snapshot: bool = False
     read_only: bool = False
+    bus: Bus = Bus.VIRTIO
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +108,11 @@ class Uefi:
     variables: Path
     secure: bool = False
     """Whether Secure Boot is enabled. It requires System Management Mode (SMM)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Bios:
+    """A boot from the first disk by SeaBIOS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +162,7 @@ class VmSpec:
     """The complete configuration of a machine. `memory` is in MiB."""
 
     name: str
-    boot: Uefi | DirectBoot
+    boot: Uefi | Bios | DirectBoot
     disks: tuple[Disk, ...] = ()
     memory: int = 512
     cpus: int = 2
@@ -159,6 +176,8 @@ class VmSpec:
     """Allow outbound connections. Otherwise only `forwards` and `server` are connected."""
     netdev: str = ""
     """A QEMU `-netdev` value that replaces the default network. `forwards` are appended to it."""
+    nic: str = VIRTIO_NIC
+    """The QEMU device of the first network interface."""
     nics: tuple[Nic, ...] = ()
     display: bool = False
     watchdog: bool = True
@@ -241,7 +260,9 @@ def _chardevs(fds: QemuFds) -> Iterator[str]:
         )
 
 
-def _boot(boot: Uefi | DirectBoot) -> Iterator[str]:
+def _boot(boot: Uefi | Bios | DirectBoot) -> Iterator[str]:
+    if isinstance(boot, Bios):
+        return
     if isinstance(boot, DirectBoot):
         yield from ("-kernel", str(boot.kernel), "-append", boot.cmdline)
         if boot.initrd is not None:
@@ -254,7 +275,7 @@ def _boot(boot: Uefi | DirectBoot) -> Iterator[str]:
         yield from ("-global", "driver=cfi.pflash01,property=secure,value=on")
 
 
-def _disk(index: int, disk: Disk, boot: Uefi | DirectBoot) -> Iterator[str]:
+def _disk(index: int, disk: Disk, boot: Uefi | Bios | DirectBoot) -> Iterator[str]:
     options = "".join(
         f",{option}=on"
         for option, enabled in (
@@ -270,11 +291,11 @@ def _disk(index: int, disk: Disk, boot: Uefi | DirectBoot) -> Iterator[str]:
         "-drive",
         f"if=none,id=disk{index},cache=unsafe,discard=unmap,{file}{options}",
     )
-    order = f",bootindex={index + 1}" if isinstance(boot, Uefi) else ""
-    yield from (
-        "-device",
-        f"virtio-blk-pci,drive=disk{index},serial=strake-disk{index}{order}",
-    )
+    order = f",bootindex={index + 1}" if isinstance(boot, Uefi | Bios) else ""
+    if disk.bus is Bus.USB:
+        yield from ("-device", f"qemu-xhci,id=usb{index}")
+        order += f",bus=usb{index}.0,removable=on"
+    yield from ("-device", f"{disk.bus},drive=disk{index},serial=strake-disk{index}{order}")
 
 
 def _network(spec: VmSpec) -> Iterator[str]:
@@ -286,14 +307,14 @@ def _network(spec: VmSpec) -> Iterator[str]:
     )
     if spec.netdev:
         yield from ("-netdev", spec.netdev + forwards)
-        yield from ("-device", "virtio-net-pci,netdev=net0,romfile=")
+        yield from ("-device", f"{spec.nic},netdev=net0,romfile=")
         return
     if spec.server is not None:
         args = (sys.executable, "-I", "-S", relay.__file__, str(spec.server.port))
         forwards += f",guestfwd=tcp:{HostServer.ADDRESS}:80-cmd:{_escape(shlex.join(args))}"
     restrict = "off" if spec.outbound else "on"
     yield from ("-netdev", f"user,id=net0,restrict={restrict}{forwards}")
-    yield from ("-device", "virtio-net-pci,netdev=net0,romfile=")
+    yield from ("-device", f"{spec.nic},netdev=net0,romfile=")
 
 
 def _nic(index: int, nic: Nic) -> Iterator[str]:

@@ -59,15 +59,19 @@ class Partition:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A partition table. `sectors` is the size of the disk."""
+    """A partition table. `sectors` is the size of the disk.
+
+    Partitioning tools leave the sectors before `first_usable` alone.
+    """
 
     disk: UUID
     sectors: int
     partitions: tuple[Partition, ...]
+    first_usable: int = FIRST_USABLE
 
     def __post_init__(self) -> None:
         """Raise GptError if partitions overlap or extend past the usable area."""
-        at = FIRST_USABLE
+        at = self.first_usable
         if len(self.partitions) > ENTRIES:
             raise GptError(f"a partition table holds at most {ENTRIES} partitions")
         for part in sorted(self.partitions, key=lambda part: part.first):
@@ -178,7 +182,7 @@ def encode(table: Table) -> tuple[bytes, bytes]:
         reserved=0,
         my_lba=1,
         alternate_lba=last,
-        first_usable=FIRST_USABLE,
+        first_usable=table.first_usable,
         last_usable=last - _TABLE_SECTORS - 1,
         disk_guid=table.disk.bytes_le,
         entries_lba=2,
@@ -217,4 +221,5 @@ def decode(start: bytes, sectors: int) -> Table:
         GptError: there is no GPT, or a checksum is wrong.
     """
     copy = TableCopy.read(lambda size, offset: start[offset : offset + size], 1)
-    return Table(UUID(bytes_le=copy.header.disk_guid), sectors, tuple(copy.partitions.values()))
+    disk = UUID(bytes_le=copy.header.disk_guid)
+    return Table(disk, sectors, tuple(copy.partitions.values()), copy.header.first_usable)

@@ -6,6 +6,9 @@ import struct
 from dataclasses import dataclass
 from typing import BinaryIO
 
+BIOS_SECTION = ".bios"
+"""The section with which the loader of a BIOS machine finds the kernel in a UKI."""
+
 _PE_AT = 0x3C
 _COFF = struct.Struct("<4sHHIIIHH")
 _SECTION = struct.Struct("<8sIIIIIIHHI")

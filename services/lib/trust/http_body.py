@@ -19,7 +19,7 @@ _WEB_PAGE = re.compile(
 )
 _TITLE = re.compile(rb"<title[^>]*>([^<]+)", re.I)
 _MAGIC = {b"\x1f\x8b\x08": "gzip", b"\x28\xb5\x2f\xfd": "zstd"}
-_NEVER_COMPRESSED = (".json", ".efi", ".root", ".difference")
+_NEVER_COMPRESSED = (".json", ".efi", ".root", "difference")
 
 
 @dataclass(frozen=True, slots=True)

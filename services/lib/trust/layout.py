@@ -21,6 +21,10 @@ runs the older version downloads the delta instead of the new root slot and UKI.
 holds the source version and the dm-verity root hash of that version's slot. Deltas are derived from
 the two releases, so no manifest lists them.
 
+Flavors: an `Offer` has the root slot and UKI of the default flavor, and those of other flavors
+under `flavors`. Their deltas are named `from-<older version>.<flavor>-difference`. Agents that know
+no flavors ignore both.
+
 Rebuild statements are stored in `reproductions/<version>/`, outside TUF. No metadata lists them;
 they are verified by their own signatures.
 
@@ -32,12 +36,13 @@ from __future__ import annotations
 import datetime
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from securesystemslib.signer import Key
 from tuf.api.metadata import Root, TargetFile, Targets
 
+from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.version import BRANCHES, Version, VersionError, parse_version
@@ -73,6 +78,7 @@ PINNED_ROOT = Path("/usr/lib/strake/trust/root.json")
 """The trusted root that a machine starts from. The build (`tools.brand`) adds it to the image."""
 
 _HASH = re.compile(r"[0-9a-f]{64}", re.ASCII)
+_DELTA = re.compile(r".*\.(?:(?P<flavor>[a-z]+)-)?difference", re.S)
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 
@@ -86,6 +92,15 @@ class Blob:
 
 
 @dataclass(frozen=True, slots=True)
+class FlavorFiles:
+    """The root slot and the UKI of one flavor of a release."""
+
+    flavor: str
+    slot: Blob
+    uki: Blob
+
+
+@dataclass(frozen=True, slots=True)
 class Offer:
     """A release's entry in a channel, signed with the channel's key.
 
@@ -96,6 +111,7 @@ class Offer:
         since: the time at which the release entered the channel.
         floor: the minimum version that can update directly to this release.
         rollout: the percentage of machines that get the release. See `release.manifest.Policy`.
+        flavors: the files of the flavors other than the default one.
     """
 
     version: Version
@@ -105,9 +121,24 @@ class Offer:
     since: datetime.datetime
     floor: Version | None = None
     rollout: int = 100
+    flavors: tuple[FlavorFiles, ...] = ()
+
+    @property
+    def all_flavors(self) -> tuple[FlavorFiles, ...]:
+        """The files of every flavor, the default one first."""
+        return (FlavorFiles(DEFAULT, self.slot, self.uki), *self.flavors)
+
+    def of_flavor(self, flavor: str) -> Offer | None:
+        """Return the offer with a flavor's slot and UKI, or None if the release lacks it."""
+        found = next((each for each in self.all_flavors if each.flavor == flavor), None)
+        return replace(self, slot=found.slot, uki=found.uki, flavors=()) if found else None
 
     def as_custom(self) -> dict[str, object]:
         """Return the `custom` field for the target of the release's manifest."""
+        flavors = {
+            each.flavor: {"slot": _blob_fields(each.slot), "uki": _blob_fields(each.uki)}
+            for each in self.flavors
+        }
         return {
             CUSTOM_KEY: {
                 "version": str(self.version),
@@ -116,6 +147,7 @@ class Offer:
                 "since": format_time(self.since),
                 "floor": str(self.floor) if self.floor else None,
                 "rollout": self.rollout,
+                **({"flavors": flavors} if flavors else {}),
             }
         }
 
@@ -198,9 +230,15 @@ def archive_role(channel: str) -> str:
     return f"{channel}-archive"
 
 
-def delta_name(old: Version) -> str:
-    """Return the file name of the delta from version `old`."""
-    return f"from-{old}.difference"
+def delta_name(old: Version, flavor: str = DEFAULT) -> str:
+    """Return the file name of a flavor's delta from version `old`."""
+    return f"from-{old}.{qualified('difference', flavor)}"
+
+
+def delta_flavor(path: str) -> str | None:
+    """Return the flavor of the delta with this path, or None if it is not a delta's path."""
+    match = _DELTA.fullmatch(path)
+    return match and (match["flavor"] or DEFAULT)
 
 
 def delta_custom(old: Version, root_hash: str) -> dict[str, object]:
@@ -214,14 +252,14 @@ def parse_delta(path: str, custom: object) -> tuple[Version, str] | None:
     Raises:
         MetadataError: `custom` is malformed or does not match the file name.
     """
-    if not path.endswith(".difference"):
+    if (flavor := delta_flavor(path)) is None:
         return None
     try:
         fields = _json_object(_json_object(custom)[CUSTOM_KEY])
         old, root_hash = parse_version(str(fields["from"])), str(fields["slot"])
     except (KeyError, TypeError, VersionError) as error:
         raise MetadataError(f"{path}: malformed custom metadata: {error}") from error
-    if path.rpartition("/")[2] != delta_name(old) or not _HASH.fullmatch(root_hash):
+    if path.rpartition("/")[2] != delta_name(old, flavor) or not _HASH.fullmatch(root_hash):
         raise MetadataError(f"{path}: invalid delta source: {old}, slot {root_hash[:64]!r}")
     return old, root_hash
 
@@ -280,6 +318,10 @@ def parse_offer(channel: str, path: str, sha256: str, size: int, custom: object)
             since=parse_time(fields["since"]),
             floor=None if floor is None else parse_version(str(floor)),
             rollout=rollout,
+            flavors=tuple(
+                FlavorFiles(name, *(_blob(_json_object(files)[key]) for key in ("slot", "uki")))
+                for name, files in sorted(_json_object(fields.get("flavors", {})).items())
+            ),
         )
     except (KeyError, TypeError, VersionError) as error:
         raise MetadataError(f"{path}: malformed custom metadata: {error}") from error

@@ -28,6 +28,7 @@ from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
 from tuf.ngclient.fetcher import FetcherInterface
 
 from services.lib.files import atomic_writer
+from services.lib.flavors import DEFAULT
 from services.lib.trust.cache import Cache
 from services.lib.trust.errors import (
     ClockError,
@@ -48,6 +49,7 @@ from services.lib.trust.layout import (
     TEST_KEY_CHANNEL,
     Channel,
     archive_role,
+    delta_flavor,
     labelled_keys,
     parse_channel,
     parse_delta,
@@ -115,6 +117,11 @@ class Delta:
     def size(self) -> int:
         """The download size in bytes."""
         return self.target.size
+
+    @property
+    def flavor(self) -> str:
+        """The flavor of both releases."""
+        return delta_flavor(self.target.path) or DEFAULT
 
 
 @contextmanager

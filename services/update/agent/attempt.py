@@ -11,13 +11,13 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import trust
+from services.lib import flavors, trust
 from services.lib.trust.layout import Offer
 from services.lib.version import Version
 from services.update.agent import slots
+from services.update.agent.bootable import flavor_of, require_bootable
 from services.update.agent.choice import ReleaseChoice, ReleaseCriteria, choose
 from services.update.agent.download import Downloader, clear
-from services.update.agent.encryption import require_unlockable
 from services.update.agent.machine import Machine
 from services.update.agent.preview import Preview, describe
 from services.update.agent.request import UpdateRequest
@@ -230,7 +230,7 @@ def previous_release(machine: Machine) -> slots.Release:
     previous = slots.Release(entry.version, entry.partition, entry.stem)
     slots.next_step(disk, previous)  # raises if the running release is not marked good
     if uki := machine.image(entry.partition):
-        require_unlockable(uki, entry.version)
+        require_bootable(machine, uki, entry.version)
     return previous
 
 
@@ -246,11 +246,18 @@ class _Job:
         work: Path,
     ) -> None:
         self._machine = machine
-        self._offer = offer
+        self._flavor = request.settings.flavor or machine.flavor
+        self._offer = flavor_of(offer, self._flavor)
         self._report = request.report
         self._extensions = check.extensions
         self._downloader = Downloader(
-            machine, check.session, request.channel, offer, work, self._report_progress
+            machine,
+            check.session,
+            request.channel,
+            self._offer,
+            work,
+            self._report_progress,
+            self._flavor,
         )
 
     def size(self) -> tuple[int, bool]:
@@ -272,11 +279,11 @@ class _Job:
         version, downloader = self._offer.version, self._downloader
         self._report_progress(Operation.UPDATE_AVAILABLE)
         verity = downloader.fetch_uki()
-        require_unlockable(downloader.kernel, version)
+        require_bootable(self._machine, downloader.kernel, version)
         release = slots.Release(
             version,
             verity.partition,
-            self._offer.uki.name.removesuffix(".efi"),
+            self._offer.uki.name.removesuffix(flavors.suffixed("", self._flavor) + ".efi"),
             self._offer.uki.size,
             self._offer.slot.size,
         )

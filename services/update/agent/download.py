@@ -7,7 +7,6 @@ that the machine does not already have.
 
 from __future__ import annotations
 
-import hashlib
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -15,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
 
-from services.lib import files, trust
+from services.lib import files, flavors, trust
 from services.lib.trust.layout import Offer, target_path
 from services.update import delta
 from services.update.agent.machine import Machine, version_of
@@ -47,6 +46,7 @@ class Downloader:
         offer: Offer,
         work: Path,
         report: ReportProgress,
+        flavor: str = flavors.DEFAULT,
     ) -> None:
         self.kernel = work / _KERNEL
         self.fetched = 0
@@ -54,6 +54,7 @@ class Downloader:
         self._session = session
         self._channel = channel
         self._offer = offer
+        self._flavor = flavor
         self._work = work
         self._report = report
         self._delta_path: Path | None = None
@@ -115,8 +116,8 @@ class Downloader:
         if self._machine.active_release is None:
             return None
         found = self._session.differences(self._channel, self._offer.version)
-        running_hash = self._machine.running.root_hash
-        return next((each for each in found if each.root_hash == running_hash), None)
+        wanted = self._machine.running.root_hash, self._flavor
+        return next((each for each in found if (each.root_hash, each.flavor) == wanted), None)
 
     def _rebuild_uki_from_delta(self) -> bool:
         """Download the delta and rebuild the UKI from it. Return whether that succeeded."""
@@ -126,13 +127,13 @@ class Downloader:
         path = self._work / _DELTA
         self._fetch(found.target, path)
         try:
-            kernel = delta.rebuild_uki(path, old)
-            if hashlib.sha256(kernel).hexdigest() != self._offer.uki.sha256:
+            with self.kernel.open("w+b") as image:
+                delta.write_uki(path, old, image)
+            if files.sha256(self.kernel) != self._offer.uki.sha256:
                 raise IntegrityError("the rebuilt UKI does not match the signed release")
         except UpdateError as error:
             self._log_delta_failure(error)
             return False
-        files.write(self.kernel, kernel)
         self._delta_path = path
         return True
 

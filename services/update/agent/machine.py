@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import BinaryIO
 from uuid import UUID
 
+from services.lib import flavors
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.files import sync_directory
 from services.lib.version import Version, VersionError, parse_version
 from services.update.agent import slots, system_disk
 from services.update.agent.write_behind import open_slot
-from services.update.cmdline import booted_version
+from services.update.cmdline import booted_version, is_bios_boot
 from services.update.delta import ReleaseFiles, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, UnsupportedError
@@ -61,6 +62,8 @@ class Machine:
         self._paths = paths
         self.running = VerityParams.from_command_line(command_line)
         self.version = version_of(command_line)
+        self.flavor = flavors.of_command_line(command_line)
+        self.has_bios = is_bios_boot(command_line)
         self.read_disk_state()
 
     @property

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib import image_policy
+from services.lib import flavors, image_policy
 from services.lib.errors import StrakeError
 from services.lib.version import Version, parse_version
 from services.update.agent import ledger, origin, reboot, service, settings, status, system_disk
@@ -61,6 +61,7 @@ class Snapshot:
     """Warnings about the disks and about /etc."""
     expired: origin.Acceptance | None = None
     ledger: Ledger = field(default_factory=Ledger)
+    flavor: str = flavors.DEFAULT
 
     @property
     def notes(self) -> list[str]:
@@ -72,6 +73,11 @@ class Snapshot:
             *self.extensions.notes,
             *self.machine_notes,
         ]
+        if self.settings.flavor not in ("", self.flavor):
+            found.append(
+                f"FLAVOR={self.settings.flavor} applies from the next release that is installed;"
+                f" the running flavor is {self.flavor}"
+            )
         if self.state.reboot_is_futile:
             found.append(
                 f"two reboots have not started {self.state.staged}: automatic reboots are off;"
@@ -116,6 +122,7 @@ def read_snapshot() -> Snapshot:
         notes,
         origin.accepted(),
         ledger.load(),
+        flavors.running(),
     )
 
 
@@ -157,6 +164,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     retry_after = _retry_after(state, now)
     return {
         "version": snapshot.version,
+        "flavor": snapshot.flavor,
         "channel": effective_channel(snapshot.settings, state),
         "server": _server(snapshot)[0] or None,
         "update_server": _update_server(snapshot),
@@ -191,6 +199,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     state = snapshot.state
     template = _OPERATIONS[snapshot.status.operation]
     yield "version", snapshot.version
+    yield "flavor", "" if snapshot.flavor == flavors.DEFAULT else snapshot.flavor
     yield "channel", _channel(snapshot)
     yield "server", "".join(_server(snapshot))
     link = _update_server(snapshot) or {}

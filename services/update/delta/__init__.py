@@ -15,7 +15,7 @@ Without a delta, `blocks` downloads only the blocks that the machine lacks. `has
 slot against the dm-verity root hash in the signed UKI.
 """
 
-from services.update.delta.apply import Header, read_header, rebuild_slot, rebuild_uki
+from services.update.delta.apply import Header, read_header, rebuild_slot, rebuild_uki, write_uki
 from services.update.delta.source import ReleaseFiles
 
-__all__ = ["Header", "ReleaseFiles", "read_header", "rebuild_slot", "rebuild_uki"]
+__all__ = ["Header", "ReleaseFiles", "read_header", "rebuild_slot", "rebuild_uki", "write_uki"]

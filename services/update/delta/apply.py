@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import IO, Any
+from typing import IO, Any, BinaryIO
 from uuid import UUID
 
 from services.lib.disk.verity import BLOCK
@@ -91,11 +91,19 @@ def read_header(delta_path: Path) -> Header:
 
 
 def rebuild_uki(delta_path: Path, old: ReleaseFiles, lz4: Lz4 | None = None) -> bytes:
-    """Rebuild and return the new UKI, including its signature.
+    """Return the new UKI. See `write_uki`, which needs less memory."""
+    with TemporaryFile(dir=delta_path.parent) as image:
+        write_uki(delta_path, old, image, lz4)
+        image.seek(0)
+        return image.read()
+
+
+def write_uki(delta_path: Path, old: ReleaseFiles, image: BinaryIO, lz4: Lz4 | None = None) -> None:
+    """Rebuild the new UKI, including its signature, in an empty file that is open for reading too.
 
     The kernel inside the UKI is decompressed, patched and recompressed, one LZ4 block at a time. If
     the kernel is unchanged, or its compression was not reproducible, the UKI is patched directly.
-    To save memory, about 40 MB of anonymous temporary files are created in the delta's directory.
+    To save memory, an anonymous temporary file of about 30 MB is created in the delta's directory.
 
     Raises:
         IntegrityError: the result does not match the digest in the delta's header.
@@ -104,7 +112,6 @@ def rebuild_uki(delta_path: Path, old: ReleaseFiles, lz4: Lz4 | None = None) -> 
     with ExitStack() as stack:
         reader = stack.enter_context(Reader(delta_path))
         file = stack.enter_context(open_fd(old.uki))
-        image = stack.enter_context(TemporaryFile(dir=delta_path.parent))
         header = Header.parse(reader.header)
         plan, streams = reader.part("uki")
         patches = Patches(streams)
@@ -132,11 +139,12 @@ def rebuild_uki(delta_path: Path, old: ReleaseFiles, lz4: Lz4 | None = None) -> 
                     lz4, patches.apply(read, length), length, image, header.kernel_level
                 )
         image.writelines(patches.apply(buffered(file, end, size), after))
-        image.seek(0)
-        new = image.read(header.uki_bytes + 1)
-    if len(new) != header.uki_bytes or hashlib.sha256(new).hexdigest() != header.uki_sha256:
+    image.seek(0)
+    digest = hashlib.sha256()
+    while chunk := image.read(1 << 20):
+        digest.update(chunk)
+    if (image.tell(), digest.hexdigest()) != (header.uki_bytes, header.uki_sha256):
         raise IntegrityError("the rebuilt UKI does not match the digest in the delta")
-    return new
 
 
 def _block_location(raw: Sequence[object], size: int) -> tuple[int, int]:

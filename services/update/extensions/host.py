@@ -14,7 +14,7 @@ from services.update.errors import UpdateError
 
 RUN = "/run/strake/extensions"
 """The flags of this boot, which the shell scripts in /usr/lib/strake read."""
-COCKPIT, DOCKER = "cockpit", "docker"
+COCKPIT, DOCKER, KUBERNETES = "cockpit", "docker", "kubernetes"
 
 
 class ExtensionError(UpdateError):
@@ -99,7 +99,8 @@ class Host:
 
     def on_trial(self) -> bool:
         """Return whether the boot loader counted this boot, so that a failure rolls back."""
-        return any(self.path("/sys/firmware/efi/efivars").glob("LoaderBootCountPath-*"))
+        variables = self.path("/sys/firmware/efi/efivars").glob("LoaderBootCountPath-*")
+        return any(variables) or self.path("/run/strake/boot-count").exists()
 
 
 def assignments(text: str) -> dict[str, str]:

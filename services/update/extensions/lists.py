@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from services.lib import files, textfile
-from services.update.extensions.host import COCKPIT, DOCKER, ExtensionError, Host
+from services.update.extensions.host import COCKPIT, DOCKER, KUBERNETES, ExtensionError, Host
 
 ADOPTED = "/var/lib/strake/extensions/adopted.conf"
 """Adopted extensions are not listed in /etc, where a config may replace the file at each boot."""
@@ -81,7 +81,7 @@ def load(host: Host) -> EnabledLists:
 
 def published(host: Host) -> frozenset[str]:
     """Return the names of the extensions that were built with the running release."""
-    return frozenset({COCKPIT, DOCKER, *host.text(PUBLISHED).split()})
+    return frozenset({COCKPIT, DOCKER, KUBERNETES, *host.text(PUBLISHED).split()})
 
 
 def add(host: Host, name: str, path: str = OWN) -> None:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from services.lib import files, trust
+from services.lib import files, flavors, trust
 from services.lib.debian_changelog import fixed_cves
 from services.lib.trust.layout import release_role
 from services.lib.version import Version, VersionError, parse_version
@@ -102,7 +102,7 @@ class Lists:
             if text is None:
                 raise
             return text
-        is_packed = target.path.endswith(suffix)
+        is_packed = target.path.endswith(".xz")
         cached = (packed if is_packed else text) or b""
         if text is not None and hashlib.sha256(cached).hexdigest() == target.sha256:
             return text
@@ -116,7 +116,8 @@ class Lists:
         if self.session is None:
             raise NotOfferedError(f"the {what} of {version} is not on this machine")
         targets = self.session.files(self._channel_with(self.session, version), version)
-        for ending in (suffix, suffix.removesuffix(".xz")):
+        own = suffix.replace(".", flavors.suffixed("", flavors.running()) + ".", 1)
+        for ending in (own, suffix, suffix.removesuffix(".xz")):
             for target in targets:
                 if target.path.endswith(ending):
                     return self.session, target

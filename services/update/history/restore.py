@@ -19,7 +19,7 @@ from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.agent import attempt, slots
 from services.update.agent.attempt import Outcome
-from services.update.agent.encryption import require_unlockable
+from services.update.agent.bootable import require_bootable
 from services.update.agent.machine import version_of
 from services.update.agent.preview import Preview, describe
 from services.update.agent.request import UpdateRequest
@@ -80,7 +80,8 @@ def _repository_decides(keeper: Keeper, local: LocalRelease, channel: trust.Chan
         return True
     kept = KeptRelease(keeper.store, keeper.machine, local.version, keeper.host, use_inactive=True)
     parts = kept.record.parts
-    if (parts[ROOT].sha256, parts[KERNEL].sha256) != (offer.slot.sha256, offer.uki.sha256):
+    published = {(each.slot.sha256, each.uki.sha256) for each in offer.all_flavors}
+    if (parts[ROOT].sha256, parts[KERNEL].sha256) not in published:
         return True
     survey = ExtensionInventory.take(keeper.host) if keeper.host else None
     return survey is not None and bool(_lacking(survey, local.version, kept))
@@ -228,7 +229,7 @@ class Restoration:
         survey: ExtensionInventory | None,
     ) -> None:
         machine = self.keeper.machine
-        require_unlockable(kernel, release.version)
+        require_bootable(self.keeper.machine, kernel, release.version)
         while (step := slots.next_step(machine.read_disk_state(), release)) is not None:
             self.keeper.prepare(step)
             if survey is not None and not isinstance(step, slots.DestructiveStep):

@@ -162,6 +162,7 @@ def from_values(
         },
         update_server=values.get("UPDATE_SERVER", ""),
         group=values.get("UPDATE_GROUP", ""),
+        flavor=values.get(update_conf.FLAVOR, "").lower(),
         values=values,
         user=values.get("DOWNLOAD_USER") or user,
         password=values.get("DOWNLOAD_PASSWORD") or password,

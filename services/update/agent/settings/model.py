@@ -76,6 +76,7 @@ class Settings:
             Commands that download outside the agent's unit need them too.
         rate_limit: the highest download rate in bytes per second, or 0 for no limit.
         max_metadata_age: the age up to which metadata is accepted, in place of its expiry dates.
+        flavor: the flavor to install, or "" for the one that is running.
         keep_releases: the number of earlier releases that stay available without a network.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
@@ -92,6 +93,7 @@ class Settings:
     requested_strategy: Strategy = Strategy.BEST_EFFORT
     off_reason: str = ""
     updates_off_reason: str = ""
+    flavor: str = ""
     window: Window | Windows | None = None
     fleet_lock_url: str = ""
     values: Mapping[str, str] = field(default_factory=dict, repr=False)

@@ -20,6 +20,7 @@ CHANNEL_SERVER = "SERVER_"
 RATE_LIMIT = "DOWNLOAD_RATE_LIMIT"
 MAX_AGE = "MAX_METADATA_AGE"
 KEEP_RELEASES = "KEEP_RELEASES"
+FLAVOR = "FLAVOR"
 UPDATE_SERVER_KEYS = ("UPDATE_SERVER", "UPDATE_GROUP")
 TOKEN = "UPDATE_SERVER_TOKEN"  # - the name of a key
 WINDOW_KEYS = tuple(f"LOCKSMITHD_REBOOT_WINDOW_{name}" for name in ("START", "LENGTH", "ZONE"))
@@ -38,6 +39,7 @@ _DOWNLOAD_KEYS = (
     *UPDATE_SERVER_KEYS,
     *(f"{CHANNEL_SERVER}{channel}" for channel in ("ALPHA", "BETA", "STABLE")),
     RATE_LIMIT,
+    FLAVOR,
     *RELEASE_KEYS,
 )
 """Keys that decide what is downloaded. If one is misspelled, nothing is downloaded unasked."""

@@ -1,0 +1,6 @@
+# The data of the metal flavor. `metal_steps` in build-support/macros.py defines its build steps.
+
+file(name="modules.toml", source="modules.toml")
+files(name="initrd", sources=["initrd/*"])
+files(name="changes", sources=["overlay/**", "tree.toml"])
+file(name="arguments.toml", source="arguments.toml")

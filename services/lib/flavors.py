@@ -1,0 +1,37 @@
+"""The flavors of a release: builds of one version for different hardware."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+DEFAULT = "default"
+"""For virtual machines. Its kernel is built from source, and has no modules."""
+METAL = "metal"
+"""For physical servers. It has Debian's kernel, firmware and tools for storage."""
+ALL = (DEFAULT, METAL)
+
+_ARGUMENT = "strake.flavor="
+
+
+def of_command_line(command_line: str) -> str:
+    """Return the flavor that a kernel command line boots."""
+    words = [word for word in command_line.split() if word.startswith(_ARGUMENT)]
+    return words[0].removeprefix(_ARGUMENT) if words else DEFAULT
+
+
+def running(root: Path = Path("/")) -> str:
+    """Return the flavor of this machine. Any other system counts as the default flavor."""
+    try:
+        return of_command_line((root / "proc/cmdline").read_text(errors="replace"))
+    except OSError:
+        return DEFAULT
+
+
+def qualified(name: str, flavor: str) -> str:
+    """Return a flavor's name for a kind of artifact or a build target, such as `metal-slot`."""
+    return name if flavor == DEFAULT else f"{flavor}-{name}"
+
+
+def suffixed(text: str, flavor: str) -> str:
+    """Return a part of a flavor's file name, such as `324.0.0-metal` for a version."""
+    return text if flavor == DEFAULT else f"{text}-{flavor}"

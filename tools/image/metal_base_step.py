@@ -1,0 +1,88 @@
+"""Build step that creates base.tar of the metal flavor, whose packages include Debian's kernel.
+
+Inputs and outputs: those of `base_step`, and the input `modules.toml`.
+
+The modules are stored uncompressed. The root slot compresses them again, and a delta between two
+kernels is then much smaller than between their xz files. Debian's signatures stay valid.
+"""
+
+from __future__ import annotations
+
+import lzma
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+
+from services.lib import textfile
+from services.lib.proc import run
+from tools.image import apply, base_step, merge, modules
+from tools.image.modules import FIRMWARE, MODULES, Needs
+from tools.image.nodes import Blob, Kind, Node, content, file
+from tools.sandbox import guest
+
+_MICROCODE = (f"{FIRMWARE}/amd-ucode/", f"{FIRMWARE}/intel-ucode/")
+
+
+def build(step: guest.Step) -> None:
+    """Build base.tar and base.json."""
+    base_step.build(step, _select_modules)
+
+
+def kernel_release(tree: Mapping[str, Node]) -> str:
+    """Return the release of the only kernel in a tree, as `uname -r` prints it."""
+    (image,) = (path for path in tree if path.startswith("boot/vmlinuz-"))
+    return image.removeprefix("boot/vmlinuz-")
+
+
+def index_files(root: Path, release: str, tree: Mapping[str, Node]) -> Iterator[tuple[str, bytes]]:
+    """Run depmod on the modules below `root`, and yield the path and content of each index."""
+    directory = f"{MODULES}/{release}"
+    for name in ("modules.builtin", "modules.builtin.modinfo", "modules.order"):
+        (root / directory / name).write_bytes(content(tree, f"{directory}/{name}"))
+    run(["depmod", "--basedir", root, "--moduledir", f"/{MODULES}", release])
+    for path in sorted((root / directory).glob("modules.*")):
+        yield f"{directory}/{path.name}", path.read_bytes()
+
+
+def _select_modules(tree: dict[str, Node], step: guest.Step) -> None:
+    rules = modules.parse_rules(textfile.read(step.inputs["modules.toml"]), "modules.toml")
+    release, root = kernel_release(tree), step.build / "modules"
+    prefix, package = f"{MODULES}/{release}/kernel/", tree[f"boot/vmlinuz-{release}"].origin
+    packed = {
+        path.removeprefix(prefix).removesuffix(".xz"): node
+        for path, node in tree.items()
+        if path.startswith(prefix) and node.kind is Kind.FILE
+    }
+
+    def unpack(path: str) -> Needs:
+        data = lzma.decompress(content(tree, packed[path].path))
+        (root / prefix / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / prefix / path).write_bytes(data)
+        return modules.read_needs(data)
+
+    wanted = sorted(packed.keys() - modules.matching(packed, rules.omit))
+    guest.progress(f"unpack {len(wanted)} of {len(packed)} kernel modules")
+    with ThreadPoolExecutor(step.jobs) as pool:
+        known = dict(zip(wanted, pool.map(unpack, wanted), strict=True))
+    kept = modules.with_dependencies(wanted, packed, lambda path: known.get(path) or unpack(path))
+    firmware = [
+        file(path, content(tree, real), tree[real].origin)
+        for path, real in modules.firmware_files(tree, kept.values()).items()
+    ]
+    merge.drop(tree, [f"{prefix}*", f"{FIRMWARE}/*", *(f"!{each}*" for each in _MICROCODE)])
+    added = [
+        *firmware,
+        *(
+            replace(packed[path], path=prefix + path, blob=Blob.of_file(root / prefix / path))
+            for path in sorted(kept)
+        ),
+        *(file(path, data, package) for path, data in index_files(root, release, tree)),
+        # kubeadm and other checkers read it. The kernel has no /proc/config.gz.
+        replace(tree[f"boot/config-{release}"], path=f"{MODULES}/{release}/config"),
+    ]
+    apply.overlay(tree, added)
+
+
+if __name__ == "__main__":
+    guest.main(build)

@@ -1,0 +1,115 @@
+"""Build step that takes Debian's kernel from the metal flavor's base, and makes its initrd.
+
+Inputs: `base` (the outputs of metal_base_step), `modules.toml`, and `initrd` (its scripts).
+
+Outputs: bzImage, config, initrd and kernel.json.
+
+The initrd is a series of cpio archives, which the kernel unpacks in turn. The first has the CPU
+microcode, and must not be compressed. Each further file is compressed by itself, so that a delta
+between two UKIs has only the files that changed.
+"""
+
+from __future__ import annotations
+
+import json
+import stat
+import tarfile
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path, PurePosixPath
+
+from services.lib import textfile
+from services.lib.proc import run
+from tools.elf.tree import from_tar
+from tools.formats import closure, initrd_step
+from tools.formats.cpio import Member, directory, encode
+from tools.image import flavor, modules, tarball
+from tools.image.metal_base_step import index_files, kernel_release
+from tools.image.modules import FIRMWARE, MODULES
+from tools.image.nodes import Kind, Node, content
+from tools.sandbox import guest
+
+PROGRAMS = ("dmsetup", "findfs", "modprobe", "mount", "rm", "sh", "sleep", "switch_root", "umount")
+"""The programs that the initrd's scripts run."""
+
+_MICROCODE = {"AuthenticAMD": "amd-ucode", "GenuineIntel": "intel-ucode"}
+_FILE = stat.S_IFREG | 0o644
+
+
+def build(step: guest.Step) -> None:
+    """Write the output files."""
+    step = flavor.with_plain_inputs(step)
+    base = step.inputs["base"]
+    tree = tarball.load_index(base / "base.json", base / "base.tar").tree()
+    release = kernel_release(tree)
+    config = content(tree, f"boot/config-{release}")
+    (step.out / "bzImage").write_bytes(content(tree, f"boot/vmlinuz-{release}"))
+    (step.out / "config").write_bytes(config)
+    (step.out / "kernel.json").write_text(json.dumps({"version": release, "prebuilt": True}) + "\n")
+    with tarfile.open(base / "base.tar") as archive:
+        programs = closure.members(from_tar(archive), PROGRAMS)
+    scripts = [
+        Member(path.name, stat.S_IFREG | 0o755, path.read_bytes())
+        for path in sorted(step.inputs["initrd"].iterdir())
+    ]
+    members = [*initrd_step.skeleton(), *programs, *scripts, *_drivers(tree, release, step)]
+    guest.progress(f"compress the {len(members)} paths of the initrd")
+    with (step.out / "initrd").open("wb") as out:
+        out.writelines(encode(with_parents(microcode(tree))))
+        out.writelines(_compressed(with_parents(members), step.build / "parts"))
+
+
+def microcode(tree: Mapping[str, Node]) -> Iterator[Member]:
+    """Yield the files in which the kernel looks for microcode before it starts other CPUs."""
+    for vendor, folder in _MICROCODE.items():
+        paths = sorted(
+            path
+            for path, node in tree.items()
+            if path.startswith(f"{FIRMWARE}/{folder}/") and node.kind is Kind.FILE
+        )
+        data = b"".join(content(tree, path) for path in paths)
+        yield Member(f"kernel/x86/microcode/{vendor}.bin", _FILE, data)
+
+
+def with_parents(members: Iterable[Member]) -> list[Member]:
+    """Add the directories that the members need. The kernel does not create them."""
+    found = {member.path: member for member in members}
+    parents = {str(parent) for path in found for parent in PurePosixPath(path).parents} - {"."}
+    return [*found.values(), *map(directory, sorted(parents - found.keys()))]
+
+
+def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterator[Member]:
+    rules = modules.parse_rules(textfile.read(step.inputs["modules.toml"]), "modules.toml")
+    prefix, root = f"{MODULES}/{release}/kernel/", step.build / "modules"
+    available = [path.removeprefix(prefix) for path in tree if path.endswith(".ko")]
+    kept = modules.with_dependencies(
+        modules.matching(available, rules.initrd),
+        available,
+        lambda path: modules.read_needs(content(tree, prefix + path)),
+    )
+    for path in (prefix + each for each in kept):
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / path).write_bytes(content(tree, path))
+        yield Member(path, _FILE, content(tree, path))
+    for path, real in modules.firmware_files(tree, kept.values()).items():
+        yield Member(path, _FILE, content(tree, real))
+    for path, data in index_files(root, release, tree):
+        if path.endswith((".bin", ".softdep")):
+            yield Member(path, _FILE, data)
+
+
+def _compressed(members: list[Member], scratch: Path) -> Iterator[bytes]:
+    """Yield one compressed archive for all directories and links, and one for each file."""
+    files = sorted((each for each in members if stat.S_ISREG(each.mode)), key=lambda m: m.path)
+    groups = [[each for each in members if not stat.S_ISREG(each.mode)], *([f] for f in files)]
+    scratch.mkdir()
+    paths = [scratch / str(number) for number in range(len(groups))]
+    for path, group in zip(paths, groups, strict=True):
+        path.write_bytes(b"".join(encode(group)))
+    run(["zstd", "-q", "-9", "-T1", *paths])
+    for path in paths:
+        data = path.with_suffix(".zst").read_bytes()
+        yield data + bytes(-len(data) % 4)
+
+
+if __name__ == "__main__":
+    guest.main(build)
