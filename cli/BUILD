@@ -20,6 +20,7 @@ python_tests(
                 "os/image/formats:formats.toml",
                 "os/inventory",
                 "os/kernel:fragments",
+                "os/metal:arguments.toml",
                 "release:data",
                 "release:version",
             ],

@@ -9,6 +9,7 @@ python_tests(
                 "os/image:cmdline.toml",
                 "os/inventory",
                 "os/kernel:fragments",
+                "os/metal:arguments.toml",
             ],
         },
         ("cut_test.py", "product_test.py"): {

@@ -9,11 +9,12 @@ from pathlib import Path
 import click
 
 from cli import image_inventory
-from cli.commands.build import brand_option, run_build
+from cli.commands.build import brand_option, flavor_option, run_build
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
 from services.config import addresses, butane, ctl, userdata
 from services.config.desired import Context
+from services.lib import flavors
 from tools.workspace import repo_root
 
 
@@ -37,6 +38,7 @@ _files_dir = click.option(
 @click.argument("file", type=CallerPath(dir_okay=False, exists=True))
 @_files_dir
 @brand_option
+@flavor_option
 @click.option("--json", "as_json", is_flag=True, help="Print the findings and the config as JSON.")
 @click.option(
     "--show-contents",
@@ -44,7 +46,7 @@ _files_dir = click.option(
     help="With --json, include the texts of files, units and scripts, which may hold secrets.",
 )
 def check(
-    file: Path, files_dir: Path | None, brand: str, as_json: bool, show_contents: bool
+    file: Path, files_dir: Path | None, brand: str, flavor: str, as_json: bool, show_contents: bool
 ) -> None:
     """Validate a config and predict what a new machine does with it.
 
@@ -55,8 +57,9 @@ def check(
     Exits with status 1 if the config has errors. On a machine, `strakectl config check --dry-run`
     also lists the changes that the config would make. See docs/config-check.md.
     """
-    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=image_inventory.kernel_arguments())
-    result = ctl.check(ctl.read_file(file), image_inventory.load(brand), context, files_dir)
+    arguments = image_inventory.kernel_arguments(flavor)
+    context = Context(addresses=addresses.UNSUBSTITUTED, cmdline=arguments)
+    result = ctl.check(ctl.read_file(file), image_inventory.load(brand, flavor), context, files_dir)
     output = json.dumps(result.as_json(contents=show_contents)) if as_json else None
     click.echo(output or "\n".join(result.lines()))
     sys.exit(result.exit_status)
@@ -64,20 +67,29 @@ def check(
 
 @config.command()
 @brand_option
+@flavor_option
 @click.option(
     "--root-tar",
     type=CallerPath(dir_okay=False, exists=True),
     help="Read this root.tar instead of building the root tree.",
 )
-def inventory(brand: str, root_tar: Path | None) -> None:
+def inventory(brand: str, flavor: str, root_tar: Path | None) -> None:
     """Record the image's programs, units and users for `config check`.
 
     Run this after you change the image or add packages to a brand, and commit the result.
     """
+    is_metal = flavor == flavors.METAL
+    if is_metal and brand != "strake":
+        raise click.UsageError("all brands share the inventory of a flavor: omit --brand")
     if root_tar is None:
-        built = run_build(image_inventory.tree_target(brand)).artifacts
+        target = "os/image:metal-tree" if is_metal else image_inventory.tree_target(brand)
+        built = run_build(target).artifacts
         root_tar = next(file for path in built for file in path.rglob("root.tar"))
-    path, changed = image_inventory.regenerate(brand, root_tar)
+    path, changed = (
+        image_inventory.regenerate_metal(root_tar)
+        if is_metal
+        else image_inventory.regenerate(brand, root_tar)
+    )
     click.echo(f"{path.relative_to(repo_root())} is {'updated' if changed else 'up to date'}")
 
 

@@ -1,2 +1,2 @@
 # What `./strake config check` knows about the image. `./strake config inventory` generates it.
-file(name="inventory", source="inventory.json")
+files(name="inventory", sources=["inventory.json", "metal.json"])

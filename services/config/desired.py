@@ -273,8 +273,34 @@ class Disk:
 
 
 @dataclass(frozen=True, slots=True)
+class Raid:
+    """A software RAID array. The last `spares` of its devices are spares."""
+
+    name: str
+    level: str
+    devices: tuple[str, ...]
+    spares: int = 0
+    options: tuple[str, ...] = ()
+
+    @property
+    def path(self) -> str:
+        """The array's block device."""
+        return f"/dev/md/{self.name}"
+
+    @property
+    def paths(self) -> tuple[str, ...]:
+        """All names of that device."""
+        return self.path, f"/dev/disk/by-id/md-name-any:{self.name}"
+
+    @property
+    def active_devices(self) -> int:
+        """The number of devices that are not spares."""
+        return len(self.devices) - self.spares
+
+
+@dataclass(frozen=True, slots=True)
 class Filesystem:
-    """A filesystem (ext4, vfat or swap) on a partition or disk. The kind "none" asks for none."""
+    """A filesystem or swap space on a block device. The kind "none" asks for none."""
 
     device: str
     kind: str
@@ -343,6 +369,7 @@ class DesiredState:
     groups: tuple[Group, ...] = ()
     users: tuple[User, ...] = ()
     disks: tuple[Disk, ...] = ()
+    arrays: tuple[Raid, ...] = ()
     volumes: tuple[Luks, ...] = ()
     state_volume: Luks | None = None
     """If it is set, STATE is encrypted and bound to the TPM."""

@@ -1,13 +1,15 @@
-"""Plans the partitioning (sfdisk), encryption and formatting (mkfs, mkswap) of additional disks."""
+"""Plans the partitioning (sfdisk), RAID arrays, encryption and formatting of additional disks."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from services.config.apply import arrays
 from services.config.apply.machine import Machine, Volume
 from services.config.apply.steps import (
     ConfigureState,
+    EnsureArray,
     EnsureFilesystem,
     EnsureVolume,
     MakeDirectory,
@@ -30,7 +32,7 @@ class DiskPlan:
 
 
 def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPlan:
-    """Plan partitions, encrypted volumes and filesystems.
+    """Plan partitions, RAID arrays, encrypted volumes and filesystems.
 
     A filesystem that has a path is mounted there while files are written.
     """
@@ -47,14 +49,18 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
     repartitioned = desired.disks if before else ()
+    if desired.arrays and before:
+        before.insert(0, arrays.STOP_UNUSED)
+    before += _arrays(desired, machine, repartitioned, refusals)
+    mapped = {path for array in desired.arrays for path in array.paths}
     if desired.state_volume:
         before.insert(0, ConfigureState(desired.state_volume))
     for luks in desired.volumes:
-        is_new = any(_is_on(luks.device, disk) for disk in repartitioned)
+        is_new = luks.device in mapped or any(_is_on(luks.device, disk) for disk in repartitioned)
         if not is_new and (reason := volumes.obstacle(luks, machine.volume(luks.device))):
             refusals.append(reason)
         before.append(EnsureVolume(luks))
-    mapped = {path for luks in desired.volumes for path in Luks.paths(luks.name)}
+    mapped |= {path for luks in desired.volumes for path in Luks.paths(luks.name)}
     for filesystem in desired.filesystems:
         if filesystem.device in mapped or any(_is_on(filesystem.device, d) for d in repartitioned):
             before.append(EnsureFilesystem(filesystem))
@@ -74,6 +80,19 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
             before += (MakeDirectory(filesystem.path), Run(mount, undo=umount))
             after.insert(0, Run(umount, undo=mount))
     return DiskPlan(tuple(before), tuple(after))
+
+
+def _arrays(
+    desired: DesiredState, machine: Machine, repartitioned: tuple[Disk, ...], refusals: list[str]
+) -> Iterator[EnsureArray]:
+    """Yield a step for each array. Devices that exist already are checked before any change."""
+    nested = {path for array in desired.arrays for path in array.paths}
+    for array in desired.arrays:
+        disks = [next((d for d in repartitioned if _is_on(x, d)), None) for x in array.devices]
+        if not any(disks) and nested.isdisjoint(array.devices):
+            found = [machine.volume(device) for device in array.devices]
+            arrays.commands(array, found, refusals, overwrite=False)
+        yield EnsureArray(array, overwrite=all(disk and disk.wipe for disk in disks))
 
 
 def _is_on(device: str, disk: Disk) -> bool:
@@ -190,6 +209,8 @@ def format_steps(
         return
     program, label, uuid, flags = {
         "ext4": ("mkfs.ext4", "-L", "-U", ("-q", "-F")),
+        "btrfs": ("mkfs.btrfs", "-L", "-U", ("--quiet", "--force")),
+        "xfs": ("mkfs.xfs", "-L", "-m", ("-q", "-f")),
         "vfat": ("mkfs.vfat", "-n", "-i", ()),
         "swap": ("mkswap", "-L", "-U", ("--quiet", "--force")),
     }[filesystem.kind]
@@ -197,7 +218,8 @@ def format_steps(
     if filesystem.label:
         argv += [label, filesystem.label]
     if filesystem.uuid:
-        argv += [uuid, _canonical_uuid(filesystem.kind, filesystem.uuid)]
+        prefix = "uuid=" if filesystem.kind == "xfs" else ""
+        argv += [uuid, prefix + _canonical_uuid(filesystem.kind, filesystem.uuid)]
     yield Run((*argv, filesystem.device))
 
 

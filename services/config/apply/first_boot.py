@@ -16,6 +16,7 @@ from services.config.apply import record
 from services.config.apply.machine import Machine
 from services.config.apply.steps import (
     Commit,
+    EnsureArray,
     EnsureFilesystem,
     EnsureVolume,
     Remove,
@@ -90,4 +91,4 @@ def _starts_units(step: Step) -> bool:
 
 def _changes_disk(step: Step) -> bool:
     is_program = isinstance(step, Run) and step.argv[0].startswith(_DISK_PROGRAMS)
-    return is_program or isinstance(step, EnsureFilesystem | EnsureVolume)
+    return is_program or isinstance(step, EnsureArray | EnsureFilesystem | EnsureVolume)

@@ -7,6 +7,7 @@ import json
 import os
 import pwd
 import re
+import shutil
 import stat
 import subprocess
 from dataclasses import dataclass
@@ -47,6 +48,8 @@ class Volume:
     sector_size: int = 512
     subsystem: str = ""
     """The second label of a LUKS2 header."""
+    array: tuple[str, int] | None = None
+    """For a member of a RAID array: the array's level, and its number of active devices."""
 
 
 class Machine(Protocol):
@@ -149,6 +152,7 @@ class LocalMachine:
             system=_is_on_system_disk(device),
             sector_size=table.get("sectorsize", 512),
             subsystem=fields.get("SUBSYSTEM", ""),
+            array=_array_of(device) if fields.get("TYPE") == "linux_raid_member" else None,
         )
 
     def _resolve(self, path: str) -> Path:
@@ -163,6 +167,15 @@ def _probe(device: str) -> dict[str, str]:
         return {"TYPE": "several filesystem signatures"}
     lines = re.sub(r"\\(.)", r"\1", process.stdout).splitlines()  # blkid escapes spaces in labels
     return dict(line.split("=", 1) for line in lines if "=" in line)
+
+
+def _array_of(device: str) -> tuple[str, int] | None:
+    if not shutil.which("mdadm"):
+        return None
+    fields = dict(
+        re.findall(r"(?m)^(\w+)=(.*)$", _output("mdadm", "--examine", "--export", device))
+    )
+    return fields.get("MD_LEVEL", ""), int(fields.get("MD_DEVICES", 0))
 
 
 def _is_on_system_disk(device: str) -> bool:

@@ -13,12 +13,13 @@ from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from services.config.apply import disks, scripts
+from services.config.apply import arrays, disks, scripts
 from services.config.apply.machine import DEVICE_TIMEOUT_S, LocalMachine
 from services.config.apply.record import APPLIED
 from services.config.apply.steps import (
     Commit,
     ConfigureState,
+    EnsureArray,
     EnsureFilesystem,
     EnsureVolume,
     ListVolume,
@@ -114,6 +115,8 @@ def _execute(step: Step, root: Path, undo: ExitStack | None) -> None:
             _mark(step.marker, root)
             if undo and step.undo:
                 undo.callback(subprocess.run, step.undo, capture_output=True, check=False)
+        case EnsureArray():
+            _ensure_array(step)
         case EnsureFilesystem():
             _ensure_filesystem(step)
         case EnsureVolume():
@@ -157,6 +160,28 @@ def _run_script(step: RunScript, root: Path) -> list[str]:
             outcome.unlink()
             files.sync_directory(outcome.parent)
     return failures
+
+
+def _ensure_array(step: EnsureArray) -> None:
+    refusals: list[str] = []
+    array, machine = step.array, LocalMachine(device_timeout=DEVICE_TIMEOUT_S)
+    found = [machine.volume(device) for device in array.devices]
+    create = arrays.commands(array, found, refusals, overwrite=step.overwrite)
+    if refusals:
+        raise ConfigError(refusals[0])
+    _run(Run(("udevadm", "settle")))
+    if create and (stale := _holders(array.devices)):
+        _run(Run(("mdadm", "--stop", *sorted(stale))))
+    for command in create:
+        _run(command)
+    if not create and not os.path.exists(array.path):
+        _run(Run(("mdadm", "--assemble", array.path, *array.devices)))
+
+
+def _holders(devices: Iterable[str]) -> set[str]:
+    """Return the arrays that udev has assembled from these devices."""
+    nodes = (Path("/sys/class/block", Path(device).resolve().name) for device in devices)
+    return {f"/dev/{holder.name}" for node in nodes for holder in node.glob("holders/md*")}
 
 
 def _ensure_filesystem(step: EnsureFilesystem) -> None:

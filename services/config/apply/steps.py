@@ -6,7 +6,7 @@ import re
 import shlex
 from dataclasses import dataclass, field
 
-from services.config.desired import Filesystem, Luks, Script
+from services.config.desired import Filesystem, Luks, Raid, Script
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,6 +137,17 @@ class EnsureFilesystem:
 
 
 @dataclass(frozen=True, slots=True)
+class EnsureArray:
+    """A step that creates or reuses a RAID array. `overwrite` lets it replace other data."""
+
+    array: Raid
+    overwrite: bool = False
+
+    def __str__(self) -> str:
+        return f"set up {self.array.path} as {self.array.level} on {', '.join(self.array.devices)}"
+
+
+@dataclass(frozen=True, slots=True)
 class EnsureVolume:
     """A step that creates or reuses a LUKS volume on an additional disk, and opens it."""
 
@@ -212,6 +223,7 @@ Step = (
     | Remove
     | SetHostname
     | Run
+    | EnsureArray
     | EnsureFilesystem
     | EnsureVolume
     | ListVolume

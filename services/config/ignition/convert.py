@@ -10,7 +10,7 @@ from services.config import desired, hostnames
 from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
-from services.config.ignition import luks, values
+from services.config.ignition import luks, raid, values
 from services.config.ignition.content import content_of
 
 Object = Mapping[str, Any]
@@ -34,6 +34,7 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
         groups=tuple(_group(group) for group in passwd.get("groups", ())),
         users=tuple(_user(user) for user in passwd.get("users", ())),
         disks=tuple(_disk(disk) for disk in storage.get("disks", ())),
+        arrays=tuple(map(raid.convert, storage.get("raid", ()))),
         volumes=tuple(
             luks.convert(entry, transport)
             for entry in storage.get("luks", ())

@@ -11,8 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from services.config import ssh_keys, writable_paths
-from services.config.ignition import luks, schema, values
+from services.config.ignition import luks, raid, schema, values
 from services.config.ignition.report import Path, Report
+from services.lib import flavors
 from services.lib.systemd import unit_file
 
 Object = Mapping[str, Any]
@@ -31,9 +32,15 @@ _HASH = re.compile(r"[$*!_]|[./0-9A-Za-z]{13}$")
 """Matches a password field of /etc/shadow: a crypt(5) hash or a locked password."""
 _BY_LABEL = re.compile(r"/dev/disk/by-(?:part)?label/(.+)")
 
-_MISSING_FORMATS = {
-    "btrfs": "no btrfs in this image: use ext4",
-    "xfs": "no mkfs.xfs in this image: use ext4, or a mount unit for a disk that already has XFS",
+_METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
+    ("Filesystem", "format"): lambda kind: {
+        "btrfs": "no btrfs in this image: use ext4, or the metal flavor",
+        "xfs": "no mkfs.xfs in this image: use ext4, a mount unit for a disk that already has XFS, "
+        "or the metal flavor",
+    }.get(kind, ""),
+    ("Storage", "raid"): lambda arrays: "no raid in this image: use the metal flavor"
+    if arrays
+    else "",
 }
 _SYSTEM_DISK = (
     "the partitions of the system disk are fixed: remove them from the config; STATE, which holds "
@@ -70,7 +77,6 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Disk", "device"): _device,
     ("File", "path"): _path,
     ("Filesystem", "device"): _device,
-    ("Filesystem", "format"): lambda kind: _MISSING_FORMATS.get(kind, ""),
     ("Filesystem", "path"): _mount_point,
     ("Link", "path"): _path,
     ("Luks", "device"): _device,
@@ -79,11 +85,7 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
         if label in _OWN_LABELS
         else ""
     ),
-    ("Storage", "raid"): lambda arrays: (
-        "raid is not supported: use a single disk, or RAID in the hypervisor or controller"
-        if arrays
-        else ""
-    ),
+    ("Raid", "devices"): lambda devices: next(filter(None, map(_device, devices)), ""),
 }
 
 
@@ -100,12 +102,15 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
         for entry in tree.get("storage", {}).get("filesystems", ())
     }
     luks.check_limits(tree, report)
+    raid.check(tree, report)
+    is_metal = flavors.of_command_line(cmdline) == flavors.METAL
+    limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
     on_state = [*luks.state_entries(tree), *luks.state_filesystems(tree)]
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
         if value in on_state:
             continue
         for key, item in value.items():
-            limit = _LIMITS.get((kind, key))
+            limit = limits.get((kind, key))
             if (
                 limit
                 and (problem := limit(item))

@@ -173,6 +173,7 @@ def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> 
     yield from _encryption(desired)
     devices = [*(d.device for d in desired.disks), *(f.device for f in desired.filesystems)]
     devices += [volume.device for volume in desired.volumes]
+    devices += [device for array in desired.arrays for device in array.devices]
     for device in dict.fromkeys(devices) if is_image else ():
         if _FIRST_DISK.fullmatch(device):
             text = (

@@ -180,7 +180,8 @@ def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
                 advice = did_you_mean(misspelling_of(name, STANDARD_EXTENSIONS))
                 text = (
                     f"{name} in {path} has no effect, unless your release repository publishes "
-                    f"such an extension; the standard ones are cockpit and docker{advice}"
+                    "such an extension; the standard ones are "
+                    f"{', '.join(STANDARD_EXTENSIONS)}{advice}"
                 )
                 yield about_file(path, text, name)
         settings = setup.machine.text("/etc/coreos/update.conf")

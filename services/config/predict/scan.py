@@ -94,6 +94,16 @@ def add_overlay(inventory: Inventory, overlay: Path) -> None:
                 _add_accounts(inventory, file.read_text())
 
 
+def add_modules(inventory: Inventory, root_tar: Path) -> None:
+    """List the file systems of a tree whose kernel loads them on demand, from its config."""
+    with tarfile.open(root_tar) as archive:
+        for member in archive:
+            if PurePosixPath("/", member.name).match("/usr/lib/modules/*/config"):
+                stream = archive.extractfile(member)
+                config = stream.read().decode() if stream else ""
+                add_file_systems(inventory, config.replace("=m\n", "=y\n"))
+
+
 def add_file_systems(inventory: Inventory, kernel_config: str) -> None:
     """Apply the options of a kernel configuration or fragment to /proc/filesystems."""
     names = set(inventory.contents.get(_PROC_FILESYSTEMS, b"").decode().split())

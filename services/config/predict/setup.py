@@ -25,9 +25,10 @@ _USE = re.compile(
 """Text that needs something to exist, and so does not create it."""
 _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|\bunzip\s")
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
-STANDARD_EXTENSIONS = ("cockpit", "docker")
+STANDARD_EXTENSIONS = ("cockpit", "docker", "kubernetes")
 """The extensions that every brand publishes."""
 _FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
+_FROM_KUBERNETES = re.compile(r"containerd.*|conntrack|ctr|ethtool|kubelet\.service|runc")
 _BUILT_IN = frozenset({"podman", "python"})
 _FROM_DOCKER = re.compile(r"docker(?:d|-init|-proxy)|containerd.*|ctr|runc|tini.*")
 
@@ -137,7 +138,8 @@ class ProvisionedMachine:
     def has_unknown_extension(self) -> bool:
         """Whether the machine gets an extension whose contents cannot be known in advance."""
         names = self.extensions | {image.removesuffix(".raw") for image in self._images}
-        others = names.difference(STANDARD_EXTENSIONS)
+        # An image named kubernetes usually comes from Flatcar's bakery, and has other contents.
+        others = names.difference(STANDARD_EXTENSIONS) or "kubernetes.raw" in self._images
         return bool(others) or any(d.rstrip("/") in self.everything for d in EXTENSION_DIRECTORIES)
 
     def extension_may_have(self, name: str) -> bool:
@@ -147,6 +149,7 @@ class ProvisionedMachine:
             self.has_unknown_extension
             or (self.has_docker and _FROM_DOCKER.fullmatch(name) is not None)
             or (has_cockpit and _FROM_COCKPIT.fullmatch(name) is not None)
+            or ("kubernetes" in self.extensions and _FROM_KUBERNETES.fullmatch(name) is not None)
         )
 
 

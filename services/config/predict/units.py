@@ -26,7 +26,7 @@ _ALTERNATIVES = {
     "chrony": "systemd-timesyncd sets the time",
     "chronyd": "systemd-timesyncd sets the time",
     "cockpit": "it comes with the cockpit extension",
-    "containerd": "it comes with the docker extension",
+    "containerd": "it comes with the docker extension, and with kubernetes",
     "cron": "use a timer unit",
     "crond": "use a timer unit",
     "firewalld": "use iptables-restore.service",

@@ -1,0 +1,56 @@
+"""Decides whether a software RAID array is created or reused, and with which mdadm commands."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from services.config.apply.machine import Volume
+from services.config.apply.steps import Run
+from services.config.desired import Raid
+
+_MEMBER = "linux_raid_member"
+
+STOP_UNUSED = Run(("mdadm", "--stop", "--scan"), critical=False)
+"""udev assembles the arrays that it finds, and their disks are busy until they are stopped."""
+
+
+def commands(
+    array: Raid, found: Sequence[Volume | None], refusals: list[str], *, overwrite: bool
+) -> list[Run]:
+    """Return the commands that provide an array. `found` describes each of its devices.
+
+    The array of an earlier run is reused. Other data is replaced only with `overwrite`.
+    """
+    volumes = {}
+    for device, volume in zip(array.devices, found, strict=True):
+        if volume is None or volume.system:
+            reason = "is on the system disk" if volume else "does not exist on this machine"
+            refusals.append(f"{device} {reason}")
+            return []
+        volumes[device] = volume
+    uuids = {volume.uuid for volume in volumes.values()}
+    if len(uuids) == 1 and all(_is_member(volume, array) for volume in volumes.values()):
+        return []
+    for device, volume in volumes.items():
+        if (volume.kind or volume.partitions) and not overwrite:
+            content = f"{volume.kind} {volume.label!r}" if volume.kind else "partitions"
+            refusals.append(
+                f"{device} contains {content}, and not the array of the config; "
+                "set `wipe_table` for its disk to replace it"
+            )
+            return []
+    shape = ("--level", array.level, "--raid-devices", str(array.active_devices))
+    spares = ("--spare-devices", str(array.spares)) if array.spares else ()
+    create = ("mdadm", "--create", array.path, "--force", "--run", "--homehost", "any")
+    return [
+        Run(("wipefs", "--all", "--quiet", *array.devices)),
+        Run((*create, *shape, *spares, *array.options, *array.devices)),
+    ]
+
+
+def _is_member(volume: Volume, array: Raid) -> bool:
+    return (
+        volume.kind == _MEMBER
+        and volume.label.rpartition(":")[2] == array.name
+        and volume.array == (array.level, array.active_devices)
+    )
