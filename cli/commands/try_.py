@@ -10,7 +10,7 @@ from pathlib import Path
 
 import click
 
-from cli.commands.boot import image_dir, vm_programs
+from cli.commands.boot import firmware_option, image_dir, vm_programs
 from cli.commands.build import IMAGE, run_build
 from cli.commands.try_console import console
 from cli.commands.try_container_build import container_build
@@ -18,6 +18,7 @@ from cli.commands.try_containers import containers
 from cli.commands.try_encryption import encryption
 from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
+from cli.commands.try_metal import metal
 from cli.commands.try_product_images import product_images
 from cli.commands.try_remote import remote
 from cli.commands.try_rollout import rollout
@@ -61,9 +62,9 @@ _DISK = "{brand}_{version}.raw.zst"
 def try_() -> None:
     """Run an end-to-end scenario and watch it.
 
-    `update`, `upgrade`, `cluster-update`, `history`, `released` and `isolation` use virtual
-    machines, and `rollout` simulates its machines. The other scenarios use namespaces on this host
-    if you are root, and virtual machines if you are not or if you pass --vm.
+    `update`, `upgrade`, `cluster-update`, `history`, `released`, `isolation` and `metal` use
+    virtual machines, and `rollout` simulates its machines. The other scenarios use namespaces on
+    this host if you are root, and virtual machines if you are not or if you pass --vm.
     """
 
 
@@ -76,6 +77,7 @@ try_.add_command(encryption)
 try_.add_command(containers)
 try_.add_command(container_build)
 try_.add_command(isolation)
+try_.add_command(metal)
 try_.add_command(console)
 try_.add_command(product_images)
 try_.add_command(remote)
@@ -101,6 +103,7 @@ try_.add_command(remote)
     type=click.IntRange(1),
     help="Resume at this power cut.",
 )
+@firmware_option
 @repository_option
 @keys_option
 def update(
@@ -110,6 +113,7 @@ def update(
     cuts: int | None,
     seed: int,
     first: int,
+    firmware: str,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -150,7 +154,9 @@ def update(
             )
             channel = CHANNEL
         with serve_repository(source, root) as server:
-            situation = trials.UpdateSetup(image, vm_programs(), work_dir, server, channel)
+            situation = trials.UpdateSetup(
+                image, vm_programs(), work_dir, server, channel, bios=firmware == "bios"
+            )
             if cuts:
                 planned = power_cuts.plan_cuts(seed, cuts)[first - 1 :]
                 durations = power_cuts.time_stages(situation, route[1], log)

@@ -18,8 +18,10 @@ from uuid import UUID
 
 from qa.scenarios.extension import with_level
 from release.keys.rsa import open_rsa
+from services.lib import flavors
 from services.lib.disk import pcr_policy, pe, verity
 from services.lib.version import Version, parse_version
+from tools.image import authenticode
 
 TEST_KEY = Path(__file__).resolve().parents[2] / "os/brands/strake/keys/test-secure-boot.key"
 _PE_HEADER_BYTES = 4096
@@ -37,6 +39,7 @@ class Release:
     salt: str
     erofs_bytes: int
     extensions: Mapping[str, Path] = field(default_factory=dict)
+    flavor: str = flavors.DEFAULT
 
     @property
     def partition(self) -> UUID:
@@ -56,6 +59,7 @@ class Release:
             salt=slot_info["salt"],
             erofs_bytes=slot_info["erofs_bytes"],
             extensions=extensions or {},
+            flavor=flavors.of_command_line(uki_info.get("cmdline", "")),
         )
 
     def derive(self, directory: Path, version: Version | None = None) -> Release:
@@ -81,7 +85,14 @@ class Release:
             for name, image in self.extensions.items():
                 extensions[name] = directory / f"{version}-{name}.raw"
                 with_level(image, extensions[name], self.version.build, version.build)
-        return Release(version, slot, uki, tree.root_hash, tree.salt, self.erofs_bytes, extensions)
+        files = (version, slot, uki, tree.root_hash, tree.salt, self.erofs_bytes)
+        return Release(*files, extensions, self.flavor)
+
+    def signed(self) -> Release:
+        """Return the release with its UKI signed for Secure Boot again, with the test key."""
+        certificate = authenticode.read_certificate(TEST_KEY.with_suffix(".crt"))
+        signer = open_rsa(f"file:{TEST_KEY.name}", TEST_KEY.parent, input)
+        return replace(self, uki=authenticode.sign_pe(self.uki, certificate, signer))
 
 
 def adjacent_versions(version: Version) -> tuple[Version, Version | None]:

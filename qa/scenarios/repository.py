@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import os
 import shutil
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,7 +14,8 @@ from release.keys import KeyDirectory
 from release.manifest import Kind, Manifest, Policy, describe_file
 from release.manifest import Release as Published
 from release.repository import Repository, add
-from release.repository.deltas import DeltaGenerator
+from release.repository.deltas import DeltaGenerator, Payload
+from services.lib import flavors
 from services.lib.trust.file_names import MANIFEST
 
 CHANNEL = "alpha"
@@ -30,7 +32,7 @@ def publish(
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
     A later call with the same directory adds releases to that repository. `now` is the time of
-    signing.
+    signing. A release of another flavor gets empty files as its default flavor.
 
     Raises:
         ReleaseError: the keys cannot sign for the channel.
@@ -41,10 +43,15 @@ def publish(
         folder = directory / str(release.version)
         folder.mkdir()
         name = f"strake_{release.version}"
-        slot, kernel = folder / f"{name}.root", folder / f"{name}.efi"
-        shutil.copyfile(release.slot, slot)
-        kernel.write_bytes(release.uki)
-        artifacts = [describe_file(slot, Kind.SLOT), describe_file(kernel, Kind.UKI)]
+        artifacts = []
+        for flavor in dict.fromkeys((flavors.DEFAULT, release.flavor)):
+            slot, kernel = (
+                folder / f"{flavors.suffixed(name, flavor)}.{x}" for x in ("root", "efi")
+            )
+            shutil.copyfile(release.slot if flavor == release.flavor else os.devnull, slot)
+            kernel.write_bytes(release.uki if flavor == release.flavor else b"")
+            for path, kind in ((slot, Kind.SLOT), (kernel, Kind.UKI)):
+                artifacts.append(describe_file(path, flavors.qualified(kind, flavor)))
         for extension, image in release.extensions.items():
             copy = shutil.copyfile(image, folder / f"{name}-{extension}.raw")
             artifacts.append(describe_file(copy, Kind.SYSEXT))
@@ -55,6 +62,10 @@ def publish(
             CHANNEL,
             Policy(),
             now,
-            delta_generator=DeltaGenerator(generate_delta) if deltas else None,
+            delta_generator=DeltaGenerator(_delta) if deltas else None,
         )
     return repository
+
+
+def _delta(old: Payload, new: Payload, path: Path) -> str | None:
+    return generate_delta(old, new, path) if new.size else None

@@ -20,7 +20,7 @@ from qa.scenarios.update_progress import UPDATE_TIMEOUT_S, RunningUpdate, Scenar
 from services.lib.version import Version, parse_version
 from tools.vm import Credential, Image, Machine, Options, Programs, launched
 from tools.vm.prompt import wait_login
-from tools.vm.spec import HostServer, Nic
+from tools.vm.spec import VIRTIO_NIC, Bus, HostServer, Nic
 
 Log = Callable[[str], None]
 
@@ -76,6 +76,9 @@ class UpdateSetup:
     accel: str = "auto"
     disk_size: int | None = None
     """The size of the disk in MiB, if it should be larger than the image."""
+    bios: bool = False
+    bus: Bus = Bus.VIRTIO
+    nic: str = VIRTIO_NIC
     tpm: bool = False
     secure_boot: Path | None = None
     """The one certificate that the firmware trusts, if Secure Boot is on."""
@@ -109,6 +112,9 @@ class UpdateSetup:
             accel=self.accel,
             disk_size=self.disk_size,
             keep=not fresh,
+            bios=self.bios,
+            bus=self.bus,
+            nic=self.nic,
             tpm=self.tpm,
             secure_boot=self.secure_boot,
             server=server,

@@ -4,12 +4,22 @@ python_test_utils(name="test_utils")
 
 python_tests(name="tests", sources=["disks_test.py"])
 
+VARIABLES = [
+    "HOME",
+    "XDG_CACHE_HOME",
+    "STRAKE_ACCEL",
+    "STRAKE_LAB",
+    "STRAKE_VM_TREE",
+    "STRAKE_MIRROR",
+    "STRAKE_DEBIAN_MIRROR",
+]
+
 # These tests boot VMs, which takes minutes without KVM. Each batch decompresses the image once and
 # boots its VMs in turn, which usually keeps one CPU busy. Pants starts the batches in any order, so
 # none may be much longer than the others: the last one would run alone while the other CPUs idle.
 python_tests(
     name="e2e",
-    sources=["*_test.py", "!disks_test.py"],
+    sources=["*_test.py", "!disks_test.py", "!metal_test.py"],
     tags=["e2e"],
     batch_compatibility_tag="boot",
     overrides={
@@ -37,14 +47,17 @@ python_tests(
         "os/brands/strake:trust",
         "os/vagrant:settings",
     ],
-    extra_env_vars=[
-        "HOME",
-        "XDG_CACHE_HOME",
-        "STRAKE_ACCEL",
-        "STRAKE_LAB",
-        "STRAKE_VM_TREE",
-        "STRAKE_MIRROR",
-        "STRAKE_DEBIAN_MIRROR",
-    ],
+    extra_env_vars=VARIABLES,
+    timeout=3600,
+)
+
+# Only this test needs the metal flavor, so the others need not wait for its build.
+python_tests(
+    name="metal",
+    sources=["metal_test.py"],
+    tags=["e2e"],
+    runtime_package_dependencies=["os/image:strake", "os/image:metal", "os/image:metal-tree"],
+    dependencies=["os/packages:lock", "os/inventory"],
+    extra_env_vars=VARIABLES,
     timeout=3600,
 )

@@ -95,14 +95,16 @@ def raw(image: Image, base: Path, programs: Programs) -> Path:
 def boot(
     image: Image, raw: Path, base: Path, programs: Programs, consoles: list[tuple[str, Serial]]
 ) -> Boot:
-    """Return a context manager that boots a VM from the image, or from the `disk` argument."""
+    """Return a context manager that boots a VM from the image, a `disk`, or an `other` image."""
 
     @contextmanager
-    def start(name: str, disk: RawDisk | None = None, **more: object) -> Iterator[Machine]:
+    def start(
+        name: str, disk: RawDisk | None = None, other: Image | None = None, **more: object
+    ) -> Iterator[Machine]:
         accel = os.environ.get("STRAKE_ACCEL", "auto")
         settings = {"memory": 1024, "cpus": CPUS, "accel": accel, **more}
         options = Options(name=name, **settings)  # type: ignore[arg-type]  # checked at run time
-        chosen = replace(image, disk=disk.path if disk else raw)
+        chosen = other or replace(image, disk=disk.path if disk else raw)
         with launched(chosen, options, programs, base=base) as machine:
             consoles.append((name, machine.console))
             yield machine

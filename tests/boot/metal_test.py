@@ -1,0 +1,72 @@
+"""One boot of the metal flavor, by a BIOS and with a server's devices. See `./strake try metal`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from qa.scenarios import metal_server as server
+from qa.scenarios.isolation import denials
+from services.config.predict import scan
+from services.config.predict.inventory import Inventory
+from tests.boot.conftest import Boot, built, log_in, root, wait_for_boot
+from tools.vm import Image, Machine
+
+
+@pytest.fixture(scope="module")
+def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+    directory = tmp_path_factory.mktemp("server")
+    config = directory / "config.bu"
+    config.write_text(server.CONFIG)
+    extra = (*server.devices(directory), "-fw_cfg", f"name=opt/org.strake/config,file={config}")
+    metal = Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
+    with boot("metal", other=metal, bios=True, nic=server.NIC, disk_size=4096, extra=extra) as it:
+        log_in(it)
+        wait_for_boot(it)
+        yield it
+
+
+def test_no_unit_has_failed(machine: Machine) -> None:
+    assert root(machine, "systemctl --failed --plain --no-legend") == ""
+    assert json.loads(root(machine, "strakectl status --json"))["flavor"] == "metal"
+
+
+def test_the_kernel_is_locked_down_and_has_the_drivers(machine: Machine) -> None:
+    server.check_kernel(machine)
+
+
+def test_raid_xfs_and_btrfs_are_provisioned(machine: Machine) -> None:
+    server.check_storage(machine)
+
+
+def test_a_container_runs_with_a_network(machine: Machine) -> None:
+    run = "podman run --rm -v /var/data:/data localhost/tiny cat /data/marker"
+    server.expect(machine, f"{server.IMPORT_IMAGE} >/dev/null; {run}", "mirrored")
+    assert denials(machine) == []
+
+
+def test_the_bios_boot_is_counted_and_marked_good(machine: Machine) -> None:
+    assert root(machine, "cat /run/strake/boot-count").endswith("+2-1.efi")
+    assert "+" not in root(machine, "ls /boot/EFI/Linux")
+
+
+def test_growing_state_keeps_the_bios_loader(machine: Machine) -> None:
+    loader = "/dev/disk/by-id/virtio-strake-disk0 /boot/loader/bios.img"
+    size = int(root(machine, "stat -c %s /boot/loader/bios.img"))
+    assert int(root(machine, "lsblk -bno SIZE /dev/disk/system/STATE")) > 1 << 30
+    root(machine, f"cmp -n 440 {loader}")
+    root(machine, f"cmp -i 32768 -n {size - 32768} {loader}")
+
+
+def test_the_inventory_matches_the_flavor() -> None:
+    tree = built("os/image:metal-tree", "root.tar", "STRAKE_METAL_TREE_DIR") / "root.tar"
+    found = scan.scan(tree)
+    scan.add_modules(found, tree)
+    default, own = (
+        Path(f"os/inventory/{name}.json").read_text() for name in ("inventory", "metal")
+    )
+    is_current = found.without(Inventory.loads(default)).dumps() == own
+    assert is_current, "run `./strake config inventory --flavor metal` and commit the result"
