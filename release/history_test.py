@@ -362,7 +362,10 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
 
     acme = artifact_set(tree.root, load_brand(other), version)
     places = {each.address.partition(":")[0] for each in acme.specs}
-    assert places == {"os/brands/acme", "os/kernel"}
+    assert places == {"os/brands/acme", "os/image", "os/kernel"}
+    assert acme.by_kind("metal-slot").address == "os/brands/acme:metal"
+    plain = artifact_set(tree.root, replace(load_brand(other), flavors=()), version)
+    assert not any("metal" in target for target in plain.targets)
     assert acme.by_kind("qcow2").name == "acme_324.0.0.qcow2"
     assert not any("strake" in each.name for each in acme.specs)
     extended = artifact_set(tree.root, replace(load_brand(other), extensions=("gpu",)), version)
@@ -370,4 +373,5 @@ def test_artifacts_of_the_default_brand_and_of_another(tree: FakeTree) -> None:
         "acme_324.0.0-cockpit.raw": "os/brands/acme:cockpit",
         "acme_324.0.0-docker.raw": "os/brands/acme:docker",
         "acme_324.0.0-gpu.raw": "os/brands/acme:extension-gpu",
+        "acme_324.0.0-kubernetes.raw": "os/brands/acme:kubernetes",
     }

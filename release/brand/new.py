@@ -186,6 +186,8 @@ packages = []
 kernel_fragments = []
 # System extensions in extensions/NAME/overlay. List them here, and in extensions=[...] in BUILD.
 extensions = []
+# ["metal"] adds images for physical servers. After a change, run ./strake brand lock {values.id}.
+flavors = []
 
 # A Containerfile beside this file extends the system with FROM {DEFAULT_BRAND}.
 # Releases can also carry container images, each built from images/NAME/Containerfile.

@@ -202,11 +202,14 @@ def _check(
     verdicts = run_checks(candidate, effects.log)
     _require_checks_passed(verdicts)
     for flavor in request.brand.flavors:
-        effects.log(f"check the flavor {flavor}")
         tree = built.output(flavors.qualified("tree", flavor), "root.tar", request.root)
         own = replace(candidate, tree=tree, archives={}, flavor=flavor)
-        _require_checks_passed(run_checks(own, effects.log))
+        _require_checks_passed(run_checks(own, _prefixed(effects.log, flavor)))
     return verdicts
+
+
+def _prefixed(log: Log, prefix: str) -> Log:
+    return lambda text: log(f"{prefix}: {text}")
 
 
 def _commit_version(tree: WorkTree, version: Version, log: Log) -> bool:

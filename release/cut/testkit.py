@@ -27,6 +27,7 @@ from release.repository import Repository
 from release.signing import ArtifactSigner, KeySigner
 from release.testkit import make_keys
 from release.versions import load
+from services.lib import flavors
 from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.version import Version
@@ -109,13 +110,17 @@ class FakeTree:
         for each in specs:
             path = each.path(self.root)
             path.parent.mkdir(parents=True, exist_ok=True)
-            content = files.get(each.kind, f"{each.kind} of {version}".encode())
+            content = files.get(
+                each.kind.removeprefix("metal-"), f"{each.kind} of {version}".encode()
+            )
             path.write_bytes(content if isinstance(content, bytes) else _json(content))
         built = artifact_set(self.root, self.brand, version)
-        write_tar(built.output("tree", "root.tar", self.root), self.image)
-        facts = built.output("uki", "uki.json", self.root)
-        facts.parent.mkdir(parents=True, exist_ok=True)
-        facts.write_bytes(_json({"unsigned": self._unsigned(str(version))}))
+        for flavor in (flavors.DEFAULT, *self.brand.flavors):
+            tree, uki = (flavors.qualified(role, flavor) for role in ("tree", "uki"))
+            write_tar(built.output(tree, "root.tar", self.root), self.image)
+            facts = built.output(uki, "uki.json", self.root)
+            facts.parent.mkdir(parents=True, exist_ok=True)
+            facts.write_bytes(_json({"unsigned": self._unsigned(str(version))}))
 
     def _unsigned(self, version: str) -> dict[str, str]:
         """Return the data that needs a Secure Boot signature. A committed key leaves none."""

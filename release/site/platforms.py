@@ -89,6 +89,11 @@ PLATFORMS = (
                 "The console logs you in automatically. To install to a disk: "
                 "<code>sudo coreos-install -d /dev/sda</code>",
             ),
+            InstallMethod(
+                "metal-iso",
+                "The same with drivers for servers",
+                "sudo dd if=FILE of=/dev/sdX bs=4M conv=fsync",
+            ),
         ),
     ),
     Platform(
@@ -102,6 +107,16 @@ PLATFORMS = (
             InstallMethod(
                 "pxe",
                 "Network boot (PXE)",
+                instructions="Serve all three files together and chainload the first in iPXE.",
+            ),
+            InstallMethod(
+                "metal-disk",
+                "Disk image with drivers for servers",
+                "zstd -dc FILE | sudo dd of=/dev/sdX bs=4M conv=fsync",
+            ),
+            InstallMethod(
+                "metal-pxe",
+                "Network boot with drivers for servers",
                 instructions="Serve all three files together and chainload the first in iPXE.",
             ),
         ),
@@ -160,7 +175,7 @@ PLATFORMS = (
             InstallMethod(
                 "gz",
                 "Other clouds",
-                instructions="Import the file's URL as a custom image with UEFI boot.",
+                instructions="Import the file's URL as a custom image.",
             ),
         ),
         equal=True,

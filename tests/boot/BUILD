@@ -56,7 +56,12 @@ python_tests(
     name="metal",
     sources=["metal_test.py"],
     tags=["e2e"],
-    runtime_package_dependencies=["os/image:strake", "os/image:metal", "os/image:metal-tree"],
+    runtime_package_dependencies=[
+        "os/image:strake",
+        "os/image:kubernetes-sysext",
+        "os/image:metal",
+        "os/image:metal-tree",
+    ],
     dependencies=["os/packages:lock", "os/inventory"],
     extra_env_vars=VARIABLES,
     timeout=3600,

@@ -15,6 +15,13 @@ from services.config.predict.inventory import Inventory
 from tests.boot.conftest import Boot, built, log_in, root, wait_for_boot
 from tools.vm import Image, Machine
 
+START_CONTAINERD = """
+echo own >/opt/cni/bin/ptp
+systemctl restart systemd-sysext
+systemctl daemon-reload
+systemctl start containerd kubelet
+"""
+
 
 @pytest.fixture(scope="module")
 def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
@@ -59,6 +66,21 @@ def test_growing_state_keeps_the_bios_loader(machine: Machine) -> None:
     assert int(root(machine, "lsblk -bno SIZE /dev/disk/system/STATE")) > 1 << 30
     root(machine, f"cmp -n 440 {loader}")
     root(machine, f"cmp -i 32768 -n {size - 32768} {loader}")
+
+
+def test_the_kubernetes_extension_runs_containerd(machine: Machine) -> None:
+    image = built("os/image:kubernetes-sysext", "kubernetes.raw", "STRAKE_KUBERNETES_DIR")
+    root(machine, "mkdir -p /var/lib/extensions /opt/cni/bin")
+    copy = "sudo dd of=/var/lib/extensions/kubernetes.raw bs=1M status=none"
+    machine.ssh(copy, stdin=(image / "kubernetes.raw").read_bytes())
+    server.run(machine, START_CONTAINERD)
+    server.expect(machine, "ctr plugins ls | awk '$2 == \"cri\" { print $4 }'", "ok")
+    server.expect(
+        machine, "cmp /opt/cni/bin/bridge /usr/lib/cni/bridge; cat /opt/cni/bin/ptp", "own"
+    )
+    server.expect(machine, "sysctl -n net.bridge.bridge-nf-call-iptables", "1")
+    server.expect(machine, "systemctl show --value -p ConditionResult kubelet", "no")
+    assert root(machine, "systemctl --failed --plain --no-legend") == ""
 
 
 def test_the_inventory_matches_the_flavor() -> None:

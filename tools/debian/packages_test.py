@@ -13,13 +13,17 @@ REPOSITORY = Path(__file__).parents[2]
 ROOT = REPOSITORY / "os" / "packages"
 
 SETS = (
+    "bios",
     "buildkit",
     "cockpit",
     "diff",
     "docker",
     "formats",
+    "grub",
     "image",
     "kbuild",
+    "kubernetes",
+    "metal",
     "mkimage",
     "peers",
     "plainhost",

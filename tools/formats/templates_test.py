@@ -141,9 +141,10 @@ def test_iso_contains_the_files_for_installation(
     job, inside = make_job(tmp_path, "iso"), {}
     uki = tmp_path / "uki"
     uki.mkdir()
-    for name in ("strake.efi", "systemd-boot.efi"):
+    for name in ("strake.efi", "systemd-boot.efi", "bios.img", "eltorito.img"):
         (uki / name).write_text(name)
     monkeypatch.setitem(job.step.inputs, "uki", uki)
+    monkeypatch.setitem(job.step.inputs, "bios", uki)
     monkeypatch.setattr(diskless, "run", lambda *_, **_more: None)
     monkeypatch.setattr(diskless, "make_fat", lambda files, *_: inside.update(files))
     diskless.write_iso(job)
@@ -151,6 +152,7 @@ def test_iso_contains_the_files_for_installation(
     assert (efi / "Linux/strake_324.0.1.efi").read_text() == "strake.efi"
     assert (efi / "BOOT/BOOTX64.EFI").read_text() == "systemd-boot.efi"
     assert " strake.state=memory " in inside["loader/entries/system.conf"].read_text()
+    assert " strake.state=memory " in (efi.parent / "loader/bios.cfg").read_text()
 
 
 def test_initrd_init_is_valid_shell(tmp_path: Path) -> None:

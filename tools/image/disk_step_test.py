@@ -12,7 +12,8 @@ DATA = Path("os/image")
 
 def esp(folder: Path) -> dict[str, Path]:
     inputs = {name: DATA / name for name in ("loader.conf", "startup.nsh")}
-    inputs["uki"] = folder / "uki"
+    inputs |= {name: folder / name for name in ("uki", "bios")}
+    (folder / "build").mkdir()
     step = Step("image", {}, inputs, {}, (), folder / "out", folder / "build", epoch=0, jobs=1)
     return esp_files(step, "acme_1.0.0")
 

@@ -34,7 +34,7 @@ def check(tree: Object, report: Report) -> None:
         elif spares and level in ("linear", "raid0"):
             report.error((*path, "spares"), f"{level} has no redundancy, so it cannot have spares")
         if not 0 <= spares < len(devices):
-            report.error((*path, "devices"), "an array needs a device that is not a spare")
+            report.error((*path, "devices"), "a raid array needs a device that is not a spare")
         for number, device in enumerate(devices):
             if not device.startswith("/"):
                 report.error((*path, "devices", number), f"{device} is not an absolute path")

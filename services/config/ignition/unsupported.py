@@ -38,7 +38,7 @@ _METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
         "xfs": "no mkfs.xfs in this image: use ext4, a mount unit for a disk that already has XFS, "
         "or the metal flavor",
     }.get(kind, ""),
-    ("Storage", "raid"): lambda arrays: "no raid in this image: use the metal flavor"
+    ("Storage", "raid"): lambda arrays: "raid is not supported by this image: use the metal flavor"
     if arrays
     else "",
 }

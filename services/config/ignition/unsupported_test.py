@@ -23,7 +23,10 @@ def mount(name, where):
         (path("/usr/bin/tool"), ["/usr/bin/tool cannot be written", "/opt/bin"]),
         (path("/boot/grub2/user.cfg"), ["/boot/grub2/user.cfg cannot be written"]),
         (path("/data/x"), ["below /var"]),
-        ({"storage": {"raid": [{"name": "a", "level": "raid1"}]}}, ["raid", "use a single disk"]),
+        (
+            {"storage": {"raid": [{"name": "a", "level": "raid1", "devices": ["/dev/vdb"]}]}},
+            ["raid", "metal flavor"],
+        ),
         (
             {"storage": {"filesystems": [{"device": "/dev/vdb", "format": "btrfs"}]}},
             ["no btrfs in this image: use ext4"],

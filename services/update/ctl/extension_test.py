@@ -28,10 +28,11 @@ def _machine(tmp_path, monkeypatch):
 def test_list(capsys):
     assert main(["extension", "list"]) == 0
     assert capsys.readouterr().out.splitlines() == [
-        "NAME     STATE       SOURCE   IMAGES",
-        "cockpit  disabled    release  -",
-        "docker   loaded      release  324.0.0",
-        "gpu      not loaded  release  -",
+        "NAME        STATE       SOURCE   IMAGES",
+        "cockpit     disabled    release  -",
+        "docker      loaded      release  324.0.0",
+        "gpu         not loaded  release  -",
+        "kubernetes  disabled    release  -",
         "error: the extension gpu is not loaded: its build for 324.0.0 is not downloaded yet",
         "hint: download it now: sudo strakectl extension enable gpu",
         "note: /etc/strake/extensions.conf:2: 'bad/name' is not the name of an extension",
@@ -45,6 +46,7 @@ def test_list_as_json(capsys):
         ("cockpit", False, False),
         ("docker", True, True),
         ("gpu", True, False),
+        ("kubernetes", False, False),
     ]
 
 
