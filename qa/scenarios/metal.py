@@ -18,6 +18,8 @@ from tools.vm.spec import Bus
 _SYSTEM_DISK_BYTES = 4 << 30
 _KEYS = {" ": "spc", "\n": "ret"}
 _KEY_S = 0.2
+_SCREEN = ("-device", "VGA,romfile=")
+_AWAIT = "timeout 120 sh -c 'until {}; do sleep 1; done'"
 
 
 def install(setup: UpdateSetup, iso: Path, log: Log) -> UpdateSetup:
@@ -31,7 +33,7 @@ def install(setup: UpdateSetup, iso: Path, log: Log) -> UpdateSetup:
         bus=Bus.USB,
         memory=2048,
         secure_boot=None,
-        qemu_args=(*setup.qemu_args, *target),
+        qemu_args=(*setup.qemu_args, *target, *_SCREEN),
     )
     with live.machine("live", fresh=True) as machine:
         log(f"{update.wait_booted(machine)} has booted from a USB stick")
@@ -44,10 +46,11 @@ def install(setup: UpdateSetup, iso: Path, log: Log) -> UpdateSetup:
 
 
 def _type_on_keyboard(machine: Machine) -> None:
+    server.run(machine, _AWAIT.format("grep -q core@ /dev/vcs1"))
     for key in "touch typed\n":
         machine.monitor.hmp(f"sendkey {_KEYS.get(key, key)}")
         time.sleep(_KEY_S)
-    server.run(machine, "timeout 60 sh -c 'until [ -e ~core/typed ]; do sleep 1; done'")
+    server.run(machine, _AWAIT.format("[ -e ~core/typed ]"))
 
 
 def run(setup: UpdateSetup, target: Version, log: Log) -> None:
