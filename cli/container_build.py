@@ -14,11 +14,8 @@ from functools import partial
 from pathlib import Path
 
 import click
-from rich.console import Console
 
-from cli.container_progress import TerminalProgress
 from cli.paths import resolve_from_caller
-from cli.progress import spinner
 from services.lib import files
 from services.lib.buildkit import (
     BuildError,
@@ -38,7 +35,6 @@ from services.lib.buildkit import (
 from services.lib.buildkit.llb import Network
 from services.lib.buildkit.plan import is_url
 from tools.buildkit import daemon, flags
-from tools.debian import lock, toolstree
 from tools.workspace import cache_dir, repo_root, store_dir
 
 PRIVATE = "private"
@@ -264,6 +260,10 @@ def _on_some_daemon(
                 if any(_is_load(each) or each.type == "image" for each in outputs) or not outputs:
                     raise
                 reason = f", because {error.message}"
+    # Imported lazily, like the terminal's display: start-up is most of a cached build's time.
+    from cli.progress import spinner
+    from tools.debian import lock, toolstree
+
     with ExitStack() as stack:
         with ExitStack() as waiting:
             if not _is_quiet(options):
@@ -288,6 +288,10 @@ def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
         mode = "tty" if sys.stderr.isatty() and os.environ.get("TERM") != "dumb" else "plain"
     try:
         if mode == "tty":
+            from rich.console import Console
+
+            from cli.container_progress import TerminalProgress
+
             with TerminalProgress(Console(stderr=True)) as live:
                 yield live
         elif mode == "plain":

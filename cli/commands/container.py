@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable
 from typing import Any
 
@@ -99,8 +100,12 @@ def build(**options: Any) -> None:
     private daemon from locked packages, which needs no root.
     """
     activate(repo_root(), cache_dir())
+    # The modules create many objects and no garbage, so collecting would only cost time.
+    gc.disable()
     from cli import container_build
 
+    gc.freeze()
+    gc.enable()
     container_build.run(container_build.Options(**options))
 
 
