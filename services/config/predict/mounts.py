@@ -46,6 +46,8 @@ def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine)
     if kind in ("", "auto"):  # mount(8) recognizes network shares by their form
         kind = "cifs" if what.startswith("//") else "nfs" if re.match(r"[\w.-]+:/", what) else kind
     known = set(setup.machine.text("/proc/filesystems").split()) - {"nodev"}
+    if known and kind not in known:
+        known |= _modules(setup)
     if kind in ("nfs", "nfs4") and kind in known:
         return _nfs_problem(kind, options, setup)
     if not known or kind in _NO_DRIVER or known & set(kind.split(",")) or "%" in kind:
@@ -57,6 +59,12 @@ def _type_problem(kind: str, what: str, options: str, setup: ProvisionedMachine)
         return f"the image has no mount helper for {kind}: run the FUSE program in a service"
     suggestion = "" if kind in (*_NETWORK, "xfs", "btrfs", "zfs") else misspelling_of(kind, known)
     return f"the kernel has no {kind} file system{did_you_mean(suggestion)}"
+
+
+def _modules(setup: ProvisionedMachine) -> set[str]:
+    """Return the file systems that a running machine would load a module for."""
+    tables = map(setup.machine.content, setup.machine.glob("/usr/lib/modules/*/modules.alias"))
+    return {name.decode() for data in tables for name in re.findall(rb"alias fs-(\w+) ", data)}
 
 
 def _nfs_problem(kind: str, options: str, setup: ProvisionedMachine) -> str:

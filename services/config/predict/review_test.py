@@ -1,6 +1,10 @@
 import pytest
 
+from services.config import ctl
+from services.config.apply.machine import Node
+from services.config.desired import Context
 from services.config.predict import keys, sudoers
+from services.config.predict.inventory import Inventory
 from services.config.predict.testkit import (
     HASH,
     KEY,
@@ -12,6 +16,7 @@ from services.config.predict.testkit import (
     check,
     cloud,
     file,
+    image,
     messages,
     unit,
 )
@@ -382,3 +387,13 @@ def test_a_private_key_is_named_but_not_quoted():
     text = "-----BEGIN OPENSSH PRIVATE KEY-----\nsecret\n"
     found = messages(with_file("/home/core/.ssh/authorized_keys", text))
     assert "is a private key" in found and "secret" not in found
+
+
+def test_a_file_system_whose_module_is_not_loaded_yet_is_known():
+    machine = Inventory.loads(image().dumps())
+    machine.add("/usr/lib/modules/6.12", Node("directory", 0o755))
+    aliases = b"alias fs-btrfs btrfs\n"
+    machine.add("/usr/lib/modules/6.12/modules.alias", Node("file"), content=aliases)
+    config = with_file("/etc/fstab", "/dev/a /var/a btrfs\n/dev/b /var/b zfs\n", overwrite=True)
+    (finding,) = ctl.check(config.encode(), machine, Context()).findings
+    assert "the kernel has no zfs" in finding.text
