@@ -45,6 +45,7 @@ python_tests(
     runtime_package_dependencies=[
         *FORMATS,
         "os/image/formats:initrd",
+        "os/image:bios",
         "os/image:strake",
         "os/image:uki",
     ],
@@ -63,7 +64,7 @@ python_tests(
     name="brand",
     sources=["brand_test.py"],
     tags=["e2e"],
-    runtime_package_dependencies=["os/image:base", "os/kernel:kernel"],
+    runtime_package_dependencies=["os/image:base", "os/image:bios", "os/kernel:kernel"],
     dependencies=[
         "os/image:data",
         "os/packages:lock",

@@ -1,8 +1,8 @@
 """Create and build the brand Acme, then check that it boots and has no traces of the base brand.
 
 The steps run as they do under Pants, on the base and the kernel that all brands share. If Pants
-does not build those as a dependency, set `STRAKE_BRAND_DIR` to a directory that contains `base` and
-`kernel`.
+does not build those as a dependency, set `STRAKE_BRAND_DIR` to a directory that contains `base`,
+`bios` and `kernel`.
 """
 
 from __future__ import annotations
@@ -44,12 +44,12 @@ WantedBy=multi-user.target
 def shared(name: str) -> Path:
     """Return the output directory of a step that all brands share."""
     override = os.environ.get("STRAKE_BRAND_DIR")
-    folder = {"base": "os.image", "kernel": "os.kernel"}[name]
+    folder = {"base": "os.image", "bios": "os.image", "kernel": "os.kernel"}[name]
     candidates = [Path(override)] if override else [Path(folder), Path("dist") / folder]
     for directory in candidates:
         if (directory / name).is_dir():
             return (directory / name).absolute()
-    pytest.fail(f"no {name}: ./strake build os/image:base, os/kernel:kernel")
+    pytest.fail(f"no {name}: ./strake build os/image:base, os/image:bios, os/kernel:kernel")
 
 
 class Steps:
@@ -108,7 +108,7 @@ def built(brand: Brand, tmp_path_factory: pytest.TempPathFactory) -> Path:
         "tools.image.uki_step",
         {"slot": slot, "kernel": kernel, **common, "cmdline.toml": IMAGE / "cmdline.toml"},
     )
-    inputs = {"slot": slot, "uki": uki, "kernel": kernel, **layout}
+    inputs = {"slot": slot, "uki": uki, "kernel": kernel, "bios": shared("bios"), **layout}
     steps.run("image", "tools.image.disk_step", {**inputs, **esp})
     return directory
 

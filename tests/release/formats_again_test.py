@@ -75,6 +75,7 @@ def test_format_is_reproducible(name: str, formats: Formats, varied_environment:
     }
     if name in INITRD_FORMATS:
         inputs |= {
+            "bios": built("os.image", "bios"),
             "uki": built("os.image", "uki"),
             "initrd": built("os.image.formats", "initrd"),
         }
