@@ -11,6 +11,6 @@ python_sources(
     },
 )
 
-python_tests(name="tests")
+python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])
 
 python_test_utils(name="test_utils", sources=["testkit.py"])

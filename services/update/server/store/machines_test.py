@@ -1,11 +1,14 @@
 """The tallies, and the counts and samples that are read from the machines."""
 
+import asyncio
 from dataclasses import replace
 
 from services.update.server.model import Application, Channel, Group, Machine, State
 from services.update.server.policy import shares
 from services.update.server.store import machines, rows, samples, schema
+from services.update.server.store.database import Database
 from services.update.server.store.testkit import on_sqlite
+from tools.testing.postgres import postgres
 
 NOW = 1_800_000_000
 
@@ -56,3 +59,27 @@ async def test_samples_have_a_bounded_size_and_are_thinned_with_age(db):
         await samples.thin(conn, NOW + 7200)
         found = await samples.history(conn, "a", "g", 0, NOW + 60)
         assert [sample.time - NOW for sample in found] == [0, 60]
+
+
+def test_a_group_may_be_deleted_while_it_is_sampled(tmp_path):
+    async def run(url):
+        db, replica = await Database.open(url), await Database.open(url)
+
+        async def sample():
+            async with replica.write() as conn:
+                await samples.take(conn, NOW)
+
+        async with db.write() as conn:
+            await register(conn, "1")
+        async with db.write() as conn:
+            await conn.execute(schema.groups.delete())
+            sampling = asyncio.create_task(sample())
+            await asyncio.sleep(1)
+        await sampling
+        async with db.read() as conn:
+            assert await samples.history(conn, "a", "g", 0, NOW) == []
+        await db.close()
+        await replica.close()
+
+    with postgres(tmp_path) as database:
+        asyncio.run(run(database.create_database()))

@@ -10,6 +10,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update.server.model import State
+from services.update.server.store import schema
 from services.update.server.store.database import insert
 from services.update.server.store.schema import samples, tallies
 
@@ -35,6 +36,11 @@ class Sample:
 
 async def take(conn: AsyncConnection, now: float) -> None:
     """Store a sample of every group that has or had machines, unless another replica has."""
+    # The lock keeps a group from being deleted before its sample is stored.
+    key = schema.groups.c.app_id, schema.groups.c.id
+    counted = sa.tuple_(*key).in_(sa.select(tallies.c.app_id, tallies.c.group_id))
+    lock = sa.select(*key).where(counted).order_by(*key).with_for_update(read=True, key_share=True)
+    present = set((await conn.execute(lock)).tuples())
     groups: dict[tuple[str, str], tuple[Counter[str], Counter[str]]] = {}
     for row in await conn.execute(sa.select(tallies)):
         versions, states = groups.setdefault((row.app_id, row.group_id), (Counter(), Counter()))
@@ -45,6 +51,7 @@ async def take(conn: AsyncConnection, now: float) -> None:
     values = [
         {"app_id": app, "group_id": group, "time": time, "versions": _most(by), "states": states}
         for (app, group), (by, states) in sorted(groups.items())
+        if (app, group) in present
     ]
     if values:
         await conn.execute(insert(conn, samples).on_conflict_do_nothing(), values)
