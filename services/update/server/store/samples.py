@@ -40,7 +40,7 @@ async def take(conn: AsyncConnection, now: float) -> None:
     key = schema.groups.c.app_id, schema.groups.c.id
     counted = sa.tuple_(*key).in_(sa.select(tallies.c.app_id, tallies.c.group_id))
     lock = sa.select(*key).where(counted).order_by(*key).with_for_update(read=True, key_share=True)
-    present = set((await conn.execute(lock)).tuples())
+    present = set(map(tuple, await conn.execute(lock)))
     groups: dict[tuple[str, str], tuple[Counter[str], Counter[str]]] = {}
     for row in await conn.execute(sa.select(tallies)):
         versions, states = groups.setdefault((row.app_id, row.group_id), (Counter(), Counter()))
