@@ -21,6 +21,7 @@ _MODULES = (
     "biosdisk configfile echo fat linux loadenv loopback memdisk normal part_gpt reboot regexp"
     " serial sleep tar terminal test"
 ).split()
+_CD_MODULES = ("iso9660", "search_fs_file")
 
 
 def build(step: guest.Step) -> None:
@@ -29,7 +30,7 @@ def build(step: guest.Step) -> None:
     script = (scripts / "disk.cfg").read_text().replace("@map@", bios.MAP_SECTORS)
     core = _core(script, "i386-pc", step.build)
     (step.out / "bios.img").write_bytes(bios.loader_image((_GRUB / "boot.img").read_bytes(), core))
-    cd = _core((scripts / "cd.cfg").read_text(), "i386-pc-eltorito", step.build, "iso9660")
+    cd = _core((scripts / "cd.cfg").read_text(), "i386-pc-eltorito", step.build, *_CD_MODULES)
     (step.out / "eltorito.img").write_bytes(cd)
     shutil.copyfile(_GRUB / "boot_hybrid.img", step.out / "hybrid.img")
 
