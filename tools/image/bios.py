@@ -1,10 +1,10 @@
 """The formats with which a BIOS boots the same disk, and the same UKIs, as UEFI firmware.
 
-The loader: GRUB's boot sector is in the protective MBR, and the rest of GRUB lies between the
+The loader: GRUB's boot sector is in the protective MBR, and the rest of GRUB is between the
 partition table and the first partition. The GPT's first usable sector is behind it.
 
 The map: GRUB cannot read a PE file. So a UKI has a GRUB environment block at a fixed offset, which
-gives the sectors of the kernel and the initrd, and the arguments. The block lies in a section that
+gives the sectors of the kernel and the initrd, and the arguments. The block is in a section that
 is large enough to cover that offset whatever the size of the stub before it. Installed loaders are
 never replaced, so the offset and the variables must stay as they are.
 """
