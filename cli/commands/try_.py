@@ -18,6 +18,7 @@ from cli.commands.try_containers import containers
 from cli.commands.try_encryption import encryption
 from cli.commands.try_history import history
 from cli.commands.try_isolation import isolation
+from cli.commands.try_kubernetes import kubernetes
 from cli.commands.try_metal import metal
 from cli.commands.try_product_images import product_images
 from cli.commands.try_remote import remote
@@ -78,6 +79,7 @@ try_.add_command(containers)
 try_.add_command(container_build)
 try_.add_command(isolation)
 try_.add_command(metal)
+try_.add_command(kubernetes)
 try_.add_command(console)
 try_.add_command(product_images)
 try_.add_command(remote)
