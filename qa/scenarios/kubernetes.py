@@ -38,7 +38,8 @@ cat >/etc/kubernetes/kubeadm.yaml <<'END'
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
 localAPIEndpoint: {{advertiseAddress: 10.0.2.15}}
-nodeRegistration: {{imagePullPolicy: Never, taints: []}}
+nodeRegistration:
+  {{imagePullPolicy: Never, taints: [], ignorePreflightErrors: [ExternalEtcdVersion]}}
 patches: {{directory: /etc/kubernetes/patches}}
 skipPhases: [addon/coredns]
 timeouts: {{controlPlaneComponentHealthCheck: 30m, kubeletHealthCheck: 10m, kubernetesAPICall: 10m}}
