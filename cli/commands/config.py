@@ -14,7 +14,11 @@ from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
 from services.config import addresses, butane, ctl, userdata
 from services.config.desired import Context
-from services.lib import flavors
+from services.config.errors import ConfigError
+from services.config.kernel import arguments as kernel_arguments
+from services.lib import files, flavors
+from services.lib.disk import addon as addons
+from tools.image import authenticode
 from tools.workspace import repo_root
 
 
@@ -107,3 +111,28 @@ def convert(file: Path, files_dir: Path | None) -> None:
         click.echo(finding, err=True)
     click.echo(text, nl=False)
     sys.exit(0 if text else 1)
+
+
+_input_file = CallerPath(dir_okay=False, exists=True)
+
+
+@config.command()
+@click.argument("arguments", nargs=-1, required=True)
+@click.option("--key", type=_input_file, required=True, help="The private key, as a PEM file.")
+@click.option("--certificate", type=_input_file, required=True, help="Its PEM certificate.")
+@click.option(
+    "-o", "--output", type=CallerPath(dir_okay=False), required=True, help="Write this file."
+)
+def addon(arguments: tuple[str, ...], key: Path, certificate: Path, output: Path) -> None:
+    """Sign kernel arguments as a UKI add-on, for machines with Secure Boot.
+
+    The firmware must trust the certificate. See docs/kernel-arguments.md.
+    """
+    line = " ".join(word for argument in arguments for word in argument.split())
+    for word in line.split():
+        if reason := kernel_arguments.problem(word):
+            raise ConfigError(f"{word} cannot be added to the kernel command line: {reason}")
+    if not 0 < len(line) <= kernel_arguments.MAX_BYTES:
+        raise ConfigError(f"the arguments must have 1 to {kernel_arguments.MAX_BYTES} bytes")
+    signer, trusted = authenticode.openssl_signer(key), authenticode.read_certificate(certificate)
+    files.write(output, authenticode.sign_pe(addons.build(line), trusted, signer))

@@ -1,4 +1,5 @@
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -6,6 +7,7 @@ from click.testing import CliRunner
 
 from cli import image_inventory
 from cli.commands.config import config
+from services.lib.disk import addon
 from tools.workspace import repo_root
 
 BUTANE = """variant: strake
@@ -54,10 +56,10 @@ def test_convert_prints_errors_to_stderr(folder):
 
 def test_check_ignores_the_hosts_kernel_command_line(folder):
     present = Path("/proc/cmdline").read_text().split()[0]
-    arguments = f"kernel_arguments:\n  should_exist: ['{present}']\n"
+    arguments = f"kernel_arguments:\n  should_not_exist: ['{present}']\n"
     (folder / "node.bu").write_text(f"variant: strake\nversion: 1.0.0\n{arguments}")
     code, output, _ = run("check", folder / "node.bu")
-    assert code == 1 and "cannot be added to the kernel command line" in output
+    assert (code == 1) == (present in image_inventory.kernel_arguments().split()), output
 
 
 def test_check_knows_the_images_kernel_command_line(folder):
@@ -65,6 +67,21 @@ def test_check_knows_the_images_kernel_command_line(folder):
     (folder / "node.bu").write_text(f"variant: strake\nversion: 1.0.0\n{arguments}")
     code, output, _ = run("check", folder / "node.bu")
     assert code == 1 and "quiet cannot be removed" in output and "console" not in output
+
+
+def test_an_addon_is_signed_and_accepted_in_a_config(folder):
+    key, certificate, output = (folder / name for name in ("db.key", "db.crt", "my.addon.efi"))
+    request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=db"]
+    subprocess.run([*request, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    options = ("--key", key, "--certificate", certificate, "-o", output)
+    assert run("addon", *options, "init=/bin/sh")[0] != 0 and not output.exists()
+    assert run("addon", *options, "nosmt", "tsx=auto")[0] == 0
+    assert len(output.read_bytes()) > len(addon.build("nosmt tsx=auto"))
+    file = "{path: /boot/loader/addons/my.addon.efi, contents: {local: my.addon.efi}}"
+    (folder / "node.bu").write_text(f"variant: fcos\nversion: 1.5.0\nstorage: {{files: [{file}]}}")
+    result = json.loads(run("check", "--json", "-d", folder, folder / "node.bu")[1])
+    assert result["config"]["kernel_arguments"]["addons"] == ["my.addon.efi"]
+    assert result["config"]["files"] == []
 
 
 def test_json_has_the_parsed_config(folder):

@@ -35,6 +35,8 @@ _FIXED = (
     "strake-cluster-",
     "|strake-.*",
     "|strake/|",
+    "strake.added",
+    r"|strake\.",
     "strake.entry=",
     "strake.flavor=",
     "strake.state=",

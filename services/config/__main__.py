@@ -9,9 +9,11 @@ commands run last, in config order, followed by `runcmd`.
 
 from __future__ import annotations
 
+import fcntl
 import subprocess
 import sys
 import time
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,6 +40,9 @@ _ADDRESS_TIMEOUT_S = 60
 
 _SHUTDOWN_TIMEOUT_S = 300
 
+_GROWTH = Path("/run/strake/grow")
+"""/usr/lib/strake/grow waits for a lock on this file."""
+
 _KERNEL_LOG = Path("/dev/kmsg")
 _MAX_RECORD_BYTES = 900
 """The kernel rejects a log record that does not fit its buffer."""
@@ -51,8 +56,13 @@ def main() -> int:
     """Provision this machine. Return the exit status, which is 1 if there were problems."""
     system = sources.System()
     machine = LocalMachine(device_timeout=DEVICE_TIMEOUT_S)
+    growth = _hold_growth()
     provisioner = Provisioner(
-        machine, _log, system.value("/proc/cmdline"), publish=record.Report.save
+        machine,
+        _log,
+        system.value("/proc/cmdline"),
+        publish=record.Report.save,
+        allow_growth=growth.close,
     )
     try:
         record.note_adoption()
@@ -66,7 +76,9 @@ def main() -> int:
     applied = (metadata.user_data is not None or not online) and _apply_offline(
         provisioner, metadata
     )
-    _reboot_if_encrypting(provisioner)
+    _reboot_if_needed(provisioner)
+    if applied:
+        growth.close()
     waiting = replace(provisioner.report, outcome=record.Outcome.IN_PROGRESS)
     (provisioner.report if applied else waiting).save()
     sd_notify("READY=1")
@@ -92,7 +104,8 @@ def main() -> int:
         _report_to_azure(provisioner)
     if not applied:
         provisioner.apply_user_data(metadata)
-    _reboot_if_encrypting(provisioner)
+    _reboot_if_needed(provisioner)
+    growth.close()
     provisioner.fail(sources.erase_applied_config(current, system))
     provisioner.fail(State().erase_applied_config())
     for line in (*provisioner.report.findings, *provisioner.report.notes):
@@ -103,11 +116,19 @@ def main() -> int:
     return 1 if provisioner.report.problems else 0
 
 
-def _reboot_if_encrypting(provisioner: Provisioner) -> None:
-    """Reboot if STATE is to be encrypted. The boot waits until systemd stops this service."""
-    if not provisioner.must_reboot:
+def _hold_growth() -> ExitStack:
+    """Keep STATE from filling its disk, until the result is closed. A config may partition it."""
+    stack = ExitStack()
+    if _GROWTH.exists() and not record.APPLIED.exists():
+        fcntl.flock(stack.enter_context(_GROWTH.open()), fcntl.LOCK_SH)
+    return stack
+
+
+def _reboot_if_needed(provisioner: Provisioner) -> None:
+    """Reboot if the config needs that. The boot waits until systemd stops this service."""
+    if not provisioner.reboot_reasons:
         return
-    _log("rebooting to encrypt STATE")
+    _log(f"rebooting to {' and '.join(provisioner.reboot_reasons)}")
     subprocess.run(("systemctl", "reboot", "--no-wall", "--check-inhibitors=no"), check=True)
     time.sleep(_SHUTDOWN_TIMEOUT_S)
     sys.exit(1)

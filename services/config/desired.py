@@ -14,6 +14,9 @@ from enum import StrEnum
 from services.config.limits import MAX_DOWNLOAD_BYTES
 from services.config.redaction import redact
 
+BOOT_DISK = "/dev/disk/by-id/coreos-boot-disk"
+"""The system disk, by the name that it has on Fedora CoreOS."""
+
 DEFAULT_USER = "core"
 DEFAULT_RETRY_S = 48.0
 """Long enough for a slow network start or a server restart."""
@@ -246,7 +249,7 @@ class Instance:
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """A partition of an additional disk.
+    """A partition of a disk.
 
     `number` 0 picks the next free number. Sizes are in MiB.
     """
@@ -265,7 +268,7 @@ class Partition:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """A disk other than the system disk."""
+    """A disk and the partitions that it should have."""
 
     device: str
     wipe: bool = False
@@ -357,6 +360,16 @@ class Luks:
 
 
 @dataclass(frozen=True, slots=True)
+class KernelArguments:
+    """The arguments that the kernel should and should not have."""
+
+    wanted: tuple[str, ...] = ()
+    unwanted: tuple[str, ...] = ()
+    addons: tuple[tuple[str, bytes], ...] = ()
+    """The UKI add-ons that the config contains, each with its file name."""
+
+
+@dataclass(frozen=True, slots=True)
 class DesiredState:
     """The complete desired state. Lists are in config order."""
 
@@ -366,6 +379,7 @@ class DesiredState:
     False: apply on every boot, best effort (cloud-config).
     """
     hostname: str | None = None
+    kernel: KernelArguments | None = None
     groups: tuple[Group, ...] = ()
     users: tuple[User, ...] = ()
     disks: tuple[Disk, ...] = ()
@@ -441,4 +455,4 @@ class Context:
     addresses: Mapping[str, str] = field(default_factory=dict)
     """The known values of `private_ipv4`, `public_ipv4`, `private_ipv6` and `public_ipv6`."""
     cmdline: str = ""
-    """The kernel command line. It is signed, so `kernelArguments` must already be satisfied."""
+    """The kernel command line. `kernelArguments` cannot remove its signed part."""

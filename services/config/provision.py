@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.config import addresses, afterburn, downloads
-from services.config.apply import first_boot, nodes, record, scripts
+from services.config.apply import first_boot, nodes, record, scripts, separate_var, system_disk
 from services.config.apply.accounts import EVERY_BOOT, FIRST_BOOT, MANUAL, KeyStore
 from services.config.apply.machine import Machine
 from services.config.apply.perform import perform
@@ -38,6 +38,7 @@ from services.config.encryption import state as encryption
 from services.config.errors import ConfigError
 from services.config.hostnames import HOSTNAME
 from services.config.imported_keys import with_imported_keys
+from services.config.kernel import loader
 from services.config.predict import intent
 from services.config.read import is_first_boot_only, merge_states, read
 from services.config.redaction import redact
@@ -70,7 +71,8 @@ class Provisioner:
     """One provisioning run on the machine under `root`.
 
     Problems are not raised. They are passed to `log` and collected in `report`. `publish` gets
-    an interim report before a wait that can be long.
+    an interim report before a wait that can be long. `allow_growth` is called once it is known that
+    no config will partition the system disk.
     """
 
     def __init__(
@@ -80,7 +82,9 @@ class Provisioner:
         cmdline: str = "",
         root: Path = Path("/"),
         publish: Callable[[Report], object] = lambda _: None,
+        allow_growth: Callable[[], object] = lambda: None,
     ) -> None:
+        self._allow_growth = allow_growth
         self._machine = machine
         self._log = log
         self._cmdline = cmdline
@@ -93,8 +97,8 @@ class Provisioner:
         self._rescue_keys: Callable[[], object] = lambda: None
         self._keeps_environment = True
         self.report = Report()
-        self.must_reboot = False
-        """STATE is encrypted at the next boot. The user data is applied only after that."""
+        self.reboot_reasons: list[str] = []
+        """What the next boot does. If there is anything, the user data is applied after that."""
 
     def apply_metadata(self, metadata: Metadata, *, final: bool = False) -> None:
         """Apply the hostname, SSH keys and network configuration.
@@ -137,6 +141,8 @@ class Provisioner:
         provided = [data for data in (metadata.vendor_data, metadata.user_data) if data]
         was_applied = self._machine.node(str(record.APPLIED)) is not None
         pending = [data for data in provided if not (was_applied and is_first_boot_only(data))]
+        if metadata.user_data and not any(map(is_first_boot_only, pending)):
+            self._allow_growth()
         if pending:
             self._note(filter(None, [etc.snapshot("config", self._root)]))
         self._rescue_keys = lambda: self._install_keys(
@@ -146,19 +152,28 @@ class Provisioner:
         inputs = [_Input(data, read(data, context, fetch)) for data in pending]
         findings = [finding for item in inputs for finding in item.parsed.findings]
         self.report = replace(self.report, findings=tuple(map(str, findings)))
-        refused = [item for item in inputs if not self._prepare_encryption(item, keys)]
-        if self.must_reboot:
-            self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
-            return
+        disks = (disk for i in inputs if i.parsed.desired for disk in i.parsed.desired.disks)
+        if not any(map(system_disk.may_be_meant, disks)):
+            self._allow_growth()
+        refused = [item for item in inputs if not self._prepare_boot(item, keys)]
         inputs = [
             _Input(item.data, replace(item.parsed, desired=None)) if item in refused else item
             for item in inputs
         ]
+        moves_var = any(
+            i.parsed.desired and separate_var.pending(i.parsed.desired, self._machine)
+            for i in inputs
+        )
         first = {
             item: self._fetched(state, fetch, FIRST_BOOT)
             for item in inputs
             if (state := item.parsed.desired) and state.first_boot_only
+            if moves_var or not self.reboot_reasons  # the downloads would be repeated
         }
+        first = {item: s and self._prepare_var(s, item.data, keys) for item, s in first.items()}
+        if self.reboot_reasons:
+            self.report = replace(self.report, outcome=Outcome.IN_PROGRESS)
+            return
         is_whole = metadata.complete and all(i.parsed.desired and i.parsed.complete for i in inputs)
         store = replace(keys, prune=keys.prune and is_whole and None not in first.values())
         recurring = self._apply_recurring(inputs, metadata, context, fetch, store)
@@ -240,16 +255,41 @@ class Provisioner:
             owner = User(DEFAULT_USER, keys=(*stored, *keys))
             self._apply(DesiredState(users=(owner,)), replace(store, prune=False))
 
-    def _prepare_encryption(self, item: _Input, keys: KeyStore) -> bool:
-        """Request an encrypted STATE if the input asks for it. Return False to reject the input."""
+    def _prepare_boot(self, item: _Input, keys: KeyStore) -> bool:
+        """Request kernel arguments and an encrypted STATE. Return False to reject the input."""
+        if not (desired := item.parsed.desired):
+            return True
         try:
-            if desired := item.parsed.desired:
-                state = encryption.State(self._root)
-                self.must_reboot |= state.prepare(desired, at_boot=keys != MANUAL)
+            is_new = desired.kernel and loader.prepare(desired.kernel, self._cmdline, self._root)
+            if encryption.State(self._root).prepare(desired, at_boot=keys != MANUAL):
+                self.reboot_reasons.append("encrypt STATE")
         except ConfigError as error:
             self.fail([error.message])
             return False
+        if is_new and keys == MANUAL:
+            self._note(["the kernel arguments take effect at the next boot"])
+        elif is_new:
+            self.reboot_reasons.append("change the kernel arguments")
         return True
+
+    def _prepare_var(
+        self, desired: DesiredState, data: bytes, keys: KeyStore
+    ) -> DesiredState | None:
+        """Prepare the disks for a separate /var, and request it. Return None if that fails."""
+        if not (filesystem := separate_var.pending(desired, self._machine)):
+            return desired
+        refusals = plan(first_boot.remaining(desired, self._machine), self._machine).refusals
+        if keys == MANUAL:
+            refusals = ("only a config that is applied at boot can move /var",)
+        self.fail(refusals)
+        disks = separate_var.disks_only(desired)
+        if refusals or self._apply_first_boot(disks, data, is_last=False) is not Outcome.APPLIED:
+            return None
+        volume = self._machine.volume(filesystem.device)
+        content = separate_var.request(filesystem, volume.uuid if volume else "")
+        if self._perform([Write(separate_var.REQUEST, content)]):
+            self.reboot_reasons.append("move /var")
+        return None
 
     def _fetched(self, desired: DesiredState, fetch: Fetch, store: KeyStore) -> DesiredState | None:
         """Fetch remote files and SSH keys. Return None if the config cannot do without them."""

@@ -47,9 +47,6 @@ _IGNORED_PATHS = {
     "/etc/dhcp/dhclient.conf": _NETWORKD,
     "/etc/dhcpcd.conf": _NETWORKD,
     "/etc/dnf": _NO_PACKAGES,
-    "/etc/modprobe.d": "the kernel has no modules",
-    "/etc/modules": "the kernel has no modules: all drivers are built in",
-    "/etc/modules-load.d": "the kernel has no modules: all drivers are built in",
     "/etc/netctl": _NETWORKD,
     "/etc/netplan": _NETWORKD,
     "/etc/network": _NETWORKD,
@@ -65,6 +62,7 @@ _IGNORED_PATHS = {
     "/etc/zypp": _NO_PACKAGES,
 }
 """Paths that only other distributions read, with the reason why they have no effect here."""
+_MODULE_PATHS = ("/etc/modprobe.d", "/etc/modules", "/etc/modules-load.d")
 
 
 def within(path: str, directory: str) -> bool:
@@ -96,6 +94,8 @@ def resolve(path: str) -> str:
     return path
 
 
-def why_ignored(path: str) -> str:
+def why_ignored(path: str, *, has_modules: bool = False) -> str:
     """Return why a writable file has no effect on this system, or "" if no reason is known."""
+    if not has_modules and any(within(path, prefix) for prefix in _MODULE_PATHS):
+        return "the kernel has no modules, except in the metal flavor"
     return next((reason for prefix, reason in _IGNORED_PATHS.items() if within(path, prefix)), "")

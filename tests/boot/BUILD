@@ -27,7 +27,7 @@ python_tests(
         ("install_test.py", "start_test.py", "vagrant_test.py"): {
             "batch_compatibility_tag": "boot-start",
         },
-        ("slots_test.py", "state_test.py"): {"batch_compatibility_tag": "boot-slots"},
+        ("layout_test.py", "slots_test.py", "state_test.py"): {"batch_compatibility_tag": "boot-slots"},
         ("clouds_test.py", "etc_test.py", "screen_test.py", "secure_boot_test.py"): {
             "batch_compatibility_tag": "boot-machines",
         },

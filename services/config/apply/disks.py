@@ -1,12 +1,12 @@
-"""Plans the partitioning (sfdisk), RAID arrays, encryption and formatting of additional disks."""
+"""Plans the partitioning (sfdisk), RAID arrays, encryption and formatting of disks."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from services.config.apply import arrays
-from services.config.apply.machine import Machine, Volume
+from services.config.apply import arrays, separate_var, system_disk
+from services.config.apply.machine import STATE_NUMBER, Machine, Volume
 from services.config.apply.steps import (
     ConfigureState,
     EnsureArray,
@@ -21,6 +21,9 @@ from services.config.encryption import volumes
 
 _LINUX = "0FC63DAF-8483-4772-8E79-3D69D8477DE4"
 _MIB = 1 << 20
+_SFDISK = ("sfdisk", "--quiet", "--lock", "--wipe-partitions", "never")
+_SETTLE = Run(("udevadm", "settle"), critical=False)
+_GROW_STATE = Run(("/usr/lib/systemd/systemd-growfs", "/state"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,18 +41,19 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
     """
     before: list[Step] = []
     after: list[Step] = []
+    separate_var.check(desired, machine, refusals)
     for disk in desired.disks:
         volume = machine.volume(disk.device)
         if volume is None:
             refusals.append(f"{disk.device} does not exist on this machine")
         elif volume.system:
-            refusals.append(f"{disk.device} is the system disk and cannot be repartitioned")
+            before += _system_partitions(disk, volume, refusals)
         else:
             before += _partitions(disk, volume, refusals)
     if refusals:
         return DiskPlan()  # do not wait for the partitions of a missing disk
-    repartitioned = desired.disks if before else ()
-    if desired.arrays and before:
+    repartitioned = desired.disks if any(step != _GROW_STATE for step in before) else ()
+    if desired.arrays and repartitioned:
         before.insert(0, arrays.STOP_UNUSED)
     before += _arrays(desired, machine, repartitioned, refusals)
     mapped = {path for array in desired.arrays for path in array.paths}
@@ -67,7 +71,10 @@ def plan(desired: DesiredState, machine: Machine, refusals: list[str]) -> DiskPl
         else:
             before += format_steps(filesystem, machine.volume(filesystem.device), refusals)
     for filesystem in sorted(desired.filesystems, key=lambda entry: entry.path):
-        if filesystem.path and filesystem.kind not in ("none", "swap"):
+        if filesystem.path not in ("", separate_var.PATH) and filesystem.kind not in (
+            "none",
+            "swap",
+        ):
             options = (
                 ("--options", ",".join(filesystem.mount_options))
                 if filesystem.mount_options
@@ -101,13 +108,31 @@ def _is_on(device: str, disk: Disk) -> bool:
     return device.startswith(disk.device) or device.rpartition("/")[2] in names
 
 
-def _partitions(disk: Disk, volume: Volume, refusals: list[str]) -> Iterator[Step]:
+def _system_partitions(disk: Disk, volume: Volume, refusals: list[str]) -> list[Step]:
+    """Return the commands for the system disk. It is in use, so partx updates the kernel."""
+    size, added = system_disk.divide(disk, volume, refusals)
+    sfdisk = (*_SFDISK, "--no-reread", "--no-tell-kernel")
+    steps: list[Step] = []
+    if size:
+        steps.append(Run((*sfdisk, "-N", str(STATE_NUMBER), disk.device), stdin=f",{size}MiB\n"))
+    steps += _partitions(
+        added, replace(volume, partitions=volume.partitions[STATE_NUMBER:]), refusals, sfdisk
+    )
+    if steps:
+        steps += (Run(("partx", "--update", disk.device)), _SETTLE)
+    if steps or added.partitions:  # the first attempt may have ended before this step
+        steps.append(_GROW_STATE)
+    return steps
+
+
+def _partitions(
+    disk: Disk, volume: Volume, refusals: list[str], sfdisk: tuple[str, ...] = _SFDISK
+) -> Iterator[Step]:
     """Yield the sfdisk commands for a disk.
 
     Only the partition table changes, so a partition that is recreated at the same offset keeps its
     data.
     """
-    sfdisk = ("sfdisk", "--quiet", "--lock", "--wipe-partitions", "never")
     present = {} if disk.wipe else {_partition_number(entry): entry for entry in volume.partitions}
     steps: list[Step] = []
     create: list[str] = []
@@ -137,7 +162,7 @@ def _partitions(disk: Disk, volume: Volume, refusals: list[str]) -> Iterator[Ste
     elif create:
         steps.append(Run((*sfdisk, "--append", disk.device), stdin="".join(create)))
     if steps:
-        yield from (*steps, Run(("udevadm", "settle"), critical=False))
+        yield from (*steps, _SETTLE)
 
 
 def _partition_number(partition: dict[str, object]) -> int:

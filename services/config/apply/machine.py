@@ -11,6 +11,7 @@ import shutil
 import stat
 import subprocess
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 from typing import Protocol
 
@@ -18,6 +19,8 @@ UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/syst
 SYSTEM = "/usr"
 DEVICE_TIMEOUT_S = 90
 """The wait for a block device. udev may still be running, and clouds attach volumes late."""
+STATE_NUMBER = 5
+"""STATE is the last partition of the system. Those behind it are the owner's."""
 _AMBIVALENT = 8
 
 
@@ -44,12 +47,14 @@ class Volume:
     table: str = ""
     partitions: tuple[dict[str, object], ...] = ()
     system: bool = False
-    """Whether the volume is on the system disk."""
+    """Whether the volume is the system disk, or is on one of the system's own partitions."""
     sector_size: int = 512
     subsystem: str = ""
     """The second label of a LUKS2 header."""
     array: tuple[str, int] | None = None
     """For a member of a RAID array: the array's level, and its number of active devices."""
+    size: int = 0
+    """The size in bytes, or 0 if it is not known."""
 
 
 class Machine(Protocol):
@@ -153,6 +158,7 @@ class LocalMachine:
             sector_size=table.get("sectorsize", 512),
             subsystem=fields.get("SUBSYSTEM", ""),
             array=_array_of(device) if fields.get("TYPE") == "linux_raid_member" else None,
+            size=int(_output("blockdev", "--getsize64", device) or 0),
         )
 
     def _resolve(self, path: str) -> Path:
@@ -179,16 +185,25 @@ def _array_of(device: str) -> tuple[str, int] | None:
 
 
 def _is_on_system_disk(device: str) -> bool:
-    """Return whether `device` is on the same disk as STATE or the root filesystem."""
+    """Return whether `device` is a disk with STATE or the root, or is on a system partition."""
     roots = [f"/dev/{slot.name}" for slot in Path("/sys/block/dm-0/slaves").glob("*")]
     state = _output("findmnt", "-no", "SOURCE", "/state").strip()
-    return bool(_disks(device) & _disks(state, *roots))
+    return is_system(_ancestors(device), _ancestors(state, *roots))
 
 
-def _disks(*devices: str) -> set[str]:
-    """Return the disks that contain the given devices."""
-    lines = _output("lsblk", "--raw", "-nso", "NAME,TYPE", *devices).splitlines()
-    return {line for line in lines if line.endswith(" disk")}
+def is_system(own: list[str], system: list[str]) -> bool:
+    """Compare the lines of `lsblk --inverse` for a device with those for STATE and the root."""
+    for child, line in pairwise(["", *own]):
+        if line.endswith(" disk") and line in system:
+            number = re.search(r"(\d+) part$", child)
+            if not number or int(number[1]) <= STATE_NUMBER or child in system:
+                return True
+    return False
+
+
+def _ancestors(*devices: str) -> list[str]:
+    """Return the names and types of the devices, each followed by those that it is on."""
+    return _output("lsblk", "--raw", "-nso", "NAME,TYPE", *devices).splitlines()
 
 
 def _output(*argv: str) -> str:

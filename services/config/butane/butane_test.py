@@ -219,8 +219,8 @@ systemd:
             "line 5: error: device names cannot contain slashes",
         ),
         (
-            "kernel_arguments:\n  should_exist:\n    - nosmt",
-            "line 5: error: nosmt cannot be added to the kernel command line",
+            "kernel_arguments:\n  should_exist:\n    - init=/bin/sh",
+            "line 5: error: init=/bin/sh cannot be added to the kernel command line",
         ),
         (
             "systemd:\n  units:\n  - name: a.service\n    contents: |\n      [Unit\n",
@@ -449,8 +449,8 @@ def test_long_content_is_compressed():
 
 
 def test_translation_allows_unsupported_features():
-    text = "kernel_arguments:\n  should_exist: [nosmt]"
-    assert converted(text)["kernelArguments"] == {"shouldExist": ["nosmt"]}
+    text = "kernel_arguments:\n  should_exist: [rw]"
+    assert converted(text)["kernelArguments"] == {"shouldExist": ["rw"]}
 
 
 def test_translation_reports_all_errors():

@@ -42,10 +42,12 @@ _NOT_LIVE = {
 
 
 def disk_sections(user_data: UserData, desired: DesiredState | None) -> Iterator[Finding]:
-    """Yield an error for each section that could erase a disk.
+    """Yield an error for each section that could erase a disk or prevent the boot.
 
     `desired` includes referenced configs. The text also has what the parsers skip or reject.
     """
+    if desired and desired.kernel:
+        yield Finding(Level.ERROR, 1, "kernel arguments can be set only in a machine's own config")
     lines = dict(_written_sections(user_data))
     for name in ("disks", "filesystems"):
         if desired and getattr(desired, name):

@@ -8,23 +8,20 @@ carries out the request with /usr/lib/strake/crypt-state, and the config is then
 from __future__ import annotations
 
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from services.config.apply import record
-from services.config.apply.machine import DEVICE_TIMEOUT_S
 from services.config.desired import DesiredState, Luks
 from services.config.encryption import cryptsetup
 from services.config.encryption.cryptsetup import run
 from services.config.errors import ConfigError
+from services.config.esp import mounted_esp
 from services.lib import files
 from services.lib.disk import luks, pcr_policy, pe
 
 CRYPT_STATE = "/usr/lib/strake/crypt-state"
-_ESP = "/dev/disk/system/ESP"
-_ESP_MOUNT = Path("/run/strake/esp")
 _HEADROOM = 64 << 20
 """The space for the LUKS2 header and the metadata of the new file system."""
 
@@ -80,7 +77,7 @@ class State:
         if applied.read_bytes() != record.applied_content(copy.read_bytes()):
             return []
         try:
-            with self._esp() as esp:
+            with mounted_esp(self.root) as esp:
                 if (esp / "user-data").exists():
                     run("shred", "--iterations=0", "--zero", "--remove=unlink", esp / "user-data")
                     files.sync_directory(esp)
@@ -131,7 +128,7 @@ class State:
         """
         device = self._device
         self._require_measured_boot()
-        with self._esp() as esp:
+        with mounted_esp(self.root) as esp:
             keys = dict.fromkeys((self._policy_key(esp), *other_keys))
         self.reveal_recovery_key()
         # systemd-cryptenroll keeps a binding that has the same policy, even if it is another TPM's.
@@ -147,11 +144,13 @@ class State:
         self._reminder.unlink(missing_ok=True)
 
     def _request(self, volume: Luks) -> None:
+        if self._path("/state/var.device").exists():
+            raise ConfigError("the separate /var would stay unencrypted")
         for flag in ("volatile", "encryption-failed"):
             if (path := self._path(f"/run/strake/{flag}")).exists():
                 raise ConfigError(" ".join(path.read_text(errors="replace").split()))
         self._require_measured_boot()
-        with self._esp() as esp:
+        with mounted_esp(self.root) as esp:
             key, room = self._policy_key(esp), shutil.disk_usage(esp).free
         usage = shutil.disk_usage(self._path("/state"))
         if usage.used > (limit := min(room, usage.total) - _HEADROOM):
@@ -183,19 +182,6 @@ class State:
                 if is_running and (key := pcr_policy.signing_key(uki)):
                     return key
         raise ConfigError("this build has no signed TPM policy: use a release that was cut")
-
-    @contextmanager
-    def _esp(self) -> Iterator[Path]:
-        """Mount the ESP. /boot is of no use, because it waits for the end of provisioning."""
-        if self.root != Path("/"):
-            yield self._path("/boot")
-            return
-        run("udevadm", "wait", f"--timeout={DEVICE_TIMEOUT_S}", _ESP)
-        run("mount", "--mkdir", "--types=vfat", "--options=umask=0077", _ESP, _ESP_MOUNT)
-        try:
-            yield _ESP_MOUNT
-        finally:
-            run("umount", _ESP_MOUNT)
 
     @property
     def _device(self) -> Path:

@@ -65,11 +65,11 @@ def boot(root, **options):
 
 
 def test_nothing_is_stored_until_state_is_encrypted(root):
-    assert boot(root).must_reboot and not (root / "etc").exists()
+    assert boot(root).reboot_reasons and not (root / "etc").exists()
     assert (root / "state/encrypt/policy-key.pem").read_bytes() == policy_key(2)
     assert (root / "state/encrypt/options").read_text() == "--label=luks-root\n"
     encrypt(root)
-    assert not boot(root).must_reboot and (root / "etc/secret").read_text() == "hush"
+    assert not boot(root).reboot_reasons and (root / "etc/secret").read_text() == "hush"
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_nothing_is_stored_until_state_is_encrypted(root):
 def test_a_machine_that_cannot_encrypt_rejects_the_config(root, name, content, cause):
     (root / name).unlink() if content is None else write(root, name, content)
     provisioner = boot(root)
-    assert (provisioner.must_reboot, provisioner.report.outcome) == (False, "refused")
+    assert (provisioner.reboot_reasons, provisioner.report.outcome) == ([], "refused")
     assert cause in provisioner.report.problems[0]
     assert not (root / "etc/secret").exists() and not (root / "state/encrypt").exists()
 

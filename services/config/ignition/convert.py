@@ -10,7 +10,7 @@ from services.config import desired, hostnames
 from services.config.apply.presets import FROM_IGNITION
 from services.config.desired import DesiredState, Transport
 from services.config.hostnames import HOSTNAME
-from services.config.ignition import luks, raid, values
+from services.config.ignition import kernel, luks, raid, system_disk, values
 from services.config.ignition.content import content_of
 
 Object = Mapping[str, Any]
@@ -23,17 +23,19 @@ def convert(tree: Object, transport: Transport) -> DesiredState:
     storage, passwd = tree.get("storage", {}), tree.get("passwd", {})
     state = luks.state_entries(tree)
     omitted = [*state, *luks.state_filesystems(tree), *luks.enrolling_units(tree)]
+    omitted += [*kernel.addon_files(tree), *system_disk.var_units(tree)]
     units = [_unit(u) for u in tree.get("systemd", {}).get("units", ()) if u not in omitted]
-    files = [_file(file, transport) for file in storage.get("files", ())]
+    files = [_file(file, transport) for file in storage.get("files", ()) if file not in omitted]
     hostname = _hostname(files)
     if presets := _presets(units):
         files.append(desired.File(FROM_IGNITION, presets.encode(), 0o644))
     return DesiredState(
         first_boot_only=True,
         hostname=hostname,
+        kernel=kernel.convert(tree),
         groups=tuple(_group(group) for group in passwd.get("groups", ())),
         users=tuple(_user(user) for user in passwd.get("users", ())),
-        disks=tuple(_disk(disk) for disk in storage.get("disks", ())),
+        disks=tuple(map(convert_disk, storage.get("disks", ()))),
         arrays=tuple(map(raid.convert, storage.get("raid", ()))),
         volumes=tuple(
             luks.convert(entry, transport)
@@ -139,7 +141,8 @@ def _user(user: Object) -> desired.User:
     )
 
 
-def _disk(disk: Object) -> desired.Disk:
+def convert_disk(disk: Object) -> desired.Disk:
+    """Convert an entry of `storage.disks`."""
     return desired.Disk(
         disk["device"],
         wipe=disk.get("wipeTable", False),

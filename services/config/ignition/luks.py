@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from services.config.desired import Luks, Remote, Tang, Transport
-from services.config.ignition import content, values
+from services.config.ignition import content, system_disk, values
 from services.config.ignition.content import ContentError
 from services.config.ignition.report import Path, Report
 
@@ -35,7 +35,7 @@ _PIN_KEYS = {
 def state_entries(tree: Object) -> list[Object]:
     """Return the entries of `storage.luks` that stand for STATE."""
     storage = tree.get("storage", {})
-    created = {p.get("label") for d in storage.get("disks", ()) for p in d.get("partitions", ())}
+    created = system_disk.created_labels(tree)
     found = ((e, _ROOT.fullmatch(e.get("device", ""))) for e in storage.get("luks", ()))
     return [entry for entry, match in found if match and match[1] not in created]
 

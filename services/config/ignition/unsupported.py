@@ -11,7 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from services.config import ssh_keys, writable_paths
-from services.config.ignition import luks, raid, schema, values
+from services.config.desired import BOOT_DISK
+from services.config.ignition import kernel, luks, raid, schema, system_disk, values
+from services.config.ignition.convert import convert_disk
 from services.config.ignition.report import Path, Report
 from services.lib import flavors
 from services.lib.systemd import unit_file
@@ -27,7 +29,6 @@ _SYSTEM_NAMES = frozenset(
     }
 )  # fmt: skip
 """The labels of system partitions in this image, Container Linux, Flatcar and Fedora CoreOS."""
-_BOOT_DISK = "/dev/disk/by-id/coreos-boot-disk"
 _HASH = re.compile(r"[$*!_]|[./0-9A-Za-z]{13}$")
 """Matches a password field of /etc/shadow: a crypt(5) hash or a locked password."""
 _BY_LABEL = re.compile(r"/dev/disk/by-(?:part)?label/(.+)")
@@ -43,8 +44,8 @@ _METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
     else "",
 }
 _SYSTEM_DISK = (
-    "the partitions of the system disk are fixed: remove them from the config; STATE, which holds "
-    "/var, grows automatically, and an additional disk can be mounted below /var"
+    "the partitions of the system disk are fixed: STATE, which holds /var, grows automatically; "
+    "another disk or a new partition can be mounted below /var"
 )
 
 
@@ -56,6 +57,8 @@ def _path(path: str) -> str:
 def _mount_point(path: str) -> str:
     if path in ("/media", "/mnt"):
         return f"nothing can be mounted at {path}: it is a mount point of STATE; mount below it"
+    if path == "/var":
+        return "a separate /var needs an entry in storage.filesystems, and no mount unit"
     reason = writable_paths.why_unwritable(path) if path.startswith("/") else ""
     if writable_paths.resolve(path).startswith("/var") and reason:
         reason = (
@@ -66,7 +69,7 @@ def _mount_point(path: str) -> str:
 
 def _device(device: str) -> str:
     match = _BY_LABEL.fullmatch(device)
-    system = device == _BOOT_DISK or (match and match[1] in _SYSTEM_NAMES)
+    system = device == BOOT_DISK or (match and match[1] in _SYSTEM_NAMES)
     return f"{device}: {_SYSTEM_DISK}" if system else ""
 
 
@@ -74,10 +77,10 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Directory", "path"): lambda path: ""
     if writable_paths.is_standard_directory(path)
     else _path(path),
-    ("Disk", "device"): _device,
+    ("Disk", "device"): lambda device: "" if device == BOOT_DISK else _device(device),
     ("File", "path"): _path,
     ("Filesystem", "device"): _device,
-    ("Filesystem", "path"): _mount_point,
+    ("Filesystem", "path"): lambda path: "" if path == "/var" else _mount_point(path),
     ("Link", "path"): _path,
     ("Luks", "device"): _device,
     ("Partition", "label"): lambda label: (
@@ -91,23 +94,21 @@ _LIMITS: Mapping[tuple[str, str], Callable[[Any], str]] = {
 
 def check(tree: Object, cmdline: str, report: Report) -> None:
     """Report errors for unsupported features, and warnings for settings that have no effect."""
-    created_labels = {
-        partition.get("label")
-        for disk in tree.get("storage", {}).get("disks", ())
-        for partition in disk.get("partitions", ())
-        if not _device(disk.get("device", ""))
-    }
+    created_labels = system_disk.created_labels(tree)
     reported = {
         _mount_point(entry.get("path", ""))
         for entry in tree.get("storage", {}).get("filesystems", ())
     }
     luks.check_limits(tree, report)
     raid.check(tree, report)
+    kernel.check(tree, cmdline, report)
+    system_disk.check_var(tree, bool(luks.state_entries(tree)), report)
     is_metal = flavors.of_command_line(cmdline) == flavors.METAL
     limits = _LIMITS if is_metal else {**_LIMITS, **_METAL_ONLY}
-    on_state = [*luks.state_entries(tree), *luks.state_filesystems(tree)]
+    checked = [*luks.state_entries(tree), *luks.state_filesystems(tree), *kernel.addon_files(tree)]
+    checked += [*system_disk.state_partitions(tree), *system_disk.var_units(tree)]
     for kind, path, value in schema.objects(tree, schema.SPEC_3):
-        if value in on_state:
+        if value in checked:
             continue
         for key, item in value.items():
             limit = limits.get((kind, key))
@@ -117,14 +118,15 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
                 and not _is_created_by_config(item, created_labels)
             ):
                 report.error((*path, key), problem)
-        if kind == "File" and (reason := writable_paths.why_ignored(value.get("path", ""))):
+        written = value.get("path", "") if kind == "File" else ""
+        if reason := writable_paths.why_ignored(written, has_modules=is_metal):
             report.warn((*path, "path"), f"{value['path']} has no effect: {reason}")
         if kind == "User":
             _check_user(value, path, report)
         if kind == "Unit" and (problem := mount_problem(value)) and problem not in reported:
             report.error((*path, "name"), problem)
-        if kind == "KernelArguments":
-            _check_kernel(value, path, cmdline, report)
+        if kind == "Disk" and value.get("device") == BOOT_DISK:
+            system_disk.check_disk(convert_disk(value), path, report)
 
 
 def _check_user(value: Object, path: Path, report: Report) -> None:
@@ -170,18 +172,3 @@ def escape_path(path: str) -> str:
     text = path.strip("/").encode()
     plain = re.sub(rb"^\.|[^\w:./]", lambda match: b"\\x%02x" % match[0][0], text)
     return plain.replace(b"/", b"-").decode() or "-"
-
-
-def _check_kernel(value: Object, path: Path, cmdline: str, report: Report) -> None:
-    """Reject `kernelArguments` that would change the kernel command line, which is signed."""
-    present = cmdline.split()
-    advice = "it is signed; put runtime kernel settings in /etc/sysctl.d"
-    for key, should_exist in (("shouldExist", True), ("shouldNotExist", False)):
-        verb = "added to" if should_exist else "removed from"
-        for index, argument in enumerate(value.get(key, ())):
-            wrong = [word for word in argument.split() if (word in present) is not should_exist]
-            if wrong:
-                report.error(
-                    (*path, key, index),
-                    f"{' '.join(wrong)} cannot be {verb} the kernel command line: {advice}",
-                )

@@ -34,25 +34,13 @@ def mount(name, where):
         (device("/dev/disk/by-label/ROOT"), ["system disk", "mounted below /var"]),
         (device("/dev/disk/by-partlabel/STATE"), ["system disk"]),
         (
-            {"storage": {"disks": [{"device": "/dev/disk/by-id/coreos-boot-disk"}]}},
-            ["system disk", "grows automatically"],
-        ),
-        (
             {"storage": {"disks": [{"device": "/dev/vdb", "partitions": [{"label": "STATE"}]}]}},
             ["the label STATE is reserved for a system partition"],
         ),
-        (
-            {
-                "storage": {
-                    "filesystems": [{"device": "/dev/vdb", "format": "ext4", "path": "/var"}]
-                }
-            },
-            ["nothing can be mounted at /var"],
-        ),
+        (mount("var.mount", "/var"), ["needs an entry in storage.filesystems"]),
         (mount("data.mount", "/data"), ["nothing can be mounted at /data"]),
         (mount("home.mount", "/home"), ["nothing can be mounted at /home"]),
         (mount("srv-a.mount", "/srv/a"), ["use Where=/var/srv/a in var-srv-a.mount"]),
-        ({"kernelArguments": {"shouldExist": ["a quiet b"]}}, ["a b cannot be added", "sysctl.d"]),
         ({"kernelArguments": {"shouldNotExist": ["quiet"]}}, ["quiet cannot be removed from"]),
     ],
 )
@@ -111,3 +99,7 @@ def test_warns_about_ineffective_settings(tree, text):
 )
 def test_escapes_paths_like_systemd(name, unit):
     assert unsupported.escape_path(name) == unit
+
+
+def test_the_metal_flavor_reads_the_settings_of_modules():
+    assert read(path("/etc/modprobe.d/a.conf"), cmdline="strake.flavor=metal").findings == ()

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from urllib.parse import unquote, urlsplit
 
+from services.config.apply import system_disk
 from services.config.apply.plan import plan
 from services.config.apply.steps import Run
 from services.config.desired import DEFAULT_USER, DesiredState, File, Level, Remote
@@ -171,7 +172,14 @@ def _encryption(desired: DesiredState) -> Iterator[Notice]:
 
 def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> Iterator[Notice]:
     yield from _encryption(desired)
-    devices = [*(d.device for d in desired.disks), *(f.device for f in desired.filesystems)]
+    if desired.kernel and desired.kernel.wanted and not desired.kernel.addons:
+        text = (
+            "the machine reboots once to get new kernel arguments; with Secure Boot, it rejects "
+            "this config unless they are in a signed add-on"
+        )
+        yield Notice(text, desired.kernel.wanted[:1], Level.INFO)
+    partitioned = (d.device for d in desired.disks if not system_disk.may_be_meant(d))
+    devices = [*partitioned, *(f.device for f in desired.filesystems)]
     devices += [volume.device for volume in desired.volumes]
     devices += [device for array in desired.arrays for device in array.devices]
     for device in dict.fromkeys(devices) if is_image else ():
@@ -185,7 +193,9 @@ def _disks(desired: DesiredState, setup: ProvisionedMachine, is_image: bool) -> 
         entry.path for entry in desired.filesystems if entry.path and entry.kind != "swap"
     ):
         names = {path, setup.machine.resolve(path)}
-        if not names & (setup.words | set(setup.machine.text("/etc/fstab").split())):
+        if path != "/var" and not names & (
+            setup.words | set(setup.machine.text("/etc/fstab").split())
+        ):
             text = (
                 f"{path} is mounted only while the config is applied: add a mount unit, "
                 "in Butane with `with_mount_unit: true`"

@@ -41,6 +41,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
         "unit": len({unit.name for unit in desired.units} - implied),
     }
     parts = [f"hostname {desired.hostname}"] if desired.hostname else []
+    parts += ["kernel arguments"] if desired.kernel else []
     parts += ["encrypted STATE"] if desired.state_volume else []
     parts += [count(number, noun) for noun, number in counts.items() if number]
     if any(item.path == services.UPDATE_CONF for item in desired.env_files):
@@ -89,6 +90,12 @@ def as_json(desired: DesiredState, *, contents: bool = False) -> dict[str, Any]:
         "groups": [_pick(group, "name gid system exists members") for group in desired.groups],
         "passwords": [_pick(entry, "user locked expired") for entry in desired.passwords],
         "disks": [asdict(disk) for disk in desired.disks],
+        "kernel_arguments": desired.kernel
+        and {
+            "should_exist": list(desired.kernel.wanted),
+            "should_not_exist": list(desired.kernel.unwanted),
+            "addons": [name for name, _ in desired.kernel.addons],
+        },
         "arrays": [asdict(array) for array in desired.arrays],
         "volumes": [_volume(volume) for volume in desired.volumes],
         "state_volume": desired.state_volume and _volume(desired.state_volume),

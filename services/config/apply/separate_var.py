@@ -1,0 +1,63 @@
+"""Plans the move of /var to a file system of its own.
+
+/var is in use when a config is read. So provisioning prepares the disks, leaves a request and
+reboots. /usr/lib/strake/mount-var copies /var, and the config is then applied.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from services.config.apply.machine import Machine
+from services.config.desired import DesiredState, Filesystem
+
+PATH = "/var"
+REQUEST = "/state/var.request"
+_RECORD = "/state/var.device"
+"""Both files have one line: the file system's UUID, its type, and its mount options."""
+_ENCRYPTED = "/run/strake/encrypted"
+_OBSTACLES = {
+    "/run/strake/volatile": "this machine keeps no state",
+    _ENCRYPTED: "it would stay unencrypted, unlike STATE",
+    "/run/strake/var-failed": "it could not be copied; see `journalctl -k -g preinit`",
+}
+
+
+def pending(desired: DesiredState, machine: Machine) -> Filesystem | None:
+    """Return the file system that /var has yet to move to."""
+    return None if machine.node(_RECORD) else _filesystem(desired)
+
+
+def check(desired: DesiredState, machine: Machine, refusals: list[str]) -> None:
+    """Refuse a separate /var that this machine cannot get."""
+    if not (filesystem := _filesystem(desired)):
+        return
+    reasons = [reason for flag, reason in _OBSTACLES.items() if machine.node(flag)]
+    reasons += [_OBSTACLES[_ENCRYPTED]] if desired.state_volume else []
+    if machine.node(_RECORD):
+        volume = machine.volume(filesystem.device)
+        if not volume or volume.uuid.encode() not in machine.content(_RECORD).split()[:1]:
+            reasons.append("it is already on another file system")
+        elif filesystem.wipe:
+            reasons.append("that file system is in use and cannot be wiped")
+    refusals += [f"cannot move /var to {filesystem.device}: {reason}" for reason in reasons]
+
+
+def disks_only(desired: DesiredState) -> DesiredState:
+    """Return the part of a config that is applied before the reboot."""
+    return DesiredState(
+        first_boot_only=True,
+        disks=desired.disks,
+        arrays=desired.arrays,
+        volumes=desired.volumes,
+        filesystems=tuple(replace(entry, path="") for entry in desired.filesystems),
+    )
+
+
+def request(filesystem: Filesystem, uuid: str) -> bytes:
+    """Return the content of the request."""
+    return f"{uuid} {filesystem.kind} {','.join(filesystem.mount_options) or 'defaults'}\n".encode()
+
+
+def _filesystem(desired: DesiredState) -> Filesystem | None:
+    return next((entry for entry in desired.filesystems if entry.path == PATH), None)

@@ -1,0 +1,73 @@
+"""Decides how a config may partition the system disk: it can grow STATE, and add behind it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from services.config.apply.machine import STATE_NUMBER, Volume
+from services.config.desired import Disk, Partition
+
+STATE_LABELS = ("STATE", "root", "ROOT")
+"""The root partition of Fedora CoreOS or Flatcar stands for STATE."""
+
+_FIXED_LABELS = (
+    *("ESP", "OEM", "ROOT-A", "ROOT-B"),
+    *("BIOS-BOOT", "EFI-SYSTEM", "OEM-CONFIG", "USR-A", "USR-B", "boot"),
+)
+_MIB = 1 << 20
+_MARGIN_MIB = 1
+"""The backup of the partition table, and the alignment of a partition."""
+
+
+def problems(disk: Disk) -> Iterator[str]:
+    """Yield the reasons why no machine can do this with its system disk."""
+    state, added = _split(disk)
+    if disk.wipe:
+        yield "its partition table cannot be wiped"
+    if state and (state.start or state.guid or state.type_guid or not state.exists):
+        yield f"only the size of {state.label} can be set"
+    for part in added:
+        if part.label in _FIXED_LABELS or (not part.label and 0 < part.number <= STATE_NUMBER):
+            yield f"its partition {part.label or part.number} cannot be changed"
+    created = [part for part in added if part.exists]
+    if created and not (state and state.size) and not all(part.start for part in created[:1]):
+        yield "set the size of STATE first, as in {label: root, size_mib: 8192, resize: true}"
+
+
+def may_be_meant(disk: Disk) -> bool:
+    """Return whether a machine would partition this disk if it is the system disk."""
+    return bool(disk.partitions) and not any(problems(disk))
+
+
+def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None, Disk]:
+    """Return the new size of STATE in MiB, if it grows, and the disk's other partitions.
+
+    `volume` is the system disk.
+    """
+    state, added = _split(disk)
+    if any(0 < part.number <= STATE_NUMBER for part in added):  # numbers of another layout
+        added = [replace(part, number=0) if part.label else part for part in added]
+    found = [*problems(disk)]
+    names = [entry.get("name") for entry in volume.partitions]
+    if names[STATE_NUMBER - 1 : STATE_NUMBER] != ["STATE"]:
+        refusals.append(f"{disk.device} is the system disk and cannot be repartitioned")
+        return None, replace(disk, partitions=())
+    start, size = (
+        int(str(volume.partitions[STATE_NUMBER - 1][key])) * volume.sector_size // _MIB
+        for key in ("start", "size")
+    )
+    starts = [part.start - start for part in added if part.exists and part.start]
+    wanted = (state.size if state else 0) or min(starts, default=size)
+    if wanted < size and len(names) == STATE_NUMBER:
+        found.append(f"STATE has {size} MiB and cannot shrink; provision a new installation")
+    needed = start + wanted + sum(part.size or 1 for part in added if part.exists) + _MARGIN_MIB
+    if volume.size and needed * _MIB > volume.size and len(names) == STATE_NUMBER:
+        found.append(f"it has {volume.size // _MIB} MiB, and the partitions need {needed} MiB")
+    refusals += [f"{disk.device} is the system disk: {problem}" for problem in found]
+    return (wanted if wanted > size else None), replace(disk, partitions=tuple(added))
+
+
+def _split(disk: Disk) -> tuple[Partition | None, list[Partition]]:
+    state = next((part for part in disk.partitions if part.label in STATE_LABELS), None)
+    return state, [part for part in disk.partitions if part.label not in STATE_LABELS]

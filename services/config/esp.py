@@ -1,0 +1,27 @@
+"""Mounts the EFI system partition (ESP) during provisioning."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from services.config.apply.machine import DEVICE_TIMEOUT_S
+from services.config.encryption.cryptsetup import run
+
+_DEVICE = "/dev/disk/system/ESP"
+_MOUNT_POINT = Path("/run/strake/esp")
+
+
+@contextmanager
+def mounted_esp(root: Path) -> Iterator[Path]:
+    """Mount the ESP. /boot is of no use, because it waits for the end of provisioning."""
+    if root != Path("/"):
+        yield root / "boot"
+        return
+    run("udevadm", "wait", f"--timeout={DEVICE_TIMEOUT_S}", _DEVICE)
+    run("mount", "--mkdir", "--types=vfat", "--options=umask=0077", _DEVICE, _MOUNT_POINT)
+    try:
+        yield _MOUNT_POINT
+    finally:
+        run("umount", _MOUNT_POINT)

@@ -1,0 +1,115 @@
+"""Stores added kernel arguments on the ESP, for both systemd-stub and GRUB.
+
+As with Ignition, this happens before the rest of a config is applied, and the machine reboots. It
+reboots only if a file has changed, so an add-on that the firmware refuses causes no reboot loop.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from services.config.desired import KernelArguments
+from services.config.errors import ConfigError
+from services.config.esp import mounted_esp
+from services.config.kernel import arguments
+from services.lib import files
+from services.lib.disk import addon
+
+_ADDONS = "loader/addons"
+_OWN = f"{_ADDONS}/zz-config.addon.efi"
+"""Add-ons are applied in the order of their names, and this one must come last."""
+_FOR_GRUB = "loader/bios-arguments.env"
+_SECURE_BOOT = "sys/firmware/efi/efivars/SecureBoot-8be4df61-93ca-11d2-aa0d-00e098032b8c"
+
+
+def prepare(config: KernelArguments, cmdline: str, root: Path) -> bool:
+    """Store the arguments of a config. Return whether they still need a reboot.
+
+    Raises:
+        ConfigError: this machine cannot get the arguments.
+    """
+    missing, surplus = _differences(config, cmdline)
+    if not (missing or surplus or config.addons):
+        return False
+    try:
+        if (root / "run/strake/volatile").exists():
+            raise ConfigError("this machine keeps no state: put them on its boot command line")
+        with mounted_esp(root) as esp:
+            contents = _contents(config, cmdline, esp, root)
+            changed = [_store(esp / name, data) for name, data in contents.items()]
+        if (missing or surplus) and not any(changed):
+            raise ConfigError(
+                f"the boot loader has not applied {' '.join(missing or surplus)}; "
+                "with Secure Boot, the firmware must trust the key of an add-on"
+            )
+    except (ConfigError, OSError) as error:
+        reason = error.message if isinstance(error, ConfigError) else error.strerror
+        raise ConfigError(f"cannot set the kernel arguments: {reason}") from error
+    return bool(missing or surplus)
+
+
+def _differences(config: KernelArguments, cmdline: str) -> tuple[list[str], list[str]]:
+    """Return the arguments that the running kernel lacks, and those that it should not have."""
+    running, wanted = cmdline.split(), (*config.wanted, *_supplied(config))
+    missing = [word for word in dict.fromkeys(wanted) if word not in running]
+    return missing, [word for word in config.unwanted if word in running and word not in wanted]
+
+
+def _supplied(config: KernelArguments) -> list[str]:
+    return [word for _, data in config.addons for word in addon.arguments_of(data).split()]
+
+
+def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> dict[str, bytes]:
+    """Return the files that the ESP should have. An empty one is to be deleted."""
+    supplied, stored = _supplied(config), _stored(esp)
+    is_uefi = (root / "sys/firmware/efi").exists()
+    if not is_uefi:  # GRUB reads no add-ons
+        config, supplied = KernelArguments((*supplied, *config.wanted), config.unwanted), []
+    words = arguments.to_add(config, stored, [*arguments.fixed(cmdline), *supplied])
+    contents = {f"{_ADDONS}/{name}": data for name, data in config.addons}
+    if _has_secure_boot(root):
+        if unsigned := [word for word in config.wanted if word in words]:
+            raise ConfigError(f"with Secure Boot, {' '.join(unsigned)} needs a signed add-on")
+        return contents
+    if len(" ".join(words)) > arguments.MAX_BYTES:
+        raise ConfigError(f"with the earlier ones, they exceed {arguments.MAX_BYTES} bytes")
+    line = " ".join((arguments.MARKER, *words))
+    block = f"# GRUB Environment Block\nadded={line}\n".encode().ljust(4096, b"#")
+    return contents | {
+        _FOR_GRUB: block if words else b"",
+        _OWN: addon.build(line) if words else b"",
+    }
+
+
+def _stored(esp: Path) -> list[str]:
+    try:
+        return addon.arguments_of((esp / _OWN).read_bytes()).split()[1:]
+    except (FileNotFoundError, ValueError):
+        return []
+
+
+def _has_secure_boot(root: Path) -> bool:
+    variable = root / _SECURE_BOOT
+    return variable.exists() and variable.read_bytes().endswith(b"\1")
+
+
+def _store(path: Path, data: bytes) -> bool:
+    """Write a file, or delete it if there is no data. Return whether that changed anything."""
+    if data == (path.read_bytes() if path.exists() else b""):
+        return False
+    if data:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        draft = path.with_suffix(".new")
+        draft.write_bytes(data)
+        _sync(draft)
+        _sync(draft.replace(path))  # on FAT, the new name gets the file's size only now
+    else:
+        path.unlink()
+    files.sync_directory(path.parent)
+    return True
+
+
+def _sync(path: Path) -> None:
+    with path.open("rb") as file:
+        os.fsync(file.fileno())

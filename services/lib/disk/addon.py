@@ -1,0 +1,54 @@
+"""Writes and reads UKI add-ons: PE files whose `.cmdline` systemd-stub appends to the UKI's own."""
+
+from __future__ import annotations
+
+import io
+import struct
+
+from services.lib.disk import pe
+
+_SECTOR, _PAGE = 0x200, 0x1000
+_PE_AT = 0x40
+_OPTIONAL = struct.Struct("<H2x5IQ2I6H4I2H4Q2I128x")
+"""The optional header of PE32+, with 16 empty data directories."""
+_X86_64, _EXECUTABLE, _PE32_PLUS, _EFI_APPLICATION, _NX_COMPATIBLE = 0x8664, 0x22, 0x20B, 10, 0x100
+_CODE, _DATA = 0x60000020, 0x40000040
+_RETURN_UNSUPPORTED = bytes.fromhex("48b80300000000000080c3")
+"""The entry point. An add-on is loaded but never started."""
+_SBAT = (
+    b"sbat,1,SBAT Version,sbat,1,https://github.com/rhboot/shim/blob/main/SBAT.md\n"
+    b"uki-addon,1,UKI Addon,addon,1,https://uapi-group.org/specifications/\n"
+)
+
+
+def build(arguments: str) -> bytes:
+    """Return an unsigned add-on for x86-64. `arguments` must fit one page."""
+    sections = (
+        (b".text", _RETURN_UNSUPPORTED, _CODE),
+        (b".cmdline", arguments.encode(), _DATA),
+        (b".sbat", _SBAT, _DATA),
+    )
+    table, body = b"", b""
+    for number, (name, content, flags) in enumerate(sections, 1):
+        stored = content + bytes(-len(content) % _SECTOR)
+        place = (len(content), number * _PAGE, len(stored), _SECTOR + len(body))
+        table += struct.pack("<8s4I12xI", name, *place, flags)
+        body += stored
+    optional = _OPTIONAL.pack(
+        *(_PE32_PLUS, _SECTOR, len(body) - _SECTOR, 0, _PAGE, _PAGE),  # sizes and entry point
+        *(0, _PAGE, _SECTOR, *[0] * 7),  # base address, alignments and versions
+        *((len(sections) + 1) * _PAGE, _SECTOR, 0, _EFI_APPLICATION, _NX_COMPATIBLE),
+        *(*[0] * 5, 16),  # stack, heap, loader flags and the number of directories
+    )
+    coff = struct.pack("<4s2H12x2H", b"PE", _X86_64, len(sections), len(optional), _EXECUTABLE)
+    dos = b"MZ".ljust(_PE_AT - 4, b"\0") + struct.pack("<I", _PE_AT)
+    return (dos + coff + optional + table).ljust(_SECTOR, b"\0") + body
+
+
+def arguments_of(addon: bytes) -> str:
+    """Return the kernel arguments of an add-on. Raises ValueError if it has none."""
+    image = io.BytesIO(addon)
+    sections = pe.sections(image)
+    if ".cmdline" not in sections or ".linux" in sections:
+        raise ValueError("not an add-on with kernel arguments")
+    return sections[".cmdline"].read(image).rstrip(b"\0\n").decode()
