@@ -34,6 +34,11 @@ class FakeMachine(Machine):
         super().__init__(root)
         self._installed: dict[str, tuple[int, int]] = {}
 
+    def read(self, path: str) -> Entry | None:
+        """Report an ordinary user's files as root's, as they are on a machine."""
+        entry = super().read(path)
+        return replace(entry, uid=0, gid=0) if entry and os.geteuid() else entry
+
     def install(self, cas: str = "abcd", changes: Mapping[str, str] | None = None) -> None:
         tree: dict[str, Node] = {}
         for path, text in {**FILES, **(changes or {})}.items():
@@ -43,7 +48,6 @@ class FakeMachine(Machine):
             path = f"{ca_store.SHIPPED[1:]}/m/{name}.crt"
             tree[path] = file(path, CAS[name], "")
         tree |= {node.path: node for node in certificates.nodes(tree)}
-        tree = {p: replace(n, uid=os.geteuid(), gid=os.getegid()) for p, n in tree.items()}
         tree |= {node.path: node for node in etc_snapshot.nodes(tree, self.root / "scratch", 0)}
         touched = {path for path, known in self._installed.items() if self._identity(path) != known}
         for path in self._installed.keys() - touched:
@@ -63,7 +67,7 @@ class FakeMachine(Machine):
         return (status.st_ino, status.st_mtime_ns) if status else (0, 0)
 
     def write(self, path: str, content: bytes) -> None:
-        self.put(path, Entry(content, uid=os.geteuid(), gid=os.getegid()))
+        self.put(path, Entry(content))
 
     def text(self, path: str) -> str:
         return self.path(path).read_text()
