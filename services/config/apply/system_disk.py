@@ -58,7 +58,7 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
         for key in ("start", "size")
     )
     starts = [part.start - start for part in added if part.exists and part.start]
-    wanted = (state.size if state else 0) or min(starts, default=size)
+    wanted = state.size if state and state.size else min(starts, default=size)
     if wanted < size and len(names) == STATE_NUMBER:
         found.append(f"STATE has {size} MiB and cannot shrink; provision a new installation")
     needed = start + wanted + sum(part.size or 1 for part in added if part.exists) + _MARGIN_MIB
