@@ -1,20 +1,57 @@
-"""Run Pants with a pantsd startup timeout that is long enough for a busy host."""
+"""Run Pants with two changes to its daemon that long builds on a busy host need."""
 
+import os
 import sys
+import threading
 
 del sys.path[0]  # this directory, which Pants would pass on to pantsd
 
+from pants.bin.pants_env_vars import DAEMON_ENTRYPOINT  # noqa: E402
 from pants.bin.pants_loader import main  # noqa: E402
 from pants.pantsd.process_manager import ProcessManager  # noqa: E402
 
 MIN_TIMEOUT_S = 600.0
+
+# The daemon shrinks a large store every hour. During a run, that can delete a cached result which
+# the run has just looked up, and the run then fails with "Missing digest".
+_STORE_IN_USE = threading.Lock()
 
 
 def _with_min_timeout(wait):
     return lambda manager, timeout: wait(manager, max(timeout, MIN_TIMEOUT_S))
 
 
+def _using_store(run):
+    def locked(*args, **kwargs):
+        with _STORE_IN_USE:
+            return run(*args, **kwargs)
+
+    return locked
+
+
+def _between_runs(collect):
+    def if_idle(service):
+        if _STORE_IN_USE.acquire(blocking=False):
+            try:
+                collect(service)
+            finally:
+                _STORE_IN_USE.release()
+
+    return if_idle
+
+
+def _collect_between_runs():
+    # These modules load the whole engine, which would slow down every client.
+    from pants.bin.daemon_pants_runner import DaemonPantsRunner as Runner
+    from pants.pantsd.service.store_gc_service import StoreGCService as Collector
+
+    Runner.single_daemonized_run = _using_store(Runner.single_daemonized_run)
+    Collector._maybe_garbage_collect = _between_runs(Collector._maybe_garbage_collect)
+
+
 if __name__ == "__main__":
     ProcessManager.await_pid = _with_min_timeout(ProcessManager.await_pid)
     ProcessManager.await_socket = _with_min_timeout(ProcessManager.await_socket)
+    if DAEMON_ENTRYPOINT in os.environ:
+        _collect_between_runs()
     main()
