@@ -378,6 +378,7 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
     )
     inputs = [":metal", ":metal-initrd", *release, "os/image/formats:formats.toml", templates]
     for name, more, outputs in (
+        ("ec2", [], ["register.sh"]),
         ("pxe", [], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
         ("iso", [uki, "os/image:bios"], ["system.iso"]),
     ):
@@ -385,7 +386,16 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
 
 
 def disk_steps(
-    base, tree, kernel, brand, image="image", docker="docker", *, cockpit="cockpit", kubernetes="kubernetes", budget=True
+    base,
+    tree,
+    kernel,
+    brand,
+    image="image",
+    docker="docker",
+    *,
+    cockpit="cockpit",
+    kubernetes="kubernetes",
+    budget=True,
 ):
     """Define the steps from a root tree to a bootable disk, and the optional downloads.
 

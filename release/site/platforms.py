@@ -133,7 +133,13 @@ PLATFORMS = (
                 "aws ec2 run-instances --region REGION --image-id AMI \\\n"
                 "  --instance-type t3.small --key-name KEY",
                 "The script also needs the raw disk image. It prints the ID to use as AMI. "
-                "Choose a Nitro instance type: t2 and other Xen types cannot boot it.",
+                "Choose a Nitro instance type: t2 and other Xen types need the metal flavor.",
+            ),
+            InstallMethod(
+                "metal-ec2",
+                "Amazon EC2: also Xen and bare-metal types",
+                "sh FILE BUCKET REGION DISK",
+                "The script also needs the disk image with drivers for servers.",
             ),
             InstallMethod(
                 "azure",

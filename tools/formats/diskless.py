@@ -140,6 +140,7 @@ def write_ec2(job: Job) -> None:
         shlex.quote,
         compressed_sha256=sha256(disk),
         script=job.published_name(),
+        flavored_version=job.flavored_version,
         description=f"{ascii_only(job.brand.name) or job.brand.id} {job.version}",
     )
     job.target().write_text(script)

@@ -43,6 +43,11 @@ class Job:
         return self.step.jobs
 
     @property
+    def flavored_version(self) -> str:
+        """The version as file names have it, such as `324.0.0-metal`."""
+        return flavors.suffixed(str(self.version), flavor.of(self.step))
+
+    @property
     def names(self) -> TemplateValues:
         """The template variables that describe the brand and the version."""
         return TemplateValues(
@@ -62,9 +67,8 @@ class Job:
 
     def published_name(self, output: str | None = None) -> str:
         """Return the name under which an output file is published."""
-        version = flavors.suffixed(str(self.version), flavor.of(self.step))
         pattern = self.spec.files[output or self.spec.main]
-        return self.names.render(pattern, self.spec.name, version=version)
+        return self.names.render(pattern, self.spec.name, version=self.flavored_version)
 
     def template(self, file: str, quote: Callable[[str], str], /, **values: str) -> str:
         """Render a template. `quote` escapes each value for the template's language."""

@@ -29,6 +29,9 @@ def collect(machine: FakeSystem) -> Metadata:
     ("firmware", "name"),
     [
         ({"sys_vendor": "Amazon EC2", "product_name": "m7i.large"}, "ec2"),
+        ({"sys_vendor": "Xen", "bios_version": "4.2.amazon"}, "ec2"),
+        ({"sys_vendor": "Xen", "bios_version": "4.11.amazon"}, "ec2"),
+        ({"sys_vendor": "Xen", "bios_version": "4.11.4", "product_uuid": LIKE_EC2}, "machine"),
         ({"sys_vendor": "QEMU", "product_uuid": LIKE_EC2}, "machine"),
         ({"product_uuid": LIKE_EC2, **AZURE}, "azure"),
         ({"product_uuid": LIKE_EC2, "product_name": "Google Compute Engine"}, "gce"),

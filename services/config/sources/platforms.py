@@ -31,7 +31,12 @@ class Platform:
 PLATFORMS = (
     Platform(
         "ec2",
-        (("sys_vendor", "amazon ec2"),),
+        # The Xen types have the vendor Xen, and a BIOS version such as 4.11.amazon.
+        (
+            ("sys_vendor", "amazon ec2"),
+            ("bios_version", "4.2.amazon"),
+            ("bios_version", "4.11.amazon"),
+        ),
         (_LINK_LOCAL, "http://[fd00:ec2::254]"),
         ("169.254.169.123", "fd00:ec2::123"),
     ),

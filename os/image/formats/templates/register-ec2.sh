@@ -11,7 +11,7 @@ set -eu
 [ $# = 3 ] || { echo "usage: sh $0 BUCKET REGION DISK.raw.zst" >&2; exit 2; }
 bucket=${1#s3://} region=$2 disk=$3
 bucket=${bucket%/}
-name=@id@-@version@
+name=@id@-@flavored_version@
 description=@description@
 compressed_sha256=@compressed_sha256@
 object=s3://$bucket/$name.raw
@@ -125,7 +125,7 @@ done
 
 log "register $snapshot"
 retry ec2 register-image --name "$name" --description "$description" \
-    --architecture x86_64 --virtualization-type hvm --boot-mode uefi \
+    --architecture x86_64 --virtualization-type hvm --boot-mode uefi-preferred \
     --ena-support --imds-support v2.0 --root-device-name /dev/xvda \
     --block-device-mappings "DeviceName=/dev/xvda,Ebs={SnapshotId=$snapshot,VolumeType=gp3,DeleteOnTermination=true}" \
     --query ImageId || die "cannot register the image: $reason"
