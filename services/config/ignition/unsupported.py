@@ -57,6 +57,8 @@ def _path(path: str) -> str:
 def _mount_point(path: str) -> str:
     if path in ("/media", "/mnt"):
         return f"nothing can be mounted at {path}: it is a mount point of STATE; mount below it"
+    if path == "/srv":  # Unlike /home and /opt, it has nothing that a mount would hide.
+        return ""
     if path == "/var":
         return "a separate /var needs an entry in storage.filesystems, and no mount unit"
     reason = writable_paths.why_unwritable(path) if path.startswith("/") else ""

@@ -30,6 +30,7 @@ _ALTERNATIVES = {
     "cron": "use a timer unit",
     "crond": "use a timer unit",
     "firewalld": "use iptables-restore.service",
+    "iscsi": "open-iscsi.service of the metal flavor logs in at boot",
     "ntpd": "systemd-timesyncd sets the time",
     "rpm-ostreed": "there is no package manager",
 }
