@@ -84,6 +84,7 @@ def check_kernel(machine: Machine) -> None:
         ("grep -o '\\[.*\\]' /sys/kernel/security/lockdown", "[integrity]"),
         ("cat /sys/fs/selinux/enforce", "1"),
         ("cat /proc/sys/kernel/tainted", "0"),
+        ("cat /sys/class/watchdog/watchdog0/identity", "iTCO_wdt"),
         ("ls /sys/kernel/btf/vmlinux", "/sys/kernel/btf/vmlinux"),
         ("basename $(readlink /sys/class/net/e*/device/driver)", NIC),
         ("cat /sys/class/scsi_host/*/proc_name | grep megaraid", "megaraid_sas"),

@@ -49,6 +49,11 @@ def test_raid_xfs_and_btrfs_are_provisioned(machine: Machine) -> None:
     server.check_storage(machine)
 
 
+def test_the_machine_has_names_for_network_storage(machine: Machine) -> None:
+    assert root(machine, "cat /etc/iscsi/initiatorname.iscsi").startswith("InitiatorName=iqn.")
+    assert root(machine, "cat /etc/nvme/hostnqn").startswith("nqn.2014-08.org.nvmexpress:uuid:")
+
+
 def test_a_container_runs_with_a_network(machine: Machine) -> None:
     run = "podman run --rm -v /var/data:/data localhost/tiny cat /data/marker"
     server.expect(machine, f"{server.IMPORT_IMAGE} >/dev/null; {run}", "mirrored")

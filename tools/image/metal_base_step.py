@@ -18,7 +18,7 @@ from services.lib import textfile
 from services.lib.proc import run
 from tools.image import apply, base_step, merge, modules
 from tools.image.modules import FIRMWARE, MODULES, Needs
-from tools.image.nodes import Blob, Kind, Node, content, file
+from tools.image.nodes import Blob, Kind, Node, content, file, symlink
 from tools.sandbox import guest
 
 _MICROCODE = (f"{FIRMWARE}/amd-ucode/", f"{FIRMWARE}/intel-ucode/")
@@ -71,6 +71,7 @@ def _select_modules(tree: dict[str, Node], step: guest.Step) -> None:
         for path, real in modules.firmware_files(tree, kept.values()).items()
     ]
     merge.drop(tree, [f"{prefix}*", f"{FIRMWARE}/*", *(f"!{each}*" for each in _MICROCODE)])
+    config = f"{MODULES}/{release}/config"
     added = [
         *firmware,
         *(
@@ -78,8 +79,9 @@ def _select_modules(tree: dict[str, Node], step: guest.Step) -> None:
             for path in sorted(kept)
         ),
         *(file(path, data, package) for path, data in index_files(root, release, tree)),
-        # kubeadm and other checkers read it. The kernel has no /proc/config.gz.
-        replace(tree[f"boot/config-{release}"], path=f"{MODULES}/{release}/config"),
+        # The kernel has no /proc/config.gz. kubeadm and Docker's checker look in these places.
+        replace(tree[f"boot/config-{release}"], path=config),
+        symlink(f"usr/src/linux-{release}/.config", f"/{config}", package),
     ]
     apply.overlay(tree, added)
 
