@@ -21,20 +21,30 @@ from tools.vm import Image
 
 @click.command()
 @firmware_option
+@click.option(
+    "--medium",
+    type=click.Choice([each.value for each in scenario.Medium]),
+    default=scenario.Medium.USB.value,
+    show_default=True,
+    help="Boot the installer from a USB stick, or over the network with iPXE.",
+)
 @click.option("--secure-boot", is_flag=True, help="Run the installed system with Secure Boot.")
-def metal(firmware: str, secure_boot: bool) -> None:
+def metal(firmware: str, medium: str, secure_boot: bool) -> None:
     """Install the metal flavor on an emulated server, update it, and use its storage.
 
     The server has a USB keyboard, an NVMe disk, an igb adapter and a MegaRAID controller. It is
-    installed from a USB stick, updated by a delta and rolled back, and loses a disk of a RAID 1.
-    Containers then write to NFS, iSCSI, NVMe over TCP and LVM. The exit status is 1 on failure.
+    installed with a separate /var, updated by a delta and rolled back, and loses a disk of a
+    RAID 1. Containers then write to NFS, iSCSI, multipath, NVMe over TCP and LVM. The exit status
+    is 1 on failure.
     """
     if secure_boot and firmware == "bios":
         raise click.UsageError("--secure-boot needs UEFI firmware")
     log = timed_log()
     directory = image_dir(run_build("os/image:metal").artifacts)
-    built = run_build("os/image:metal-iso").artifacts[0]
-    iso = (built if built.is_dir() else built.parent) / "system.iso"
+    source = scenario.Medium(medium)
+    name = "iso" if source is scenario.Medium.USB else "pxe"
+    built = run_build(f"os/image:metal-{name}").artifacts[0]
+    files = built if built.is_dir() else built.parent
     with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch:
         work, first = Path(scratch), Release.load(directory)
         second = first.derive(work, adjacent_versions(first.version)[0]).signed()
@@ -50,5 +60,5 @@ def metal(firmware: str, secure_boot: bool) -> None:
                 bios=firmware == "bios",
                 secure_boot=TEST_KEY.with_suffix(".crt") if secure_boot else None,
             )
-            scenario.run(scenario.install(setup, iso, log), second.version, log)
+            scenario.run(scenario.install(setup, source, files, log), second.version, log)
     log("all steps passed")

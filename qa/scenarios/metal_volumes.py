@@ -34,6 +34,7 @@ group=/sys/kernel/config/target/iscsi/$name/tpgt_1
 mkdir -p $disk $group/lun/lun_0 $group/np/127.0.0.1:3260
 printf %s fd_dev_name=$PWD/iscsi.img,fd_dev_size=419430400 >$disk/control
 echo 1 >$disk/enable
+echo 00000000-0000-4000-8000-000000000002 >$disk/wwn/vpd_unit_serial
 ln -s $disk $group/lun/lun_0/disk
 echo 0 | tee $group/attrib/authentication $group/attrib/demo_mode_write_protect
 echo 1 | tee $group/attrib/generate_node_acls $group/enable
@@ -41,6 +42,19 @@ iscsiadm --mode discovery --type sendtargets --portal 127.0.0.1 --login
 device=/dev/disk/by-path/ip-127.0.0.1:3260-iscsi-$name-lun-0
 udevadm wait --timeout=120 $device
 mkfs.xfs -q $device && mount $device mount
+"""
+
+# This adds a second path to the iSCSI disk, and then takes the first one away.
+_MULTIPATH = r"""
+name=iqn.2026-01.org.example:trial
+mkdir /sys/kernel/config/target/iscsi/$name/tpgt_1/np/127.0.0.2:3260
+printf '%s\n' 'defaults {' 'find_multipaths on' 'user_friendly_names yes' '}' >/etc/multipath.conf
+systemctl start multipathd
+iscsiadm --mode node --targetname $name --portal 127.0.0.2:3260,1 --op new
+iscsiadm --mode node --targetname $name --portal 127.0.0.2 --login
+udevadm wait --timeout=120 /dev/mapper/mpatha
+mount /dev/mapper/mpatha mount && rm mount/file
+iscsiadm --mode node --targetname $name --portal 127.0.0.1 --logout
 """
 
 _NVME = """
@@ -66,7 +80,13 @@ lvcreate --quiet --virtualsize 1G --thin trial/pool --name thin
 mkfs.ext4 -q /dev/trial/thin && mount /dev/trial/thin mount
 """
 
-_VOLUMES = {"NFS": _NFS, "iSCSI": _ISCSI, "NVMe over TCP": _NVME, "a thin LVM volume": _LVM}
+_VOLUMES = {
+    "NFS": _NFS,
+    "iSCSI": _ISCSI,
+    "a multipath disk that has lost a path": _MULTIPATH,
+    "NVMe over TCP": _NVME,
+    "a thin LVM volume": _LVM,
+}
 _CONTAINER = "podman run --rm --network none -v /var/volumes/mount:/data localhost/tiny"
 
 
