@@ -13,6 +13,7 @@ import click
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, assembled_product
 from qa.bench import Row, builds, table
+from services.lib import flavors
 from tools.workspace import cache_dir, repo_root
 
 
@@ -173,8 +174,15 @@ def etcd(
     help="Also measure the update from an image built with the package versions locked in COMMIT."
     " If its kernel version differs, that kernel is compiled once.",
 )
+@click.option(
+    "--flavor",
+    default=flavors.DEFAULT,
+    show_default=True,
+    type=click.Choice(flavors.ALL),
+    help="With another flavor, measure only the delta from the earlier image.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def update(old: Path | None, commit: str | None, as_json: bool) -> None:
+def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> None:
     """Compare the download size, time and memory of an update with other delta tools.
 
     \b
@@ -187,13 +195,16 @@ def update(old: Path | None, commit: str | None, as_json: bool) -> None:
     machines: one is idle, and the other serves etcd writes during the update.
     """
     from cli.commands.boot import image_dir, vm_programs
-    from cli.commands.build import IMAGE, product_target, run_build
+    from cli.commands.build import image_target, product_target, run_build
     from cli.release_options import open_keys, pinned_root
     from qa.bench.updates import suite
     from release.artifacts import DEFAULT_BRAND
     from release.git import WorkTree
     from tools.debian import lock
 
+    only_release = flavor != flavors.DEFAULT
+    if only_release and old is None and commit is None:
+        raise click.UsageError(f"--flavor {flavor} needs --old or --packages-of")
     earlier: Path | lock.Lock | None = old
     if commit is not None:
         if old is not None:
@@ -206,13 +217,17 @@ def update(old: Path | None, commit: str | None, as_json: bool) -> None:
                 command=f"git log -- {builds.LOCK}",
             )
         earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
-    new = image_dir(run_build(IMAGE).artifacts)
+    target = image_target(DEFAULT_BRAND, flavor)
+    new = image_dir(run_build(target).artifacts)
     brand = os.environ["STRAKE_BRAND"] if assembled_product() else DEFAULT_BRAND
     keys, root = open_keys(None, brand), pinned_root(None, None, brand)
     programs, base = vm_programs(), cache_dir() / "bench"
     rows: list[Row] = []
     try:
-        rows += suite.rows(earlier, new, product_target(IMAGE), keys, root, programs, base, _log)
+        target = product_target(target)
+        rows += suite.rows(
+            earlier, new, target, keys, root, programs, base, _log, only_release=only_release
+        )
     finally:  # If one part fails, still print the earlier results.
         if as_json:
             click.echo(json.dumps([row.as_dict() for row in rows], indent=2))

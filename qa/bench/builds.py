@@ -8,6 +8,7 @@ sources. In every function, `image` is the Pants address of the image target.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import statistics
 import time
@@ -98,12 +99,17 @@ def revert_versions(current: lock.Lock, earlier: lock.Lock) -> lock.Lock:
     The package sets stay as they are, because the tree depends on them. Packages that are not in
     `earlier` keep their current version.
     """
-    earlier_packages = {package.name: package for package in earlier.packages}
+    earlier_packages = {_unversioned(package.name): package for package in earlier.packages}
     packages = tuple(
-        replace(earlier_packages.get(package.name, package), sets=package.sets)
+        replace(earlier_packages.get(_unversioned(package.name), package), sets=package.sets)
         for package in current.packages
     )
     return replace(earlier, packages=packages, wanted=current.wanted).with_set_dates(current)
+
+
+def _unversioned(name: str) -> str:
+    """Return a package's name without the version that Debian's kernels have in theirs."""
+    return re.sub(r"^linux-image-\d.*", "linux-image", name)
 
 
 def _build_into(tree: Path, image: str, target: Path, log: Callable[[str], None]) -> Path:

@@ -18,3 +18,8 @@ def test_versions_are_reverted_but_package_sets_are_kept() -> None:
         {"image": "wishes"},
         {"image": 10, "kbuild": 10, "vm": 15},
     )
+
+
+def test_debians_kernel_is_reverted_although_its_name_changes() -> None:
+    old, new = (locked(f"linux-image-6.12.{n}+deb13-amd64", b"1") for n in (117, 122))
+    assert revert_versions(Lock(20, (), (new,), {}), Lock(10, (), (old,), {})).packages == (old,)

@@ -25,10 +25,13 @@ def rows(
     programs: Programs,
     base: Path,
     log: Callable[[str], None],
+    *,
+    only_release: bool = False,
 ) -> Iterator[Row]:
     """Yield the results for the image `new`, which was built by the target `image`.
 
     `old` is the image of an earlier release, or a package lock from which such an image is built.
+    With `only_release`, only the delta from `old` is measured.
 
     Raises:
         BenchError: an image is incomplete, or the old image cannot apply deltas.
@@ -48,6 +51,8 @@ def rows(
         if old is not None:
             with part(f"the update from {old}") as work:
                 yield from deltas.rows(deltas.RELEASE, BuiltImage(old), BuiltImage(new), work, log)
+        if only_release:
+            return
         with part("one changed unit") as work:
             changed = BuiltImage(builds.one_unit_changed(repo_root(), image, work, log))
             yield from deltas.rows(deltas.ONE_UNIT, changed, BuiltImage(new), work, log)
