@@ -68,7 +68,10 @@ def devices(directory: Path, mirrors: tuple[str, ...] = MIRRORS) -> Iterator[str
 
 def run(machine: Machine, script: str) -> str:
     """Run a shell script as root, and return its output on one line. It stops at a failure."""
-    done = machine.ssh("sudo sh -e", stdin=script.encode(), timeout=UPDATE_TIMEOUT_S)
+    done = machine.ssh("sudo sh -e", stdin=script.encode(), timeout=UPDATE_TIMEOUT_S, check=False)
+    if done.returncode != 0:
+        output = (done.stdout + done.stderr).decode(errors="replace")
+        raise ScenarioError(f"this script has failed:\n{script}\nIts output:\n{output[-4000:]}")
     return " ".join(done.text.split())
 
 
