@@ -21,6 +21,7 @@ from services.config.desired import Context, DesiredState, Finding, Level, Remot
 from services.config.errors import ConfigError
 from services.config.predict import describe, status
 from services.config.predict.check import predict
+from services.config.predict.installation import NewInstallation
 from services.config.predict.simulation import LowerLayer
 from services.config.read import fetch_remote_content, read
 from services.lib.errors import StrakeError
@@ -67,8 +68,12 @@ def parser() -> argparse.ArgumentParser:
         "check", help=description, description=description, allow_abbrev=False
     )
     check.add_argument("file", type=Path, help="cloud-config, Ignition or Butane file; - for stdin")
-    check.add_argument(
+    subject = check.add_mutually_exclusive_group()
+    subject.add_argument(
         "--dry-run", action="store_true", help="also list the changes it would make on this machine"
+    )
+    subject.add_argument(
+        "--for-install", action="store_true", help="predict for a new installation on another disk"
     )
     check.add_argument("--json", action="store_true", help="print JSON, with the parsed config")
     check.add_argument(
@@ -149,7 +154,8 @@ def _fetch(remote: Remote) -> bytes:
 def _check(args: argparse.Namespace) -> int:
     known = addresses.UNSUBSTITUTED | addresses.load_saved()
     context = Context(addresses=known, cmdline=_CMDLINE.read_text())
-    result = check(read_file(args.file), LocalMachine(), context)
+    machine: LowerLayer = NewInstallation(LocalMachine()) if args.for_install else LocalMachine()
+    result = check(read_file(args.file), machine, context)
     planned = changes(result.desired) if args.dry_run and result.desired else ()
     if result.desired and not result.summary and planned:
         refusals = (line for line in planned if line.startswith("refused: "))
