@@ -30,3 +30,4 @@ def test_installed_disk_boots(boot: Boot, programs: Programs, tmp_path: Path) ->
         log_in(machine)
         assert wait_for_boot(machine) == "running"
         assert root(machine, "hostname") == "installed"
+        assert int(root(machine, "findmnt -bno SIZE /state")) > SIZE - (3 << 30)

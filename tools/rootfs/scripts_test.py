@@ -738,7 +738,7 @@ def test_core_dumps_are_kept_within_limits(tmp_path: Path, free: int, kept: int)
 
 def test_installer_layout_matches_the_image_layout() -> None:
     text = (SCRIPTS.parents[1] / "bin/coreos-install").read_text()
-    rows = [line for line in text.splitlines() if ", type=" in line or line.startswith("name=")]
+    rows = [line for line in text.splitlines() if ", type=" in line]
     plan = layout.load(Path("os/image/layout.toml"))
     types = {"$root": str(plan.partitions[1].type)}
     found = [dict(field.split("=") for field in row.split(", ")) for row in rows]
@@ -746,7 +746,7 @@ def test_installer_layout_matches_the_image_layout() -> None:
         (planned.label, str(planned.type)) for planned in plan.partitions
     ]
     sizes = [planned.bytes >> 20 for planned in plan.partitions]
-    assert [row.get("size") for row in found] == [*(f"{size}MiB" for size in sizes[:-1]), None]
+    assert [row.get("size") for row in found] == [f"{size}MiB" for size in sizes]
 
 
 def install(root: Path, args: str, **facts: str) -> Completed:
