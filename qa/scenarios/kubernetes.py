@@ -98,6 +98,8 @@ def _run(machine: Machine, script: str) -> str:
 
 
 def _wait_for_service(machine: Machine) -> None:
+    # The machine has no default route, and a packet needs a route to reach kube-proxy's rules.
+    _run(machine, f"ip route replace {_SERVICE} via 10.0.2.2")
     deadline = time.monotonic() + _TIMEOUT_S
     while "served by a pod" not in machine.ssh(f"curl -sm 5 {_SERVICE}", check=False).text:
         if time.monotonic() > deadline:
