@@ -43,13 +43,14 @@ def metal(firmware: str, medium: str, secure_boot: bool) -> None:
     directory = image_dir(run_build("os/image:metal").artifacts)
     source = scenario.Medium(medium)
     name = "iso" if source is scenario.Medium.USB else "pxe"
-    built = run_build(f"os/image:metal-{name}").artifacts[0]
-    files = built if built.is_dir() else built.parent
+    files = _output(f"metal-{name}")
+    loaders = _output("metal-uki") / "systemd-boot.efi", _output("bios") / "bios.img"
     with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch:
         work, first = Path(scratch), Release.load(directory)
         second = first.derive(work, adjacent_versions(first.version)[0]).signed()
         log(f"publish {first.version} and {second.version}")
-        repository = publish([first, second], open_keys(None, "strake"), work).store.directory
+        keys = open_keys(None, "strake")
+        repository = publish([first, second], keys, work, loaders=loaders).store.directory
         with serve_repository(repository, pinned_root(None, None, "strake")) as server:
             setup = UpdateSetup(
                 Image.load(directory),
@@ -62,3 +63,8 @@ def metal(firmware: str, medium: str, secure_boot: bool) -> None:
             )
             scenario.run(scenario.install(setup, source, files, log), second.version, log)
     log("all steps passed")
+
+
+def _output(name: str) -> Path:
+    built = run_build(f"os/image:{name}").artifacts[0]
+    return built if built.is_dir() else built.parent

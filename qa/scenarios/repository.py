@@ -19,6 +19,7 @@ from services.lib import flavors
 from services.lib.trust.file_names import MANIFEST
 
 CHANNEL = "alpha"
+_LOADERS = (("-loader.efi", "loader"), ("-bios.img", "bios-loader"))
 
 
 def publish(
@@ -28,11 +29,13 @@ def publish(
     now: datetime.datetime | None = None,
     *,
     deltas: bool = True,
+    loaders: tuple[Path, Path] | None = None,
 ) -> Repository:
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
     A later call with the same directory adds releases to that repository. `now` is the time of
-    signing. A release of another flavor gets empty files as its default flavor.
+    signing. A release of another flavor gets empty files as its default flavor. `loaders` are the
+    boot loaders for UEFI and for a BIOS, which an installer downloads after a network boot.
 
     Raises:
         ReleaseError: the keys cannot sign for the channel.
@@ -55,6 +58,9 @@ def publish(
         for extension, image in release.extensions.items():
             copy = shutil.copyfile(image, folder / f"{name}-{extension}.raw")
             artifacts.append(describe_file(copy, Kind.SYSEXT))
+        for (suffix, loader_kind), loader in zip(_LOADERS, loaders or (), strict=False):
+            copy = shutil.copyfile(loader, folder / f"{name}{suffix}")
+            artifacts.append(describe_file(copy, loader_kind))
         (folder / MANIFEST).write_bytes(Manifest(release.version, tuple(artifacts)).encode())
         add(
             repository,
