@@ -22,6 +22,7 @@ from services.update.delta import bytecode
 Tree = Mapping[str, bytes]
 """The contents of a release's files, by path."""
 
+_NUMBER = re.compile(r"\d+")
 _BYTE_CODE = re.compile(r"(.*)/__pycache__/([^/]+)\.[^./]+\.pyc")
 
 
@@ -78,15 +79,27 @@ def pair_files(old: Tree, new: Tree) -> Iterator[File]:
     """Pair each non-empty new file with an old file as its patch base.
 
     An old file with identical contents is preferred, then the same path, and then a path that
-    differs only in its digits.
+    differs only in its digits. Of several such paths, the one with the most equal numbers wins, so
+    that `6.12.2/raid1.ko` is paired with `6.12.1/raid1.ko` and not with `6.12.1/raid456.ko`.
     """
     same = {data: path for path, data in sorted(old.items())}
-    similar = {re.sub(r"\d+", "#", path): path for path in sorted(old)}
+    similar: dict[str, list[str]] = {}
+    for path in sorted(old, reverse=True):
+        similar.setdefault(_NUMBER.sub("#", path), []).append(path)
     for path, data in sorted(new.items()):
         if data:
-            named = path if path in old else similar.get(re.sub(r"\d+", "#", path), "")
+            named = path if path in old else _closest(path, similar)
             base = named if old.get(named) == data else same.get(data, named)
             yield File(path, data, base, old.get(base, b""), old.get(base, b""))
+
+
+def _closest(path: str, similar: Mapping[str, list[str]]) -> str:
+    numbers = _NUMBER.findall(path)
+    return max(
+        similar.get(_NUMBER.sub("#", path), ()),
+        key=lambda other: sum(map(str.__eq__, numbers, _NUMBER.findall(other))),
+        default="",
+    )
 
 
 def prepare(files: Iterable[File], root: Path, work: Path) -> tuple[dict[str, File], Part]:
