@@ -137,7 +137,7 @@ def lock_brand(selected: Brand, as_json: bool = False) -> None:
 def check(selected: Brand) -> None:
     """Build brand NAME and check that no trace of the base brand is left.
 
-    Searches the image and its artifacts for the words listed in [clean] of brand.toml. Exits with
+    Searches each flavor's image and artifacts for the words in [clean] of brand.toml. Exits with
     status 1 if a word is found, or if brand.toml disagrees with the brand's other files.
     """
     root = repo_root()
@@ -145,18 +145,20 @@ def check(selected: Brand) -> None:
     for line in mismatches:
         click.echo(line)
     built = artifact_set(root, selected, load(root).version)
-    tree = built.addresses["tree"]
-    image = built.addresses["image"]
-    run_build(tree, image)
-    outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
     clean = allow_internal_names(selected.clean, root)
-    found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
-    for note in found.notes():
-        click.echo(note, err=True)
-    for trace in found.traces:
-        click.echo(str(trace))
-    if found.traces or mismatches:
-        count = len(found.traces) + len(mismatches)
+    traces: set[str] = set()
+    for names in (("tree", "image"), *((f"{name}-tree", name) for name in selected.flavors)):
+        tree, image = (built.addresses[name] for name in names)
+        run_build(tree, image)
+        outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
+        found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
+        for note in found.notes():
+            click.echo(note, err=True)
+        for trace in map(str, found.traces):
+            if trace not in traces:
+                traces.add(trace)
+                click.echo(trace)
+    if count := len(traces) + len(mismatches):
         problems = "1 problem" if count == 1 else f"{count} problems"
         click.echo(f"error: {problems} in {selected.name}", err=True)
         sys.exit(1)
