@@ -16,6 +16,7 @@ from qa.scenarios.isolation import require_no_denials
 from qa.scenarios.update import Log, UpdateSetup
 from qa.scenarios.update_progress import UPDATE_TIMEOUT_S
 from services.lib.version import Version
+from tools.testing.programs import package_tree
 from tools.vm import Image, Machine
 from tools.vm.spec import Bus
 
@@ -52,7 +53,7 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
     if medium is Medium.USB:
         stick, devices = files / "system.iso", _SCREEN
     else:
-        stick, devices = setup.directory / "empty.raw", _boot_server(files, setup.directory)
+        stick, devices = setup.directory / "empty.raw", _boot_server(files, setup)
         stick.write_bytes(bytes(1 << 20))
     live = replace(
         setup,
@@ -73,16 +74,22 @@ def install(setup: UpdateSetup, medium: Medium, files: Path, log: Log) -> Update
     return replace(setup, image=replace(setup.image, disk=disk), bus=Bus.NVME)
 
 
-def _boot_server(files: Path, work: Path) -> tuple[str, ...]:
-    """Return the QEMU arguments for an adapter with iPXE, on a network that serves `files`."""
-    served = work / "tftp"
+def _boot_server(files: Path, setup: UpdateSetup) -> tuple[str, ...]:
+    """Return the QEMU arguments for an adapter on a network that serves `files`.
+
+    With a BIOS, iPXE is in the adapter's ROM. UEFI firmware loads it from the server.
+    """
+    served = setup.directory / "tftp"
     served.mkdir()
     script = (files / "boot.ipxe").read_text()
     kernel, initrd = re.findall(r"^kernel (\S+) initrd=(\S+)", script, re.MULTILINE)[0]
     for name, source in {"boot": "boot.ipxe", kernel: "vmlinuz", initrd: "root.cpio.zst"}.items():
         (served / name).symlink_to((files / source).resolve())
+    (served / "ipxe.efi").symlink_to(package_tree("ipxe") / "usr/lib/ipxe/snponly.efi")
+    (served / "autoexec.ipxe").write_text("#!ipxe\ndhcp\nchain tftp://${next-server}/boot\n")
+    first = "boot" if setup.bios else "ipxe.efi"
     directory = str(served).replace(",", ",,")
-    network = f"user,id=boot,restrict=on,net=10.0.3.0/24,tftp={directory},bootfile=boot"
+    network = f"user,id=boot,restrict=on,net=10.0.3.0/24,tftp={directory},bootfile={first}"
     return "-netdev", network, "-device", "virtio-net-pci,netdev=boot,bootindex=0"
 
 
