@@ -23,7 +23,7 @@ from tools.vm.spec import Bus
 _SYSTEM_DISK_BYTES = 5 << 30
 _KEYS = {" ": "spc", "\n": "ret"}
 _KEY_S = 0.2
-_SCREEN = ("-device", "VGA,romfile=")
+_SCREEN: tuple[str, ...] = ("-device", "VGA,romfile=")
 _AWAIT = "timeout 120 sh -c 'until {}; do sleep 1; done'"
 _ARGUMENT = "mitigations=auto"
 _SEPARATE_VAR = """

@@ -154,7 +154,9 @@ def _fetch(remote: Remote) -> bytes:
 def _check(args: argparse.Namespace) -> int:
     known = addresses.UNSUBSTITUTED | addresses.load_saved()
     context = Context(addresses=known, cmdline=_CMDLINE.read_text())
-    machine: LowerLayer = NewInstallation(LocalMachine()) if args.for_install else LocalMachine()
+    machine: LowerLayer = LocalMachine()
+    if args.for_install:
+        machine = NewInstallation(machine)
     result = check(read_file(args.file), machine, context)
     planned = changes(result.desired) if args.dry_run and result.desired else ()
     if result.desired and not result.summary and planned:
