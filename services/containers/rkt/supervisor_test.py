@@ -33,7 +33,8 @@ def start(tmp_path):
             (tmp_path / f"pod-{name}").write_text(text)
         script = supervisor.script(tmp_path, "pod", list(apps), [], 9, False)
         env = {"PATH": f"{tmp_path}:{os.defpath}"}
-        argv = ["bash", "-c", script]
+        # Under nohup, SIGHUP is ignored, and a shell cannot trap a signal that it inherits so.
+        argv = ["env", "--default-signal", "bash", "-c", script]
         processes.append(subprocess.Popen(argv, env=env, cwd=tmp_path, stdout=subprocess.PIPE))
         return processes[-1]
 
