@@ -193,7 +193,7 @@ def test_ec2_script_registers_the_disk(
     result = run(["sh", ours, "bucket", "eu-1", disk], env=env)
     assert result.text.split() == ["ami-1"]
     calls = log.read_text()
-    assert "--boot-mode uefi-preferred " in calls
+    assert "--boot-mode uefi " in calls
     assert "SnapshotId=snap-1" in calls
     assert Path(f"{log}.raw").read_bytes() == b"disk" * 1000
     assert re.search(r"s3 rm .*s3://bucket/", calls)

@@ -11,10 +11,11 @@ import shlex
 import unicodedata
 from pathlib import Path
 
+from services.lib import flavors
 from services.lib.files import sha256
 from services.lib.proc import run
 from tools.formats.job import Job
-from tools.image import derive
+from tools.image import derive, flavor
 
 _LIVE_ARGUMENTS = (
     "strake.state=memory",
@@ -135,9 +136,12 @@ def make_fat(files: dict[str, Path], target: Path, seed: str, epoch: int) -> Non
 def write_ec2(job: Job) -> None:
     """Write a shell script that registers the raw disk image as an AMI."""
     disk = job.image / "disk.raw.zst"
+    # With `uefi`, EC2 refuses the Xen types, for which only the metal flavor has drivers.
+    has_xen = flavor.of(job.step) == flavors.METAL
     script = job.template(
         "register-ec2.sh",
         shlex.quote,
+        boot_mode="uefi-preferred" if has_xen else "uefi",
         compressed_sha256=sha256(disk),
         script=job.published_name(),
         flavored_version=job.flavored_version,
