@@ -8,13 +8,14 @@ from collections.abc import Iterator
 import pytest
 
 from qa.scenarios.isolation import denials
-from tests.boot.conftest import LOGIN_TIMEOUT_S, Boot, log_in, root, wait_for_boot
+from tests.boot.conftest import LOGIN_TIMEOUT_S, Boot, root, wait_for_boot
 from tools.vm import Machine
+from tools.vm.prompt import LOGIN
 
 CONFIG = """variant: fcos
 version: 1.5.0
 kernel_arguments:
-  should_exist: [sysctl.vm.swappiness=7]
+  should_exist: [sysctl.vm.swappiness=7, "console=ttyS1,57600n8"]
 storage:
   disks:
     - device: /dev/disk/by-id/coreos-boot-disk
@@ -43,7 +44,8 @@ def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ma
     extra = ("-fw_cfg", f"name=opt/org.strake/config,file={config}")
     with boot("layout", disk_size=4096, extra=extra) as it:
         it.console.wait_for("rebooting to", 2 * LOGIN_TIMEOUT_S)
-        log_in(it, it.console.mark())
+        it.probe.wait_for(LOGIN, 2 * LOGIN_TIMEOUT_S)
+        it.wait_ssh()
         yield it
 
 
@@ -55,6 +57,13 @@ def test_the_config_is_applied_and_no_unit_has_failed(machine: Machine) -> None:
 
 def test_the_kernel_has_the_argument(machine: Machine) -> None:
     assert root(machine, "sysctl -n vm.swappiness") == "7"
+
+
+def test_the_login_is_on_the_second_serial_port(machine: Machine) -> None:
+    assert root(machine, "stty -F /dev/ttyS1 speed") == "57600"
+    mark = machine.probe.mark()
+    machine.probe.write(b"core\n")
+    machine.probe.wait_for("Password:", LOGIN_TIMEOUT_S, since=mark)
 
 
 def test_the_files_are_on_their_partitions(machine: Machine) -> None:

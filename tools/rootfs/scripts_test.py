@@ -135,7 +135,8 @@ def preinit(root: Path, call: str) -> Completed:
     script = script.replace("/run/strake", f"{root}/run/strake")
     script = script.replace('>"/dev/', f'>"{root}/dev/')
     script = script.replace("/boot/", f"{root}/boot/").replace("/state/", f"{root}/state/")
-    script = script.replace("/dev/kmsg", f"{root}/log")
+    script = script.replace("/dev/kmsg", f"{root}/log").replace("/proc/cmdline", f"{root}/cmdline")
+    script = script.replace(" /dev/console", f" {root}/console")
     (root / "run/strake").mkdir(parents=True, exist_ok=True)
     return run(["sh", "-c", f"{script}\n{call}"], check=False)
 
@@ -246,12 +247,35 @@ def test_without_a_serial_port_the_screen_is_the_console(
         line / "type": port,
         line / "console": "Y",
         line.parent / "console/active": consoles,
+        tmp_path / "cmdline": "console=tty0 console=ttyS0,115200n8 quiet",
     }.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"{text}\n")
     assert preinit(tmp_path, "select_console").stderr == b""
     assert (line / "console").read_text() == ("N\n" if switched else "Y\n")
     assert (tmp_path / "run/strake/screen").exists() == on_screen
+
+
+@pytest.mark.parametrize(
+    ("added", "settings"),
+    [
+        ("console=ttyS1,57600n8", "-F /dev/ttyS1 clocal 57600"),
+        ("console=ttyS1 console=tty0 nosmt", "-F /dev/ttyS1 clocal 115200"),
+        ("console=ttyS1 console=ttyS0", ""),
+        ("netconsole=ttyS1", ""),
+        ("console=ttyS2", ""),
+        ("console=ttyS9", ""),
+    ],
+)
+def test_an_added_argument_moves_the_console(tmp_path: Path, added: str, settings: str) -> None:
+    for port, kind in (("ttyS1", "4"), ("ttyS2", "0")):
+        (tmp_path / f"sys/class/tty/{port}").mkdir(parents=True)
+        (tmp_path / f"sys/class/tty/{port}/type").write_text(f"{kind}\n")
+    (tmp_path / "cmdline").write_text(f"console=tty0 console=ttyS0,115200n8 quiet {added}\n")
+    done = preinit(tmp_path, 'stty() { echo "$*"; }; use_other_port')
+    assert (done.text.strip(), done.returncode == 0) == (settings, bool(settings))
+    assert (tmp_path / "console").is_symlink() == bool(settings)
+    assert (tmp_path / "log").exists() == added.endswith(("S2", "S9"))
 
 
 DISK = {
@@ -420,6 +444,7 @@ def mock_console(
     script = (SCRIPTS / "ask-login").read_text().replace("/usr/sbin/agetty", f"{root}/bin/agetty")
     script = script.replace("/proc/sys/kernel/hostname", f"{root}/hostname")
     script = script.replace("/proc/net/route", f"{root}/route")
+    script = script.replace("/run/strake/serial", f"{root}/serial")
     script = script.replace("/sys/class/tty/console/active", f"{root}/active")
     script = script.replace("/dev/console", f"{root}/terminal").replace("/dev/$", f"{root}/dev/$")
     return script, {
@@ -454,6 +479,12 @@ def test_console_prompts_for_a_user_name(root: Path, typed: str, last: str) -> N
     prompts = "box login: " * typed.count("\n")
     assert ask_login(root, typed).text.splitlines() == [*issue, prompts]
     assert tty_output(root) == [last]
+
+
+def test_the_login_is_on_the_port_that_preinit_has_chosen(root: Path) -> None:
+    (root / "serial").write_text("ttyS1\n")
+    assert "on ttyS1" in ask_login(root, "core\n").text
+    assert tty_output(root, "ttyS1") == ["login -- core"]
 
 
 def test_login_prompt_exits_on_eof(root: Path) -> None:
