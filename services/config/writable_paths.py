@@ -98,4 +98,6 @@ def why_ignored(path: str, *, has_modules: bool = False) -> str:
     """Return why a writable file has no effect on this system, or "" if no reason is known."""
     if not has_modules and any(within(path, prefix) for prefix in _MODULE_PATHS):
         return "the kernel has no modules, except in the metal flavor"
+    if path == "/etc/modules":
+        return "use a file in /etc/modules-load.d"
     return next((reason for prefix, reason in _IGNORED_PATHS.items() if within(path, prefix)), "")

@@ -15,6 +15,10 @@ from services.config.predict.inventory import Inventory
 from tests.boot.conftest import Boot, built, log_in, root, wait_for_boot
 from tools.vm import Image, Machine
 
+MODULE_FILES = """\
+    - {path: /etc/modules-load.d/ipvs.conf, contents: {inline: ip_vs}}
+    - {path: /etc/sysctl.d/90-ipvs.conf, contents: {inline: net.ipv4.vs.expire_nodest_conn=1}}
+"""
 START_CONTAINERD = """
 echo own >/opt/cni/bin/ptp
 systemctl restart systemd-sysext
@@ -27,7 +31,7 @@ systemctl start containerd kubelet
 def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
     directory = tmp_path_factory.mktemp("server")
     config = directory / "config.bu"
-    config.write_text(server.CONFIG)
+    config.write_text(server.CONFIG + MODULE_FILES)
     extra = (*server.devices(directory), "-fw_cfg", f"name=opt/org.strake/config,file={config}")
     metal = Image.load(built("os/image:metal", "image.json", "STRAKE_METAL_DIR"))
     with boot("metal", other=metal, bios=True, nic=server.NIC, disk_size=4096, extra=extra) as it:
@@ -47,6 +51,10 @@ def test_the_kernel_is_locked_down_and_has_the_drivers(machine: Machine) -> None
 
 def test_raid_xfs_and_btrfs_are_provisioned(machine: Machine) -> None:
     server.check_storage(machine)
+
+
+def test_the_first_boot_loads_the_modules_of_the_config(machine: Machine) -> None:
+    assert root(machine, "sysctl -n net.ipv4.vs.expire_nodest_conn") == "1"
 
 
 def test_the_machine_has_names_for_network_storage(machine: Machine) -> None:

@@ -33,6 +33,11 @@ _COMMANDS = {
     "ldconfig -X": ("/etc/ld.so.conf",),
     "systemd-sysusers": ("/etc/sysusers.d/", "/run/sysusers.d/", *EXTENSION_DIRECTORIES),
     "systemd-tmpfiles --create": ("/etc/tmpfiles.d/", "/run/tmpfiles.d/"),
+    # The pattern matches nothing in the default flavor, which has no modules.
+    "systemctl restart --state=loaded systemd-modules-load.*": (
+        "/etc/modules-load.d/",
+        "/run/modules-load.d/",
+    ),
     "systemctl restart systemd-sysctl.service": ("/etc/sysctl.", "/run/sysctl.d/"),
     "update-ca-certificates": (
         "/etc/ca-certificates.conf",

@@ -32,6 +32,10 @@ _SYSTEM_NAMES = frozenset(
 _HASH = re.compile(r"[$*!_]|[./0-9A-Za-z]{13}$")
 """Matches a password field of /etc/shadow: a crypt(5) hash or a locked password."""
 _BY_LABEL = re.compile(r"/dev/disk/by-(?:part)?label/(.+)")
+_TOO_LATE_FOR_DRIVERS = (
+    "affects the drivers of the machine's devices only after a reboot: use kernel arguments, "
+    "such as modprobe.blacklist=NAME or NAME.OPTION=VALUE"
+)
 
 _METAL_ONLY: Mapping[tuple[str, str], Callable[[Any], str]] = {
     ("Filesystem", "format"): lambda kind: {
@@ -123,6 +127,8 @@ def check(tree: Object, cmdline: str, report: Report) -> None:
         written = value.get("path", "") if kind == "File" else ""
         if reason := writable_paths.why_ignored(written, has_modules=is_metal):
             report.warn((*path, "path"), f"{value['path']} has no effect: {reason}")
+        elif writable_paths.within(written, "/etc/modprobe.d"):
+            report.warn((*path, "path"), f"{written} {_TOO_LATE_FOR_DRIVERS}")
         if kind == "User":
             _check_user(value, path, report)
         if kind == "Unit" and (problem := mount_problem(value)) and problem not in reported:

@@ -104,4 +104,13 @@ def test_escapes_paths_like_systemd(name, unit):
 
 
 def test_the_metal_flavor_reads_the_settings_of_modules():
-    assert read(path("/etc/modprobe.d/a.conf"), cmdline="strake.flavor=metal").findings == ()
+    assert read(path("/etc/modules-load.d/a.conf"), cmdline="strake.flavor=metal").findings == ()
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("/etc/modprobe.d/a.conf", "only after a reboot"), ("/etc/modules", "/etc/modules-load.d")],
+)
+def test_module_settings_that_the_first_boot_does_not_apply(name, text):
+    (warning,) = warnings(read(path(name), cmdline="strake.flavor=metal"))
+    assert text in warning
