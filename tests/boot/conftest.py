@@ -7,11 +7,11 @@ os/image:strake` or of the Pants dependency on that target. Machines use KVM if 
 
 from __future__ import annotations
 
+import fcntl
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -24,12 +24,16 @@ from tools.vm import Image, Machine, Options, Programs, launched, locate
 from tools.vm.image import raw_disk
 from tools.vm.prompt import FATAL, LOGIN, wait_login
 from tools.vm.serial import Serial
+from tools.workspace import cache_dir
 
 LOGIN_TIMEOUT_S = 300.0
 """Timeout for events up to the login prompt. It is generous so that slow hosts do not fail."""
 
 CPUS = 1
 """Default number of vCPUs. Emulating two takes a third longer."""
+
+LAB_HOST_CPUS = 6
+"""The host CPUs that a lab of three VMs with two vCPUs can keep busy."""
 
 consoles = tests.machines.consoles
 pytest_runtest_makereport = tests.machines.pytest_runtest_makereport
@@ -113,13 +117,31 @@ def boot(
 
 
 @pytest.fixture(scope="session")
-def way(boot: Boot) -> Backend:
+def lab_machines(boot: Boot) -> Iterator[VmBackend]:
+    """Yield the lab backend that boots VMs.
+
+    On a small host, units time out if two labs run at once. So there the first VM waits until no
+    other batch of tests uses this backend, and each VM has one CPU.
+    """
+    is_small = len(os.sched_getaffinity(0)) < LAB_HOST_CPUS
+    cache_dir().mkdir(parents=True, exist_ok=True)
+    with (cache_dir() / "lab.lock").open("w") as lock:
+
+        def launch(name: str, **more: object) -> AbstractContextManager[Machine]:
+            if is_small:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            return boot(name, direct=True, cpus=1 if is_small else 2, **more)
+
+        yield VmBackend(launch)
+
+
+@pytest.fixture(scope="session")
+def way(lab_machines: VmBackend) -> Backend:
     """Return the lab backend: containers if the user is permitted, else direct-boot VMs."""
-    machines = VmBackend(partial(boot, direct=True, cpus=2))
     if os.environ.get("STRAKE_LAB") == "machines":
-        return machines
+        return lab_machines
     tree = built("os/rootfs:tree", "root.tar", "STRAKE_TREE_DIR") / "root.tar"
-    return FirstAllowed((ContainerBackend(tree), machines))
+    return FirstAllowed((ContainerBackend(tree), lab_machines))
 
 
 @pytest.fixture(scope="session")
