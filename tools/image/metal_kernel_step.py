@@ -28,7 +28,10 @@ from tools.image.modules import FIRMWARE, MODULES
 from tools.image.nodes import Kind, Node, content
 from tools.sandbox import guest
 
-PROGRAMS = ("dmsetup", "findfs", "modprobe", "mount", "rm", "sh", "sleep", "switch_root", "umount")
+PROGRAMS = (
+    *("dmsetup", "findfs", "mknod", "modprobe", "mount"),
+    *("rm", "sh", "sleep", "switch_root", "umount"),
+)
 """The programs that the initrd's scripts run."""
 
 _MICROCODE = {"AuthenticAMD": "amd-ucode", "GenuineIntel": "intel-ucode"}
