@@ -106,6 +106,25 @@ def test_an_ignore_file_may_be_a_link_to_outside_the_context(build, tmp_path):
     assert [path.name for path in (tmp_path / "out").iterdir()] == ["a"]
 
 
+@pytest.mark.parametrize(
+    "data", [b"\xef\xbb\xbf[.D]*\r\n", b"# comment\r[.D]*\r", b"\xef\xbb\xbf# caf\xe9\n[.D]*"]
+)
+def test_an_ignore_file_as_editors_save_it(build, tmp_path, data):
+    (tmp_path / "app/.dockerignore").write_bytes(data)
+    build("FROM scratch\nCOPY . /\n", "-o", "out")
+    assert [path.name for path in (tmp_path / "out").iterdir()] == ["a"]
+
+
+@pytest.mark.parametrize("name", [".dockerignore", "other"])
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+def test_text_in_another_encoding_is_refused(build, tmp_path, name, encoding):
+    (tmp_path / "app/other").write_text(COPY)
+    (tmp_path / "app" / name).write_text("# comment\nclé\n", encoding)
+    error = build(COPY, "-f", "app/other", "-o", "out", fails=True).exception
+    assert error.message.startswith(f"app/{name}: ") and "save it as UTF-8" in error.message
+    assert not (tmp_path / "out").exists()
+
+
 def test_a_reproducible_build_sees_a_change_of_neither_size_nor_time(build, tmp_path):
     for text in ("one", "two"):
         (tmp_path / "app/a").write_text(text)
@@ -220,7 +239,7 @@ def test_a_denied_image_is_not_fetched(other, tmp_path):
 
 
 def test_a_full_disk_is_reported_as_such(client):
-    with pytest.raises(BuildKitError, match="No space left"):
+    with pytest.raises(BuildKitError, match="cannot write /dev/full: No space left"):
         client.build(llb.scratch().mkfile("/a", "a"), outputs=[Output("tar", Path("/dev/full"))])
 
 

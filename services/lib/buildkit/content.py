@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from services.lib.buildkit.layout import blob_path
-from services.lib.buildkit.session import header, method
+from services.lib.buildkit.session import header, method, writing
 from services.lib.buildkit_api.session_pb2 import (
     BlobInfo,
     Name,
@@ -69,7 +69,7 @@ def methods(stores: Mapping[str, Store]) -> list[Method]:
         (store.directory / "blobs/sha256").mkdir(parents=True, exist_ok=True)
         partial = store.directory / f".ingest-{os.urandom(8).hex()}"
         try:
-            with partial.open("xb") as file:
+            with writing(store.directory), partial.open("xb") as file:
                 await _ingest(call, store.directory, file)
         finally:
             partial.unlink(missing_ok=True)

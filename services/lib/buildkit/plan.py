@@ -16,16 +16,17 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import files
+from services.lib import files, textfile
 from services.lib.buildkit import layout, llb
 from services.lib.buildkit.content import Store
 from services.lib.buildkit.errors import BuildKitError, DaemonError, MissingFeature
-from services.lib.buildkit.receive import Target
+from services.lib.buildkit.receive import Archive, Target
 from services.lib.buildkit.specs import Cache, Dockerfile, Graph, OciLayout, Output, Result
 from services.lib.buildkit_api.control_pb2 import SolveRequest
 
 _FILE_NAMES = ("Dockerfile", "dockerfile", "Containerfile")
 _URL = re.compile(r"(?:https?|git|ssh)://|[\w.-]+@[\w.-]+:")
+_COMMENT = re.compile(rb"^(?:\xef\xbb\xbf)?[ \t]*#[^\n\0]*", re.MULTILINE)
 _IMAGES = ("oci", "docker", "image", "registry")
 _LAYOUT_STORE = "export"
 _FALSE = ("false", "0", "f")
@@ -160,10 +161,11 @@ class Plan:
         ignore_file = spec.ignore_file or next((p for p in ignore_files if p.exists()), None)
         folder = Path(self._resources.enter_context(tempfile.TemporaryDirectory()))
         name = file.name if file and re.fullmatch(r"[\w.-]+", file.name) else _FILE_NAMES[0]
-        (folder / name).write_bytes(text)
+        (folder / name).write_bytes(_checked_text(text, file or name))
         if ignore_file:
+            patterns = _checked_text(ignore_file.read_bytes(), ignore_file)
             # BuildKit would take an empty file for a missing one.
-            (folder / f"{name}.dockerignore").write_bytes(ignore_file.read_bytes() + b"\n#\n")
+            (folder / f"{name}.dockerignore").write_bytes(patterns + b"\n#\n")
         self.directories["dockerfile"] = folder
         self.file_names[name] = str(file or name)
         return name
@@ -232,7 +234,8 @@ class Plan:
         if output.type != "local" and not is_layout:
             if isinstance(dest, Path):
                 _check_destination(dest, directory=False)
-            self.targets[index] = partial(self._open, dest)
+            name = str(dest) if isinstance(dest, Path) else f"the {output.type} output"
+            self.targets[index] = Archive(name, partial(self._open, dest))
             return
         if not isinstance(dest, Path):
             raise BuildKitError("a directory cannot be written to a stream", "use the type tar")
@@ -308,6 +311,18 @@ class Plan:
         for directory, tag in self._cache_tags:
             if manifest := result.metadata.get("cache.manifest"):
                 layout.put(directory, json.loads(manifest), tag)
+
+
+def _checked_text(data: bytes, name: Path | str) -> bytes:
+    """Return a Dockerfile or an ignore file, which must be UTF-8 except in comments.
+
+    BuildKit does not check this. Patterns in another encoding would silently exclude nothing. CRLF
+    is kept, because it is part of a here-document's content.
+    """
+    if b"\n" not in data:
+        data = data.replace(b"\r", b"\n")
+    textfile.decode(_COMMENT.sub(b"", data), str(name), BuildKitError)
+    return data
 
 
 def _check_destination(path: Path, *, directory: bool) -> None:

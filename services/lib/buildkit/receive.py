@@ -1,7 +1,7 @@
 """The service FileSend, through which the daemon delivers an archive or a directory.
 
 A directory comes by the protocol of `send`, with the roles exchanged. It is merged into the
-destination, and its files belong to the caller.
+destination, and its files belong to the caller. They replace old files only when all have arrived.
 """
 
 from __future__ import annotations
@@ -10,19 +10,29 @@ import os
 import stat
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from services.lib.buildkit import modes
 from services.lib.buildkit.errors import BuildKitError
-from services.lib.buildkit.session import header, method
+from services.lib.buildkit.session import header, method, writing
 from services.lib.buildkit_api.session_pb2 import Chunk, Packet, Stat
 from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.methods import Kind, Method
 from services.lib.transport.stream_calls import StreamCall
 
-Target = Path | Callable[[], BinaryIO]
-"""A directory, or a function that opens the file for an archive."""
+
+@dataclass(frozen=True, slots=True)
+class Archive:
+    """The destination of an archive: its name in errors, and a function that opens it."""
+
+    name: str
+    open: Callable[[], BinaryIO]
+
+
+Target = Path | Archive
+"""A directory or an archive."""
 
 
 def methods(targets: Mapping[int, Target], delivered: set[int]) -> list[Method]:
@@ -34,16 +44,18 @@ def methods(targets: Mapping[int, Target], delivered: set[int]) -> list[Method]:
         if target is None:
             raise GrpcError(Status.NOT_FOUND, f"output {index} has no destination")
         if isinstance(target, Path):
-            await _receive_tree(call, target)
+            with writing(target):
+                await _receive_tree(call, target)
             delivered.add(index)
             # The daemon answers FIN with FIN, unless it ends the call first.
             call.write(Packet(type=Packet.FIN).SerializeToString())
             await call.receive()
         else:
-            file = target()
-            async for message in call:
-                file.write(Chunk.FromString(message).data)
-            file.flush()
+            with writing(target.name):
+                file = target.open()
+                async for message in call:
+                    file.write(Chunk.FromString(message).data)
+                file.flush()
             delivered.add(index)
 
     return [method("/moby.filesync.v1.FileSend/DiffCopy", Kind.BIDI, bytes, copy)]
@@ -80,6 +92,9 @@ class TreeWriter:
         self._entries: dict[bytes, Stat] = {}
         self._waiting: dict[int, Stat] = {}
         self._open: dict[int, BinaryIO] = {}
+        self._prefix = f".partial-{os.urandom(6).hex()}-"
+        self._staged: dict[bytes, Path] = {}
+        """The temporary names of the entries that are not directories."""
 
     @property
     def incomplete(self) -> bool:
@@ -110,13 +125,15 @@ class TreeWriter:
                 )
             path.chmod(path.stat().st_mode | 0o700)
             return None
-        path.unlink(missing_ok=True)
         if kind == stat.S_IFDIR:
+            path.unlink(missing_ok=True)
             path.mkdir(0o700)
-        elif kind == stat.S_IFLNK:
+            return None
+        path = self._staged[info.path] = path.with_name(f"{self._prefix}{number}")
+        if kind == stat.S_IFLNK:
             path.symlink_to(os.fsdecode(info.link))
         elif hard_link:
-            path.hardlink_to(self._path(info.link))
+            path.hardlink_to(self._staged[info.link])
         elif kind != stat.S_IFREG:
             os.mknod(path, kind | 0o600, os.makedev(info.major, info.minor))
         else:
@@ -131,7 +148,7 @@ class TreeWriter:
         if number not in self._waiting:
             raise BuildKitError("the daemon sent a file that was not requested")
         if number not in self._open:
-            self._open[number] = self._path(self._waiting[number].path).open("wb")
+            self._open[number] = self._staged[self._waiting[number].path].open("wb")
         if data:
             self._open[number].write(data)
         else:
@@ -139,9 +156,12 @@ class TreeWriter:
             self._open.pop(number).close()
 
     def finish(self) -> None:
-        """Set modes and times. Directories come last, since they may be read-only."""
+        """Set names, modes and times. Directories come last, since they may be read-only."""
         for info in reversed(self._entries.values()):
             path, mode = self._path(info.path), modes.from_go(info.mode)
+            if staged := self._staged.get(info.path):
+                staged.replace(path)
+                del self._staged[info.path]
             for name, value in info.xattrs.items():
                 with suppress(OSError):  # Most of them need privileges.
                     os.setxattr(path, name, value, follow_symlinks=False)
@@ -150,10 +170,13 @@ class TreeWriter:
             os.utime(path, ns=(info.mtime_ns, info.mtime_ns), follow_symlinks=False)
 
     def close(self) -> None:
-        """Close the files of an interrupted transfer."""
+        """Remove the files of an interrupted transfer."""
         for file in self._open.values():
             with suppress(OSError):
                 file.close()
+        for path in self._staged.values():
+            with suppress(OSError):
+                path.unlink()
 
     def _is(self, path: bytes, kind: int) -> bool:
         info = self._entries.get(path)

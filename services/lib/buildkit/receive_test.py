@@ -50,3 +50,16 @@ def test_a_result_replaces_links_and_keeps_other_files(tmp_path):
     with pytest.raises(BuildKitError, match="kept is a directory"):
         writer.add(entry(b"kept"))
     (top / "d").chmod(0o755)
+
+
+def test_an_interrupted_transfer_leaves_the_old_files(tmp_path):
+    old = {"complete": "old", "cut": "old", "link": "old"}
+    for name, text in old.items():
+        (tmp_path / name).write_text(text)
+    writer = TreeWriter(tmp_path)
+    complete, cut = (writer.add(entry(name, size=3)) for name in (b"complete", b"cut"))
+    writer.add(entry(b"link", link=b"complete"))
+    for number, data in ((complete, b"new"), (complete, b""), (cut, b"n")):
+        writer.write(number, data)
+    writer.close()
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == old

@@ -127,5 +127,15 @@ def file_error(error: OSError) -> BuildKitError:
     return BuildKitError(f"{name}: {error.strerror}" if name else error.strerror or str(error))
 
 
+@contextmanager
+def writing(name: object) -> Iterator[None]:
+    """Raise an OSError of the block as a BuildKitError that names the file, or else `name`."""
+    try:
+        yield
+    except OSError as error:
+        name = error.filename2 or error.filename or name
+        raise BuildKitError(f"cannot write {name}: {error.strerror or error}") from error
+
+
 async def _healthy(_request: bytes, _call: StreamCall) -> bytes:
     return _SERVING
