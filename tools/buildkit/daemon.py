@@ -9,9 +9,11 @@ firewall. It sees the tools tree and its state directory, and ends with the call
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import json
 import os
+import shutil
 import ssl
 import subprocess
 import sys
@@ -31,6 +33,8 @@ SET = "buildkit"
 _START_TIMEOUT_S = 180.0
 _STOP_TIMEOUT_S = 60.0
 _POLL_S = 0.03
+_FULL_BYTES = 16 << 20
+"""With less free space than this, the daemon may crash instead of reporting a full disk."""
 _SOCKET = "docker.sock"
 _PROXIES = ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy")
 _SETTINGS = {
@@ -103,7 +107,11 @@ def private_daemon(
         "env": _environment(network),
         "files": _files(network),
     }
-    with _locked(state, on_wait) as directory, (state / "log").open("w+b") as log:
+    with (
+        _locked(state, on_wait) as directory,
+        _explaining_a_full_disk(state),
+        (state / "log").open("w+b") as log,
+    ):
         (state / _SOCKET).unlink(missing_ok=True)
         if network:
             (state / "ca.pem").write_bytes(_host_certificates())
@@ -148,6 +156,22 @@ def _locked(state: Path, on_wait: Callable[[], None] | None) -> Iterator[int]:
         yield directory
     finally:
         os.close(directory)
+
+
+@contextmanager
+def _explaining_a_full_disk(state: Path) -> Iterator[None]:
+    """Name `state` in errors that its disk has caused. The daemon knows it only as /state."""
+    hint = f"free some space on the disk of {state}, or delete that cache: ./strake container prune"
+    try:
+        yield
+    except (BuildError, DaemonError) as error:
+        if "no space left" in error.message or shutil.disk_usage(state).free < _FULL_BYTES:
+            error.hint = hint
+        raise
+    except OSError as error:
+        if error.errno != errno.ENOSPC or shutil.disk_usage(state).free >= _FULL_BYTES:
+            raise
+        raise DaemonError("the private BuildKit daemon has no space left", hint) from error
 
 
 @contextmanager

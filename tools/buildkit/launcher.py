@@ -12,6 +12,7 @@ to subordinate IDs.
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import select
@@ -41,7 +42,7 @@ def _launch(config: dict[str, Any]) -> int:
         return enter.FAILED
     os.dup2(2, 1)
     if "tree" not in config:
-        files.remove_tree(Path(config["state"]))
+        _remove(Path(config["state"]))
         return 0
     flags = enter.CLONE_NEWNS | enter.CLONE_NEWUTS | enter.CLONE_NEWIPC | enter.CLONE_NEWPID
     flags |= _CLONE_NEWCGROUP | (0 if config["network"] else enter.CLONE_NEWNET)
@@ -49,6 +50,15 @@ def _launch(config: dict[str, Any]) -> int:
     if (child := os.fork()) == 0:
         os._exit(enter.guarded(_init, config))
     return enter.exit_code(os.waitpid(child, 0)[1])
+
+
+def _remove(state: Path) -> None:
+    """Remove a directory, or only its contents if it is a mount point."""
+    try:
+        files.remove_tree(state)
+    except OSError as error:
+        if error.errno != errno.EBUSY or any(state.iterdir()):
+            raise
 
 
 def _init(config: dict[str, Any]) -> int:
