@@ -75,6 +75,7 @@ def serve(settings: Settings, log: Callable[[str], None]) -> Iterator[int]:
     with ExitStack() as stack:
         stack.enter_context(_exclusive(directory))
         storage = Storage(directory, settings.limit)
+        storage.trim()
         scheduler = Scheduler(storage, directory, settings.jobs, log)
         stack.callback(scheduler.close)
         router = _Router(Services(storage, scheduler), token)
@@ -154,8 +155,9 @@ class Services:
     def find_missing_blobs(
         self, request: pb.FindMissingBlobsRequest, context: ServicerContext
     ) -> pb.FindMissingBlobsResponse:
-        """List the blobs that a client has to upload."""
-        missing = itertools.filterfalse(self._storage.has, request.blob_digests)
+        """List the blobs that a client has to upload, and make room for them."""
+        missing = list(itertools.filterfalse(self._storage.has, request.blob_digests))
+        self._storage.make_room()
         return pb.FindMissingBlobsResponse(missing_blob_digests=missing)
 
     def batch_update_blobs(

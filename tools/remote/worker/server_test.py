@@ -141,7 +141,19 @@ def test_storage_rejects_wrong_content(tmp_path: Path) -> None:
     assert not blobs.has(digest_of(b"one")) and not any((tmp_path / "incoming").iterdir())
 
 
-def test_trim_removes_the_least_recently_used(tmp_path: Path) -> None:
+def test_a_full_disk_loses_old_blobs_before_an_upload(tmp_path, monkeypatch) -> None:
+    with worker(tmp_path) as endpoint, client.Client(endpoint) as connection:
+        blobs = storage.Storage(tmp_path, limit=10**9)
+        old, wanted, recent = (blobs.add(text) for text in (b"old", b"wanted", b"recent"))
+        for digest in (old, wanted):
+            os.utime(tmp_path / "blobs" / digest.hash, (0, 0))
+        monkeypatch.setattr(storage, "RESERVE", 10**18)
+        assert connection.find_missing([protocol.key(wanted)]) == []
+        assert [blobs.has(digest) for digest in (old, wanted, recent)] == [False, True, True]
+
+
+def test_trim_removes_the_least_recently_used(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(storage, "RESERVE", 0)
     blobs = storage.Storage(tmp_path, limit=25)
     digests = [blobs.add(bytes([number]) * 10) for number in range(3)]
     blobs.trim()

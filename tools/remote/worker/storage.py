@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
+import shutil
 import tempfile
 import time
 from collections.abc import Iterable, Iterator
@@ -23,6 +24,8 @@ from tools.remote.protocol import CHUNK, digest_of
 
 IN_USE_S = 3600.0
 """A file that was used this recently is kept, because a running build may still need it."""
+RESERVE = 5 * 10**9
+"""The free bytes that old files must leave on the disk for uploads and running steps."""
 
 
 class InvalidRequest(Exception):
@@ -37,7 +40,10 @@ class MissingBlob(Exception):
 
 
 class Storage:
-    """Blobs and action results. The least recently used are removed beyond `limit` bytes."""
+    """Blobs and action results.
+
+    The least recently used are removed beyond `limit` bytes, or when the disk is nearly full.
+    """
 
     def __init__(self, directory: Path, limit: int) -> None:
         self._blobs = directory / "blobs"
@@ -116,19 +122,27 @@ class Storage:
             file.write(result.SerializeToString())
         os.rename(temporary, self._results / _name(action))
 
+    def make_room(self) -> None:
+        """Trim the storage if the disk is nearly full. Otherwise this takes no time."""
+        if self._shortage() > 0:
+            self.trim()
+
     def trim(self) -> None:
-        """Remove the least recently used files until the storage is within its limit."""
+        """Remove the least recently used files until both the limit and the reserve are met."""
         found = []
         for path in (*self._blobs.iterdir(), *self._results.iterdir()):
             with suppress(FileNotFoundError):
                 info = path.stat()
                 found.append((info.st_mtime, info.st_size, path))
-        excess = sum(size for _, size, _ in found) - self._limit
+        excess = max(sum(size for _, size, _ in found) - self._limit, self._shortage())
         for used, size, path in sorted(found):
             if excess <= 0 or used > time.time() - IN_USE_S:
                 return
             path.unlink(missing_ok=True)
             excess -= size
+
+    def _shortage(self) -> int:
+        return RESERVE - shutil.disk_usage(self._blobs).free
 
 
 def _name(digest: pb.Digest) -> str:
