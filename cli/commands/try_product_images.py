@@ -24,8 +24,8 @@ def product_images() -> None:
     """Cut a product that has a Containerfile and carries a container image, and update it.
 
     The product is based on the current commit, and is cut twice. A virtual machine boots the first
-    release without a network, updates by a delta and rolls back. Each time, it must run that
-    release's program and image. The exit status is 1 if any step fails.
+    release without a network, updates by a delta, rolls back, and recovers from a full disk. Each
+    time, it must run that release's program and image. The exit status is 1 if any step fails.
     """
     log = timed_log()
     with tempfile.TemporaryDirectory(prefix="strake-try-") as scratch:

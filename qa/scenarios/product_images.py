@@ -26,6 +26,7 @@ from tools.vm import Machine
 
 NAME = "acme"
 EDITIONS = ("one", "two")
+_FILLER = "/var/filler"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +82,7 @@ def check_sbom(repository: Path, version: Version, log: Log) -> None:
 
 
 def run_machine(setup: UpdateSetup, versions: Sequence[Version], log: Log) -> None:
-    """Boot the first release, update it by a delta, and roll back.
+    """Boot the first release, update it by a delta, roll back, and recover from a full disk.
 
     Raises:
         ScenarioError: a release did not run its own tool and image, or the update was not a delta.
@@ -101,6 +102,24 @@ def run_machine(setup: UpdateSetup, versions: Sequence[Version], log: Log) -> No
         machine.ssh("sudo strakectl rollback", timeout=UPDATE_TIMEOUT_S)
         update.expect_version(update.reboot(machine), first)
         _expect_edition(machine, EDITIONS[0], f"{first} is back", log)
+
+        _lose_the_image_on_a_full_disk(machine, log)
+        machine.ssh(f"sudo rm {_FILLER} {AGENT_REPORT}")
+        update.reboot(machine)
+        _expect_edition(machine, EDITIONS[0], f"{first} has booted with free space again", log)
+
+
+def _lose_the_image_on_a_full_disk(machine: Machine, log: Log) -> None:
+    machine.ssh("sudo podman system prune --all --force", timeout=UPDATE_TIMEOUT_S)
+    machine.ssh(f"sudo sh -c '! cat /dev/zero >{_FILLER}'", timeout=UPDATE_TIMEOUT_S)
+    try:
+        update.reboot(machine)
+    except ScenarioError as error:
+        if "carried-images.service" not in error.message:
+            raise
+    else:
+        raise ScenarioError("the image was pruned and STATE is full, but no unit has failed")
+    log("with a pruned image and a full STATE, the machine boots and reports the failed unit")
 
 
 def _update_by_delta(machine: Machine, version: Version, log: Log) -> None:
