@@ -154,7 +154,8 @@ def _resolve_id(line: _Line, id_field: str, ids: Mapping[str, int]) -> int:
     if line.name not in ids:
         raise DataError(
             f"{line.where}: {line.name} has no UID or GID",
-            f"add {line.name} to [ids] in os/rootfs/tree.toml; the ID must never change",
+            "give it an ID that never changes: in that line, in a sysusers.d file whose name sorts"
+            " earlier, or under [ids] in os/rootfs/tree.toml",
         )
     return ids[line.name]
 
