@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -22,6 +23,7 @@ TIMER_LOST = r"Possible timer handling issue on cpu="
 """The kernel's message when a CPU's timer has stopped."""
 IDLE_TIMEOUT_S = 120.0
 _MAX_RETRIES = 2
+_log = logging.getLogger(__name__)
 
 
 def wait_login(
@@ -63,6 +65,7 @@ def wait_login(
             if found.pattern != TIMER_LOST:
                 shown = f"the console showed “{found.line.text}” at {found.line.at:.1f} s"
                 raise VmError(f"{shown} instead of “{pattern}”", console.tail)
+        _log.warning("the emulated machine seems to hang while booting; resetting it")
         retries -= 1
         since = console.mark()
         machine.monitor.reset()
