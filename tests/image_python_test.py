@@ -5,6 +5,7 @@ for TLS, and Debian's versions of PyYAML, cryptography and jeepney.
 """
 
 import os
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -62,5 +63,8 @@ def test_no_directory_of_tests_is_missing_from_the_build_file(package):
 def test_the_suite_passes(python, package):
     options = ("-q", "-p", "no:cacheprovider", "--hypothesis-profile=ci")
     ignored = ("--ignore", BROWSER_TEST, "--ignore", TRANSPORT)
-    done = run_in_image_python(python, "-m", "pytest", *options, *ignored, package)
+    # The suites write gigabytes, which pytest would keep.
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+        arguments = (*options, *ignored, f"--basetemp={scratch}", package)
+        done = run_in_image_python(python, "-m", "pytest", *arguments)
     assert done.returncode == 0, done.text[-20_000:] + done.stderr.decode()
