@@ -182,10 +182,12 @@ def test_a_pinned_image_is_downloaded_once_and_verified(project: Project) -> Non
 
 def test_the_systems_layer_has_changes_and_no_temporary_files(project: Project) -> None:
     text = "FROM strake\nRUN touch /tmp/a /var/log/b /opt/c /usr/d && rm /opt/c /etc/group"
+    text += "\nRUN touch /etc/shadow- && echo uninitialized >/etc/machine-id"
     done = project.run(text, system=True)
-    assert "leave out 2 temporary files" in done.text
+    assert "leave out 3 temporary files" in done.text
     layer = layers.read(Blob.of_file(project.folder / "out/layer.tar"))
-    assert [node.path for node in layer] == ["etc", "etc/.wh.group", "usr", "usr/d"]
+    paths = ["etc", "etc/.wh.group", "etc/machine-id", "usr", "usr/d"]
+    assert [node.path for node in layer] == paths
 
 
 @pytest.mark.parametrize(
@@ -199,6 +201,14 @@ def test_the_systems_layer_has_changes_and_no_temporary_files(project: Project) 
         ("RUN mkdir /opt/app", ":2: /opt/app is /var/opt/app", "use /usr/lib/app"),
         ("WORKDIR /var/lib/app", ":2: /var/lib/app would be hidden", "`d /var/lib/app` in"),
         ("RUN true && X=1 apt-get install -y htop || true", ":2: apt-get cannot", "[add] table"),
+        ("RUN echo 1f >/etc/machine-id", ":2: /etc/machine-id would be the same", "remove it"),
+        ("COPY Containerfile /etc/ssh/ssh_host_rsa_key", "the same on every machine", "remove it"),
+        ("COPY Containerfile /usr/lib/bootc/kargs.d/", "does not use bootc", "machine's config"),
+        (
+            "RUN d=/usr/lib/bootc/bound-images.d && mkdir -p $d && ln -s /a.image $d",
+            ":2: /usr/lib/bootc/bound-images.d/a.image has no effect",
+            "[[container_image]]",
+        ),
         ('CMD ["/sbin/init"]', ":2: CMD has no effect", "systemctl enable"),
         ("FROM base", ":2: the last stage must start FROM strake", "[[container_image]]"),
         ("FROM strake:stable", "set in strake.toml", "write FROM strake"),

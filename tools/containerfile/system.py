@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from fnmatch import fnmatchcase
 
 from tools.containerfile.errors import ContainerfileError
 from tools.containerfile.stage import Stage
@@ -26,6 +27,17 @@ _LINKED = {
     "var/roothome": "root",
 }
 _TEMPORARY = ("tmp", "run", "var/tmp", "var/cache", "var/log", "var/roothome/.cache")
+_BACKUPS = ("etc/.pwd.lock", "etc/group-", "etc/gshadow-", "etc/passwd-", "etc/shadow-")
+"""What systemd-sysusers leaves behind."""
+_SHARED = "would be the same on every machine", "remove it; each machine creates its own"
+_FOR_BOOTC = "has no effect, because the system does not use bootc"
+_REFUSED = {
+    "etc/machine-id": _SHARED,
+    "etc/ssh/ssh_host_*_key": _SHARED,
+    "usr/lib/bootc/kargs.d/*": (_FOR_BOOTC, "set kernel arguments in a machine's config"),
+    "usr/lib/bootc/bound-images.d/*": (_FOR_BOOTC, "add a [[container_image]] to brand.toml"),
+}
+"""The problem and the remedy, by pattern of paths."""
 _COVERED = ("var", "boot", "dev", "media", "mnt", "oem", "proc", "state", "sys", "etc/selinux")
 _ONLY_FOR_CONTAINERS = ("CMD", "ENTRYPOINT", "EXPOSE", "HEALTHCHECK", "STOPSIGNAL", "VOLUME")
 _PACKAGE_MANAGER = re.compile(
@@ -66,10 +78,10 @@ def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) 
     """Return the layer that the stage adds to the system, without temporary files.
 
     Raises:
-        ContainerfileError: a machine would not see some of the files.
+        ContainerfileError: a machine would not see some of the files, or must not get them.
     """
     added = stage.tree.keys() - base.keys()
-    temporary = {path for path in added if _is_in(path, _TEMPORARY)}
+    temporary = {path for path in added if _is_in(path, _TEMPORARY + _BACKUPS)}
     if files := sorted(p for p in temporary if stage.tree[p].kind is not Kind.DIRECTORY):
         log(f"leave out {len(files)} temporary files, such as /{_as_written(files[0])}")
     hidden = {path for path in added - temporary if _is_in(path, _COVERED)}
@@ -77,7 +89,22 @@ def changes(base: Mapping[str, Node], stage: Stage, log: Callable[[str], None]) 
     if lost := sorted(leaves - set(directories())):
         raise _hidden_error(stage, lost)
     dropped = temporary | hidden
-    return layers.changes(base, {p: node for p, node in stage.tree.items() if p not in dropped})
+    layer = layers.changes(base, {p: node for p, node in stage.tree.items() if p not in dropped})
+    for node in layer.values():
+        _check_file(node, stage)
+    return layer
+
+
+def _check_file(node: Node, stage: Stage) -> None:
+    for pattern, (problem, remedy) in _REFUSED.items():
+        if fnmatchcase(node.path, pattern) and not _is_placeholder(node):
+            where = stage.written_by[node.path]
+            raise ContainerfileError(f"{where}: /{node.path} {problem}", remedy)
+
+
+def _is_placeholder(node: Node) -> bool:
+    """Return whether a file is empty, or marks a machine ID as not yet set."""
+    return node.blob is not None and node.blob.read().strip() in (b"", b"uninitialized")
 
 
 def _is_in(path: str, folders: tuple[str, ...]) -> bool:
