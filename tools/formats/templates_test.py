@@ -127,6 +127,15 @@ def test_ec2_script_is_valid_shell(tmp_path: Path) -> None:
     assert left == []
 
 
+@pytest.mark.parametrize(
+    ("params", "mode"), [({}, "uefi"), ({"flavor": "metal"}, "uefi-preferred")]
+)
+def test_only_the_metal_ami_allows_a_bios(tmp_path: Path, params: Any, mode: str) -> None:
+    build = make_step(tmp_path, format="ec2", **params)
+    step.build(build)
+    assert f" --boot-mode {mode} " in (build.out / "register.sh").read_text()
+
+
 def test_boot_entry_contains_the_brand_name(tmp_path: Path) -> None:
     text = make_job(tmp_path, "iso").template(
         "entry.conf", diskless.quote_loader_value, cmdline="ro"
