@@ -6,9 +6,12 @@ import fcntl
 import os
 import socket
 import struct
+from collections.abc import Iterable
+from ipaddress import ip_address
 from pathlib import Path
 
 from services.fleet.agent.settings import Settings
+from services.fleet.cluster import addresses, interfaces
 from services.fleet.model import Machine, Resources
 from services.lib.errors import StrakeError
 
@@ -41,7 +44,7 @@ def machine(machine_id: str, settings: Settings, declared_disk: int) -> Machine:
     disk = os.statvfs("/var")
     return Machine(
         machine_id,
-        settings.public_ip or primary_ip(),
+        settings.public_ip or cluster_ip(settings.members) or primary_ip(),
         settings.metadata,
         _capacity(disk, declared_disk),
         hostname=socket.gethostname(),
@@ -56,12 +59,22 @@ def is_full(disk: os.statvfs_result) -> bool:
     return disk.f_bavail * disk.f_frsize < reserve or no_inodes or bool(disk.f_flag & os.ST_RDONLY)
 
 
+def cluster_ip(members: Iterable[str]) -> str:
+    """Return the IPv4 address through which this machine reaches the members, or "".
+
+    On a machine with two networks, the default route may lead elsewhere. Host names are passed
+    over, because a heartbeat must not wait for DNS.
+    """
+    found = map(ip_address, interfaces.sources(filter(addresses.is_ip, members)))
+    return next((str(ip) for ip in found if ip.version == 4 and not ip.is_loopback), "")
+
+
 def primary_ip() -> str:
     """Return the IPv4 address of the default route's interface, or else of any non-loopback one."""
-    interfaces = [name for _, name in socket.if_nameindex() if name not in _LOCAL]
+    names = [name for _, name in socket.if_nameindex() if name not in _LOCAL]
     routes = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     default = [route[0] for route in routes if route[1] == "00000000"]
-    return next(filter(None, map(_interface_ip, (*default, *interfaces))), "")
+    return next(filter(None, map(_interface_ip, (*default, *names))), "")
 
 
 def _interface_ip(interface: str) -> str:

@@ -55,6 +55,8 @@ class Settings:
     api_keyfile: str = ""
     api_cafile: str = ""
     """The CA for verifying client certificates."""
+    members: tuple[str, ...] = ()
+    """Not a setting: the addresses of a secure cluster's members."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
     """Not a setting: a message for each line of fleet.conf that has no effect."""
 
@@ -154,7 +156,7 @@ def read(text: str, variables: Mapping[str, str]) -> Settings:
     fields, etcd = dict[str, Any](), dict[str, Any]()
     for name, (where, value) in found.items():
         etcd_field = name.removeprefix("etcd_")
-        if name in Settings.__dataclass_fields__ and name not in ("etcd", "warnings"):
+        if name in Settings.__dataclass_fields__ and name not in ("etcd", "members", "warnings"):
             target, key = fields, name
         elif name != etcd_field and etcd_field in EtcdConfig.__dataclass_fields__:
             target, key = etcd, etcd_field
@@ -194,6 +196,7 @@ def in_cluster(configured: Settings, identity: Identity, machine_id: str) -> Set
         etcd=replace(configured.etcd, **fixed),
         public_ip=configured.public_ip or (identity.address if is_ip(identity.address) else ""),
         metadata={**identity.metadata, **configured.metadata},
+        members=identity.members,
         warnings=(*configured.warnings, *ignored),
     )
 

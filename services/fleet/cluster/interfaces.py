@@ -53,7 +53,7 @@ def choose(subnet: str, members: Sequence[str], fallback: str = "") -> str:
         candidates = [ip for ip in local if ip_address(ip) in ip_network(subnet)]
     else:
         private = (ip for name, ip in _platform_addresses().items() if name.startswith("PRIVATE"))
-        candidates = [*_sources(members), *private, *_sources([fallback] if fallback else [])]
+        candidates = [*sources(members), *private, *sources([fallback] if fallback else [])]
     for address in candidates:
         if address in local:
             return address
@@ -72,7 +72,7 @@ def resolve(host: str) -> list[str]:
     return [str(address[0]).partition("%")[0] for *_, address in found]
 
 
-def _sources(hosts: Iterable[str]) -> list[str]:
+def sources(hosts: Iterable[str]) -> list[str]:
     """Return the source addresses of the routes to hosts. Connecting a UDP socket sends nothing."""
     found = []
     for ip in (ip for host in hosts for ip in resolve(host)):

@@ -31,7 +31,7 @@ def on_machine(monkeypatch: pytest.MonkeyPatch, *addresses: str, **platform: str
     """Pretend to be a machine with these addresses, the first of which leads to all others."""
     monkeypatch.setattr(interfaces, "_interface_addresses", lambda: list(addresses))
     monkeypatch.setattr(interfaces, "_platform_addresses", lambda: platform)
-    monkeypatch.setattr(interfaces, "_sources", lambda hosts: list(addresses[: len(hosts)]))
+    monkeypatch.setattr(interfaces, "sources", lambda hosts: list(addresses[: len(hosts)]))
     monkeypatch.setattr(certificates, "share_key_with_etcd", lambda paths: None)
 
 
