@@ -142,7 +142,9 @@ def test_google_changes_keys_and_routes_while_the_machine_runs(system: System) -
         system, keys=[SECOND_KEY], forwarded_ips=["fd20::/96"], alias_ranges=["10.4.0.0/24"]
     )
     until(system, "! ip route show table local | grep -q 192.0.2.80")
-    assert system.run("/usr/lib/strake/authorized-keys core").text.strip() == SECOND_KEY
+    keys = system.run("/usr/lib/strake/authorized-keys core").text.strip().splitlines()
+    # A VM also has the key with which the lab logs in.
+    assert [key for key in keys if not key.endswith(" strake-vm")] == [SECOND_KEY]
     system.run("systemctl restart systemd-networkd && ping -c1 10.4.0.9")
     assert system.run("ip route get fd20::9").text.startswith("local ")
     until(system, "pgrep -x curl")
