@@ -161,17 +161,19 @@ def _locked(state: Path, on_wait: Callable[[], None] | None) -> Iterator[int]:
 @contextmanager
 def _explaining_a_full_disk(state: Path) -> Iterator[None]:
     """Name `state` in errors that its disk has caused. The daemon knows it only as /state."""
-    hint = f"free some space on the disk of {state}, or delete that cache: ./strake container prune"
+    advice = f"free some space on the disk of {state}, or delete that cache"
+    command = "./strake container prune"
     try:
         yield
     except (BuildError, DaemonError) as error:
         if "no space left" in error.message or shutil.disk_usage(state).free < _FULL_BYTES:
-            error.hint = hint
+            error.advice, error.command = advice, command
         raise
     except OSError as error:
         if error.errno != errno.ENOSPC or shutil.disk_usage(state).free >= _FULL_BYTES:
             raise
-        raise DaemonError("the private BuildKit daemon has no space left", hint) from error
+        message = "the private BuildKit daemon has no space left"
+        raise DaemonError(message, advice, command=command) from error
 
 
 @contextmanager
