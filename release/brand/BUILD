@@ -4,6 +4,8 @@ python_tests(
     name="tests",
     dependencies=[
         "os/brands/strake:brand",
+        "os/image:docker",
+        "os/image:kubernetes",
         "os/rootfs:overlay",
         "services/lib/transport",
         *IMAGE_SERVICES,

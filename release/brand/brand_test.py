@@ -388,6 +388,14 @@ def test_an_extension_is_scanned_with_its_full_paths(tmp_path: Path) -> None:
     assert [trace.location for trace in found.traces] == ["/usr/share/b"]
 
 
+@pytest.mark.parametrize("name", ["docker", "kubernetes"])
+def test_no_path_in_a_shared_extension_names_the_base(name: str) -> None:
+    """A cut scans these as file system images, where no allowed phrase can cover a path."""
+    overlay = Path(__file__).resolve().parents[2] / "os/image" / name / "overlay"
+    names = [path.name for path in overlay.rglob("*")]
+    assert names and not [each for each in names if "strake" in each.lower()]
+
+
 def test_a_brand_without_words_is_not_searched(tmp_path: Path) -> None:
     assert find_traces(ScanRules(), tmp_path / "none.tar", []) == ScanResult()
 
