@@ -71,6 +71,7 @@ def stub_slow_operations(monkeypatch: pytest.MonkeyPatch) -> None:
         "brand.lock_packages": Lock(0, (), (), {}),
         "brand.run_build": None,
         "build.run_build": BuildResult(()),
+        "container.activate": None,
         "packages._lock": None,
     }.items():
         monkeypatch.setattr(f"cli.commands.{name}", lambda *_, done=done: done)
