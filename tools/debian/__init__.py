@@ -9,6 +9,7 @@
   names a mirror.
 - `fetch`, `store`, `sync`: verified downloads into a content-addressed store or mirror.
 - `deb`, `deb822`: readers for .deb files and Debian's control file format.
+- `origins`: the source packages that a binary package was built from.
 - `unpack`, `toolstree`, `manifest`, `layout`: unpack packages into a tools tree with a manifest.
   Maintainer scripts never run.
 - `launchers`: wrapper scripts that run a tools tree's programs outside a sandbox.
