@@ -27,7 +27,7 @@ from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.engine import ClusterState, Decision, step
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.events import MachineSet, Ready, UnitSet
-from services.fleet.model import JobState, Machine, Requirements, Resources, Unit
+from services.fleet.model import FleetMachine, JobState, Requirements, Resources, Unit
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.sim.faults import Scenario
@@ -203,7 +203,7 @@ async def _measure(
         )
 
 
-def machines(count: int) -> Iterator[Machine]:
+def machines(count: int) -> Iterator[FleetMachine]:
     """Generate machines across racks and zones. Half of them have SSDs."""
     for index in range(count):
         metadata = {
@@ -212,7 +212,7 @@ def machines(count: int) -> Iterator[Machine]:
             "disk": ("ssd", "hdd")[index % 2],
         }
         capacity = Resources(cpu=5, memory=10 * GB)
-        yield Machine(f"{index:032x}", f"10.0.{index >> 8}.{index & 255}", metadata, capacity)
+        yield FleetMachine(f"{index:032x}", f"10.0.{index >> 8}.{index & 255}", metadata, capacity)
 
 
 def units(count: int) -> Iterator[Unit]:

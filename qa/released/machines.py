@@ -16,7 +16,7 @@ from qa.scenarios.releases.repository import CHANNEL, publish
 from qa.scenarios.releases.serving import serve_repository
 from release.keys import KeyDirectory
 from services.lib.version import Version
-from tools.vm import Image, Machine, Programs
+from tools.vm import Image, Programs, VirtualMachine
 from tools.vm.spec import HostServer
 
 _NEW_VERSION = Version(999, 0, 0)
@@ -118,13 +118,13 @@ def check_machine_without_agent(disk: Path, target: UpdateTarget, work: Path) ->
 
 
 @contextmanager
-def _powered_on(disk: Path, target: UpdateTarget, work: Path) -> Iterator[Machine]:
+def _powered_on(disk: Path, target: UpdateTarget, work: Path) -> Iterator[VirtualMachine]:
     setup = replace(target.setup, image=Image(disk, None, None, None, ""), directory=work)
     with setup.machine(fresh=True) as machine:
         yield machine
 
 
-def _owner_data(machine: Machine) -> dict[str, str]:
+def _owner_data(machine: VirtualMachine) -> dict[str, str]:
     scripts = {command: _RETRY.format(command).encode() for command in _OWNER_DATA}
     return {
         command: machine.ssh("sudo sh", stdin=script, timeout=UPDATE_TIMEOUT_S).text

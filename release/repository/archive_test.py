@@ -54,7 +54,7 @@ def repository(published: Repository, tmp_path: Path) -> Repository:
     return Repository(tmp_path / "repository", published.keys)
 
 
-class Machine:
+class CountingClient:
     """A client that counts the bytes that it downloads."""
 
     def __init__(self, repository: Repository) -> None:
@@ -76,7 +76,7 @@ class Machine:
 
 
 def test_bytes_fetched_by_an_update_check(repository: Repository, tmp_path: Path) -> None:
-    machine = Machine(repository)
+    machine = CountingClient(repository)
     assert machine.check(NOW, VERSIONS[-1]) < 50_000, "new release, empty cache"
     assert machine.check(NOW, ONE) < 1_000, "no new release"
     promote(repository, ONE, "alpha", "beta", NOW + HOUR)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.fleet.model import Assignment, Machine, Unit, UnitState
+from services.fleet.model import Assignment, FleetMachine, Unit, UnitState
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class UnitGone:
 class MachineSet:
     """A machine joined or rejoined the cluster, or its properties changed."""
 
-    machine: Machine
+    machine: FleetMachine
 
 
 @dataclass(frozen=True, slots=True)

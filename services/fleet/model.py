@@ -166,7 +166,7 @@ class Unit:
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class FleetMachine:
     """A cluster member. `id` is the content of its /etc/machine-id."""
 
     id: str

@@ -9,14 +9,14 @@ import pytest
 from tests.boot.conftest import LOGIN_TIMEOUT_S, Boot
 from tests.boot.disks import LINUX, RawDisk
 from tools.image.boot import bios
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 FAILED = r"(\S+\.efi) cannot be started"
 MAP = bios.environment_block({"kernel": "0+8", "arguments": "quiet", "table": "a b"})
 UKI = bytes(bios.MAP_OFFSET) + MAP
 
 
-def choices(machine: Machine, count: int) -> list[str]:
+def choices(machine: VirtualMachine, count: int) -> list[str]:
     found = []
     for _ in range(count):
         mark = machine.console.mark()

@@ -22,7 +22,7 @@ from qa.scenarios.releases.derived import BootableRelease
 from tests.boot.disks import RawDisk, sparse_copy
 from tests.outputs import built
 from tools.lab import Backend, ContainerBackend, VmBackend, mode
-from tools.vm import Image, Machine, Options, Programs, launched, locate
+from tools.vm import Image, Options, Programs, VirtualMachine, launched, locate
 from tools.vm.image import raw_disk
 from tools.vm.prompt import FATAL, LOGIN, wait_login
 from tools.vm.serial import Serial
@@ -49,7 +49,7 @@ TINY_IMAGE_TAR = (
 )
 """Command that writes a minimal container image (`sh` and a few tools) as a tar stream."""
 
-Boot = Callable[..., AbstractContextManager[Machine]]
+Boot = Callable[..., AbstractContextManager[VirtualMachine]]
 
 
 @pytest.fixture(scope="session")
@@ -94,7 +94,7 @@ def boot(
     @contextmanager
     def start(
         name: str, disk: RawDisk | None = None, other: Image | None = None, **more: object
-    ) -> Iterator[Machine]:
+    ) -> Iterator[VirtualMachine]:
         accel = os.environ.get("STRAKE_ACCEL", "auto")
         settings = {"memory": 1024, "cpus": CPUS, "accel": accel, **more}
         options = Options(name=name, **settings)  # type: ignore[arg-type]  # checked at run time
@@ -117,7 +117,7 @@ def lab_machines(boot: Boot) -> Iterator[VmBackend]:
     cache_dir().mkdir(parents=True, exist_ok=True)
     with (cache_dir() / "lab.lock").open("w") as lock:
 
-        def launch(name: str, **more: object) -> AbstractContextManager[Machine]:
+        def launch(name: str, **more: object) -> AbstractContextManager[VirtualMachine]:
             if is_small:
                 fcntl.flock(lock, fcntl.LOCK_EX)
             return boot(name, direct=True, cpus=1 if is_small else 2, **more)
@@ -155,19 +155,19 @@ def scratch(raw: Path, tmp_path: Path, programs: Programs) -> Iterator[RawDisk]:
     copy.unlink()
 
 
-def root(machine: Machine, command: str) -> str:
+def root(machine: VirtualMachine, command: str) -> str:
     """Run a command as root in the guest and return its stripped output."""
     return machine.ssh(f"sudo {command}").text.strip()
 
 
 def log_in(
-    machine: Machine, since: int = 0, sign: str = LOGIN, fatal: Sequence[str] = FATAL
+    machine: VirtualMachine, since: int = 0, sign: str = LOGIN, fatal: Sequence[str] = FATAL
 ) -> None:
     """Wait for the login prompt and for SSH. See `wait_login` for the parameters."""
     wait_login(machine, since, pattern=sign, fatal=fatal)
     machine.wait_ssh()
 
 
-def wait_for_boot(machine: Machine) -> str:
+def wait_for_boot(machine: VirtualMachine) -> str:
     """Wait until the boot has finished and return systemd's state, such as "running"."""
     return machine.ssh("systemctl is-system-running --wait", check=False).text.strip()

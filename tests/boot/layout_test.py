@@ -9,7 +9,7 @@ import pytest
 
 from qa.scenarios.frame.shell import denials
 from tests.boot.conftest import LOGIN_TIMEOUT_S, Boot, root, wait_for_boot
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 from tools.vm.prompt import LOGIN
 
 CONFIG = """variant: fcos
@@ -38,7 +38,7 @@ storage:
 
 
 @pytest.fixture(scope="module")
-def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
+def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[VirtualMachine]:
     config = tmp_path_factory.mktemp("layout") / "config.bu"
     config.write_text(CONFIG)
     extra = ("-fw_cfg", f"name=opt/org.strake/config,file={config}")
@@ -49,24 +49,24 @@ def machine(boot: Boot, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ma
         yield it
 
 
-def test_the_config_is_applied_and_no_unit_has_failed(machine: Machine) -> None:
+def test_the_config_is_applied_and_no_unit_has_failed(machine: VirtualMachine) -> None:
     assert wait_for_boot(machine) == "running"
     assert json.loads(root(machine, "strakectl config status --json"))["outcome"] == "applied"
     assert denials(machine) == []
 
 
-def test_the_kernel_has_the_argument(machine: Machine) -> None:
+def test_the_kernel_has_the_argument(machine: VirtualMachine) -> None:
     assert root(machine, "sysctl -n vm.swappiness") == "7"
 
 
-def test_the_login_is_on_the_second_serial_port(machine: Machine) -> None:
+def test_the_login_is_on_the_second_serial_port(machine: VirtualMachine) -> None:
     assert root(machine, "stty -F /dev/ttyS1 speed") == "57600"
     mark = machine.probe.mark()
     machine.probe.write(b"core\n")
     machine.probe.wait_for("Password:", LOGIN_TIMEOUT_S, since=mark)
 
 
-def test_the_files_are_on_their_partitions(machine: Machine) -> None:
+def test_the_files_are_on_their_partitions(machine: VirtualMachine) -> None:
     paths = ("/opt/one", "/home/core", "/var/data/two", "/var/lib/strake")
     labels = [root(machine, f"findmnt -no PARTLABEL -T {path}") for path in paths]
     assert labels == ["var", "var", "data", "STATE"]
@@ -74,7 +74,7 @@ def test_the_files_are_on_their_partitions(machine: Machine) -> None:
     assert root(machine, "stat -c %C /var") == root(machine, "stat -c %C /state/var")
 
 
-def test_state_has_its_size_and_does_not_try_to_grow(machine: Machine) -> None:
+def test_state_has_its_size_and_does_not_try_to_grow(machine: VirtualMachine) -> None:
     assert root(machine, "lsblk -no SIZE /dev/disk/system/STATE") == "512M"
     assert int(root(machine, "findmnt -bno SIZE /state")) > 450 << 20
     assert "grow" not in root(machine, "ls /run/strake").split()

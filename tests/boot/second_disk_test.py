@@ -6,7 +6,7 @@ from pathlib import Path
 
 from qa.cloud_mocks.service import MockResponse, serve_metadata
 from tests.boot.conftest import Boot, log_in, root
-from tools.vm import Credential, Machine
+from tools.vm import Credential, VirtualMachine
 from tools.vm.spec import HostServer
 
 PROVISIONING_DONE = "systemctl show -P SubState strake-config | grep -qE 'exit|fail'"
@@ -26,7 +26,7 @@ storage:
 """
 
 
-def _appended(machine: Machine) -> str:
+def _appended(machine: VirtualMachine) -> str:
     machine.ssh(f"until {PROVISIONING_DONE}; do sleep 0.2; done")
     assert root(machine, "strakectl config status") == "machine: applied"
     machine.ssh("while systemctl list-jobs | grep -q mnt-data; do sleep 0.2; done")

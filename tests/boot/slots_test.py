@@ -8,7 +8,7 @@ from pathlib import Path
 from qa.scenarios.releases.derived import BootableRelease
 from tests.boot.conftest import LOGIN_TIMEOUT_S, Boot, log_in, root, wait_for_boot
 from tests.boot.disks import LINUX, RawDisk
-from tools.vm import Credential, Machine
+from tools.vm import Credential, VirtualMachine
 
 # Use long file names, because FAT returns 8.3 names in uppercase.
 OLD = "strake_0.0.1.efi"
@@ -32,11 +32,11 @@ def install_new_release(
     return other
 
 
-def is_running(machine: Machine, release: BootableRelease) -> bool:
+def is_running(machine: VirtualMachine, release: BootableRelease) -> bool:
     return str(release.partition) in root(machine, "cat /proc/cmdline")
 
 
-def entries(machine: Machine) -> list[str]:
+def entries(machine: VirtualMachine) -> list[str]:
     return sorted(root(machine, "ls /boot/EFI/Linux").split())
 
 

@@ -14,7 +14,7 @@ import pytest
 from qa.scenarios.frame.shell import denials
 from services.lib.proc import ProgramTimeout
 from tests.boot.conftest import LOGIN_TIMEOUT_S, TINY_IMAGE_TAR, Boot, log_in, root, wait_for_boot
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 from tools.vm.first_boot import first_boot_variables
 from tools.vm.image import MIB
 from tools.vm.spec import Uefi
@@ -43,7 +43,7 @@ The script first lowers the watchdog timeout from one minute to five seconds.
 
 
 @pytest.fixture(scope="module")
-def machine(boot: Boot, raw: Path, extension: Path) -> Iterator[Machine]:
+def machine(boot: Boot, raw: Path, extension: Path) -> Iterator[VirtualMachine]:
     size = raw.stat().st_size // MIB + EXTRA_MIB
     drive = f"if=none,id=extension,format=raw,readonly=on,file={extension}"
     device = "virtio-blk-pci,drive=extension,serial=extension"
@@ -54,13 +54,13 @@ def machine(boot: Boot, raw: Path, extension: Path) -> Iterator[Machine]:
 
 
 @pytest.fixture(scope="module")
-def tiny(machine: Machine) -> str:
+def tiny(machine: VirtualMachine) -> str:
     """Import a minimal container image and return its name."""
     machine.ssh(f"{TINY_IMAGE_TAR} | sudo podman import - localhost/tiny")
     return "localhost/tiny"
 
 
-def permitted(machine: Machine, setting: str, statement: str) -> bool:
+def permitted(machine: VirtualMachine, setting: str, statement: str) -> bool:
     """Return whether a Python statement succeeds in a transient unit with the given setting."""
     unit = f"systemd-run --quiet --pipe --wait --collect -p {setting}"
     result = machine.ssh(f'sudo {unit} python3 -c "from socket import *; {statement}"', check=False)
@@ -68,61 +68,61 @@ def permitted(machine: Machine, setting: str, statement: str) -> bool:
     return result.returncode == 0
 
 
-def test_boots_without_failed_units(machine: Machine) -> None:
+def test_boots_without_failed_units(machine: VirtualMachine) -> None:
     assert wait_for_boot(machine) == "running"
     assert root(machine, "systemctl --failed --plain --no-legend") == ""
 
 
-def test_firmware_leaves_uefi_variables_unchanged(machine: Machine) -> None:
+def test_firmware_leaves_uefi_variables_unchanged(machine: VirtualMachine) -> None:
     boot = machine.spec.boot
     assert isinstance(boot, Uefi)
     left = variables(boot.variables.read_bytes())
     assert {v.name: v for v in first_boot_variables()}.items() <= {v.name: v for v in left}.items()
 
 
-def test_core_logs_in_by_key_and_can_sudo(machine: Machine) -> None:
+def test_core_logs_in_by_key_and_can_sudo(machine: VirtualMachine) -> None:
     assert machine.ssh("id -un").text.strip() == "core"
     assert root(machine, "id -u") == "0"
 
 
-def test_root_and_password_logins_are_rejected(machine: Machine) -> None:
+def test_root_and_password_logins_are_rejected(machine: VirtualMachine) -> None:
     assert machine.ssh("true", user="root", check=False).returncode == 255
     assert root(machine, "sshd -T | grep ^passwordauthentication") == "passwordauthentication no"
 
 
 @pytest.mark.parametrize("path", ["/x", "/usr/x", "/usr/bin/x", "/usr/lib/strake/x"])
-def test_the_system_cannot_be_written(machine: Machine, path: str) -> None:
+def test_the_system_cannot_be_written(machine: VirtualMachine, path: str) -> None:
     result = machine.ssh(f"sudo touch {path}", check=False)
     assert result.returncode != 0
     assert b"Read-only file system" in result.stderr
 
 
-def test_the_root_stays_read_only(machine: Machine) -> None:
+def test_the_root_stays_read_only(machine: VirtualMachine) -> None:
     machine.ssh("sudo mount -o remount,rw /", check=False)
     assert machine.ssh("sudo touch /usr/x", check=False).returncode != 0
     assert root(machine, "blockdev --getro /dev/dm-0") == "1"
     assert root(machine, "findmnt -no FSTYPE /") == "erofs"
 
 
-def test_state_directories_are_writable(machine: Machine) -> None:
+def test_state_directories_are_writable(machine: VirtualMachine) -> None:
     for path in ("/etc/x", "/var/x", "/home/core/x", "/usr/local/x"):
         root(machine, f"touch {path}")
         root(machine, f"rm {path}")
 
 
-def test_a_unit_can_restrict_the_ports_that_it_binds(machine: Machine) -> None:
+def test_a_unit_can_restrict_the_ports_that_it_binds(machine: VirtualMachine) -> None:
     setting = "SocketBindDeny=any -p SocketBindAllow=8000"
     assert permitted(machine, setting, "create_server(('', 8000))")
     assert not permitted(machine, setting, "create_server(('', 8001))")
 
 
-def test_a_unit_can_restrict_its_network_interfaces(machine: Machine) -> None:
+def test_a_unit_can_restrict_its_network_interfaces(machine: VirtualMachine) -> None:
     send = "socket(type=SOCK_DGRAM).sendto(b'x', ('127.0.0.1', 9))"
     assert permitted(machine, "RestrictNetworkInterfaces=lo", send)
     assert not permitted(machine, "RestrictNetworkInterfaces=~lo", send)
 
 
-def test_an_overlay_device_keeps_its_mac_address(machine: Machine) -> None:
+def test_an_overlay_device_keeps_its_mac_address(machine: VirtualMachine) -> None:
     root(machine, "ip link add vxlan.test type vxlan id 9 dstport 4790")
     root(machine, "udevadm wait --timeout=120 /sys/class/net/vxlan.test")
     # The type is 1 for the kernel's random address, and 3 once a program has set another.
@@ -130,18 +130,18 @@ def test_an_overlay_device_keeps_its_mac_address(machine: Machine) -> None:
     root(machine, "ip link delete vxlan.test")
 
 
-def test_drivers_for_volumes_and_usb_are_built_in(machine: Machine) -> None:
+def test_drivers_for_volumes_and_usb_are_built_in(machine: VirtualMachine) -> None:
     assert {"exfat", "nfs", "nfs4", "xfs"} <= set(root(machine, "cat /proc/filesystems").split())
     assert {"usb-storage", "usbhid"} <= set(root(machine, "ls /sys/bus/usb/drivers").split())
     root(machine, "modprobe -a nfsv4 sctp xfs usb_storage ip_set_hash_netport")
 
 
-def test_console_shows_the_ip_address(machine: Machine) -> None:
+def test_console_shows_the_ip_address(machine: VirtualMachine) -> None:
     machine.console.wait_for(r"^Address: 10\.0\.2\.15$", LOGIN_TIMEOUT_S)
     assert "on strake, ttyS0" in machine.console.text
 
 
-def test_console_login_gets_a_logind_session(machine: Machine) -> None:
+def test_console_login_gets_a_logind_session(machine: VirtualMachine) -> None:
     """Without a logind session there is no XDG_RUNTIME_DIR, and rootless limits do not work."""
     machine.ssh("echo core:secret | sudo chpasswd")
     mark = machine.console.mark()
@@ -154,33 +154,33 @@ def test_console_login_gets_a_logind_session(machine: Machine) -> None:
     root(machine, "usermod --password '!*' core")
 
 
-def test_state_fills_the_disk(machine: Machine) -> None:
+def test_state_fills_the_disk(machine: VirtualMachine) -> None:
     assert root(machine, "systemctl is-active strake-grow.service") == "active"
     size = int(root(machine, "df -BM --output=size /state").split()[-1].rstrip("M"))
     assert size > EXTRA_MIB
 
 
-def test_release_is_marked_good_after_health_checks(machine: Machine) -> None:
+def test_release_is_marked_good_after_health_checks(machine: VirtualMachine) -> None:
     assert root(machine, "systemctl is-active boot-complete.target") == "active"
     assert "+" not in root(machine, "ls /boot/EFI/Linux")
 
 
-def test_a_container_has_a_network(machine: Machine, tiny: str) -> None:
+def test_a_container_has_a_network(machine: VirtualMachine, tiny: str) -> None:
     routes = root(machine, f"podman run --rm {tiny} cat /proc/net/route")
     assert "eth0" in routes
 
 
-def test_selinux_is_enforcing_and_stays_so(machine: Machine) -> None:
+def test_selinux_is_enforcing_and_stays_so(machine: VirtualMachine) -> None:
     script = "cd /sys/fs/selinux; echo 0 >enforce; cat enforce; ! touch /etc/selinux/config"
     assert root(machine, f"sh -c '{script}'") == "1"
 
 
-def test_the_memory_limit_is_set(machine: Machine, tiny: str) -> None:
+def test_the_memory_limit_is_set(machine: VirtualMachine, tiny: str) -> None:
     command = f"podman run --rm --memory 32m {tiny} cat /sys/fs/cgroup/memory.max"
     assert root(machine, command) == str(32 << 20)
 
 
-def test_container_over_its_memory_limit_is_oom_killed(machine: Machine, tiny: str) -> None:
+def test_container_over_its_memory_limit_is_oom_killed(machine: VirtualMachine, tiny: str) -> None:
     hog = f"sudo podman run --name hog --memory 32m --memory-swap 32m {tiny}"
     # conmon reads the OOM kill from the container's cgroup, which is removed when the last process
     # exits. The sleep keeps the cgroup alive.
@@ -192,20 +192,20 @@ def test_container_over_its_memory_limit_is_oom_killed(machine: Machine, tiny: s
     assert wait_for_boot(machine) == "running"
 
 
-def test_the_docker_command(machine: Machine, tiny: str) -> None:
+def test_the_docker_command(machine: VirtualMachine, tiny: str) -> None:
     command = f"docker run --rm --network none {tiny} sh -c 'echo hello from $0; cat /proc/1/comm'"
     assert root(machine, command).splitlines() == ["hello from sh", "sh"]
     assert tiny in root(machine, "docker images")
 
 
-def test_the_docker_socket(machine: Machine, tiny: str) -> None:
+def test_the_docker_socket(machine: VirtualMachine, tiny: str) -> None:
     curl = "curl --silent --show-error --unix-socket /run/docker.sock http://docker"
     assert root(machine, f"{curl}/_ping") == "OK"
     assert tiny in root(machine, f"{curl}/v1.41/images/json")
 
 
 @pytest.fixture(scope="module")
-def engine(machine: Machine, tiny: str) -> str:
+def engine(machine: VirtualMachine, tiny: str) -> str:
     """Install the Docker Engine extension, load an image into it, and return the image's name."""
     copy = "cp /dev/disk/by-id/virtio-extension /var/lib/extensions/docker.raw"
     root(machine, f"sh -c 'mkdir -p /var/lib/extensions && {copy}'")
@@ -214,13 +214,13 @@ def engine(machine: Machine, tiny: str) -> str:
     return tiny
 
 
-def test_the_extension_takes_over_from_podman(machine: Machine, engine: str) -> None:
+def test_the_extension_takes_over_from_podman(machine: VirtualMachine, engine: str) -> None:
     assert "docker" in root(machine, "systemd-sysext status --no-pager")
     assert "containerd:" in root(machine, "docker version")  # podman does not list containerd.
     assert root(machine, "docker info --format '{{.CgroupVersion}} {{.Driver}}'") == "2 overlay2"
 
 
-def test_the_engine_runs_a_container(machine: Machine, engine: str) -> None:
+def test_the_engine_runs_a_container(machine: VirtualMachine, engine: str) -> None:
     command = "cat /proc/self/attr/current /proc/net/route /sys/fs/cgroup/memory.max"
     found = root(machine, f"docker run --rm --memory 32m {engine} {command}")
     assert ":container_t:s0:c" in found and "eth0" in found
@@ -228,7 +228,7 @@ def test_the_engine_runs_a_container(machine: Machine, engine: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def before(machine: Machine, engine: str) -> dict[str, str]:
+def before(machine: VirtualMachine, engine: str) -> dict[str, str]:
     """Reboot the machine, and return its boot ID and host key from before the reboot."""
     root(machine, "sh -c 'echo kept >/etc/kept && echo kept >/var/kept'")
     facts = {path: root(machine, f"cat {path}") for path in (BOOT_ID, HOST_KEY)}
@@ -238,7 +238,7 @@ def before(machine: Machine, engine: str) -> dict[str, str]:
     return facts
 
 
-def test_state_persists_across_reboot(machine: Machine, before: dict[str, str]) -> None:
+def test_state_persists_across_reboot(machine: VirtualMachine, before: dict[str, str]) -> None:
     assert wait_for_boot(machine) == "running"
     assert root(machine, f"cat {BOOT_ID}") != before[BOOT_ID]
     assert root(machine, f"cat {HOST_KEY}") == before[HOST_KEY]
@@ -246,13 +246,13 @@ def test_state_persists_across_reboot(machine: Machine, before: dict[str, str]) 
 
 
 def test_docker_engine_works_after_reboot(
-    machine: Machine, engine: str, before: dict[str, str]
+    machine: VirtualMachine, engine: str, before: dict[str, str]
 ) -> None:
     assert root(machine, f"docker run --rm {engine} sh -c 'echo again'") == "again"
 
 
 @pytest.fixture(scope="module")
-def digest(machine: Machine, tiny: str) -> list[str]:
+def digest(machine: VirtualMachine, tiny: str) -> list[str]:
     """Store an image and a container, then hang the machine until the watchdog resets it.
 
     Unflushed data is lost, as in a power failure. Returns the checksum of a file in the image.
@@ -272,20 +272,22 @@ def digest(machine: Machine, tiny: str) -> list[str]:
     return digest
 
 
-def test_the_watchdog_resets_a_machine_that_hangs(machine: Machine, digest: list[str]) -> None:
+def test_the_watchdog_resets_a_machine_that_hangs(
+    machine: VirtualMachine, digest: list[str]
+) -> None:
     assert wait_for_boot(machine) == "running"
 
 
-def test_podman_storage_survives_a_hard_reset(machine: Machine, digest: list[str]) -> None:
+def test_podman_storage_survives_a_hard_reset(machine: VirtualMachine, digest: list[str]) -> None:
     assert root(machine, "podman start --attach kept") == "whole"
     assert root(machine, "sh -c 'cksum <$(podman image mount big)/data'").split() == digest
 
 
-def test_selinux_has_denied_nothing_so_far(machine: Machine) -> None:
+def test_selinux_has_denied_nothing_so_far(machine: VirtualMachine) -> None:
     assert denials(machine) == []
 
 
-def test_a_container_writes_data_but_not_the_system(machine: Machine, tiny: str) -> None:
+def test_a_container_writes_data_but_not_the_system(machine: VirtualMachine, tiny: str) -> None:
     script = (
         f"echo x >>/host/etc/passwd; cat /host{HOST_KEY[:-4]}; echo written >/host/var/srv/file"
     )
@@ -297,5 +299,5 @@ def test_a_container_writes_data_but_not_the_system(machine: Machine, tiny: str)
     assert "(etc_t)" in explained and "which holds the host keys" in " ".join(explained.split())
 
 
-def test_power_button_shuts_down(machine: Machine) -> None:
+def test_power_button_shuts_down(machine: VirtualMachine) -> None:
     assert machine.shutdown()

@@ -13,7 +13,7 @@ from qa.scenarios.releases.derived import BootableRelease
 from services.lib.version import Version
 from tests.boot import updates
 from tests.boot.conftest import root
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 newer, situation = updates.newer, updates.situation
 
@@ -32,7 +32,7 @@ same = [code == Path(one.__cached__).read_bytes() for code, one in zip(codes, mo
 
 
 @pytest.fixture(scope="module")
-def updated(situation: UpdateSetup, newer: Version) -> Iterator[Machine]:
+def updated(situation: UpdateSetup, newer: Version) -> Iterator[VirtualMachine]:
     """Yield the machine after its first update."""
     with situation.machine(fresh=True) as machine:
         trial.wait_booted(machine)
@@ -41,20 +41,22 @@ def updated(situation: UpdateSetup, newer: Version) -> Iterator[Machine]:
         yield machine
 
 
-def test_newest_release_is_installed_and_marked_good(updated: Machine, newer: Version) -> None:
+def test_newest_release_is_installed_and_marked_good(
+    updated: VirtualMachine, newer: Version
+) -> None:
     entries = sorted(root(updated, "ls /boot/EFI/Linux").split())
     assert entries[-1] == f"strake_{newer}.efi"
     assert len(entries) == 2
     assert "is the newest" in root(updated, "strakectl update")
 
 
-def test_agent_runs_with_a_short_time_slice(updated: Machine) -> None:
+def test_agent_runs_with_a_short_time_slice(updated: VirtualMachine) -> None:
     pid = "$(sudo systemctl start update-engine && systemctl show -P MainPID update-engine)"
     fields = [line.split()[-1] for line in root(updated, f"chrt -p {pid}").splitlines()]
     assert fields == ["SCHED_BATCH", "0", "200000"]
 
 
-def test_agent_reproduces_the_bytecode_of_the_image(updated: Machine) -> None:
+def test_agent_reproduces_the_bytecode_of_the_image(updated: VirtualMachine) -> None:
     """Compilation must work inside the unit's sandbox.
 
     Otherwise machines would silently fall back from deltas to downloading blocks.
@@ -72,7 +74,7 @@ def test_agent_reproduces_the_bytecode_of_the_image(updated: Machine) -> None:
     assert root(updated, "cat /var/lib/strake/update/compiles").split() == ["True", "True"]
 
 
-def test_udev_watches_nothing_that_an_update_writes(updated: Machine) -> None:
+def test_udev_watches_nothing_that_an_update_writes(updated: VirtualMachine) -> None:
     watched = root(updated, "ls /run/udev/watch").split()
     lines = root(updated, "lsblk --raw --noheadings -o MAJ:MIN,PARTLABEL /dev/vda").splitlines()
     labels = dict(line.partition(" ")[::2] for line in lines)
@@ -80,14 +82,14 @@ def test_udev_watches_nothing_that_an_update_writes(updated: Machine) -> None:
     assert found == ["ESP", "OEM", "STATE"]
 
 
-def test_downgrade_by_pinning(updated: Machine, release: BootableRelease) -> None:
+def test_downgrade_by_pinning(updated: VirtualMachine, release: BootableRelease) -> None:
     root(updated, f"strakectl pin {release.version}")
     trial.update(updated)
     trial.expect_version(trial.reboot(updated), release.version)
     assert "pinned" in root(updated, "strakectl update")
 
 
-def test_selinux_has_denied_the_agent_nothing(updated: Machine) -> None:
+def test_selinux_has_denied_the_agent_nothing(updated: VirtualMachine) -> None:
     pid = "$(sudo systemctl start update-engine && systemctl show -P MainPID update-engine)"
     assert ":update_t:" in root(updated, f"cat /proc/{pid}/attr/current")
     assert denials(updated) == []

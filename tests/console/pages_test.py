@@ -47,7 +47,7 @@ LIMITS = "/usr/lib/strake/console containers limits"
 ENABLED = '[aria-disabled="false"]'
 
 
-class Machine(ThreadingHTTPServer):
+class MockMachine(ThreadingHTTPServer):
     """Serves the pages. `answers` has the JSON or the error of each command."""
 
     def __init__(self, browser: Browser) -> None:
@@ -85,7 +85,7 @@ class Machine(ThreadingHTTPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
-    server: Machine
+    server: MockMachine
 
     def do_GET(self) -> None:
         name = self.path.partition("?")[0].removeprefix("/cockpit/@localhost/")
@@ -126,8 +126,8 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture
-def machine(browser: Browser) -> Iterator[Machine]:
-    with Machine(browser) as server:
+def machine(browser: Browser) -> Iterator[MockMachine]:
+    with MockMachine(browser) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         server.set_updates(IDLE)
         yield server
@@ -144,7 +144,9 @@ def assert_fits_as_text(browser: Browser) -> None:
     assert browser.evaluate(f"{main}.scrollWidth <= {main}.clientWidth")
 
 
-def test_an_update_is_reviewed_before_it_is_installed(machine: Machine, browser: Browser) -> None:
+def test_an_update_is_reviewed_before_it_is_installed(
+    machine: MockMachine, browser: Browser
+) -> None:
     change = PackageChange("openssl", "3.5.1", "3.5.2", ("CVE-2026-1",), ())
     preview = {"version": str(NEW), "why": "newest", "bytes": 1 << 20, "packages": [asdict(change)]}
     machine.answers["strakectl update --dry-run --json"] = preview
@@ -166,7 +168,9 @@ def test_an_update_is_reviewed_before_it_is_installed(machine: Machine, browser:
     assert browser.evaluate("mock.pageStatus.title") == "Reboot needed to start 362.0.0"
 
 
-def test_progress_is_live_and_a_failure_is_not_hidden(machine: Machine, browser: Browser) -> None:
+def test_progress_is_live_and_a_failure_is_not_hidden(
+    machine: MockMachine, browser: Browser
+) -> None:
     machine.open("updates", width=400)
     downloading = asdict(Status(Operation.DOWNLOADING, 0.42, str(NEW)))
     browser.evaluate(f"mock.fileChanged({json.dumps(downloading)})")
@@ -180,7 +184,7 @@ def test_progress_is_live_and_a_failure_is_not_hidden(machine: Machine, browser:
 
 
 def test_the_slots_are_read_again_only_when_the_status_changes(
-    machine: Machine, browser: Browser
+    machine: MockMachine, browser: Browser
 ) -> None:
     machine.open("updates")
     browser.evaluate("import('../common/page.js').then(m => m.refresh()).then(() => done = true)")
@@ -192,7 +196,9 @@ def test_the_slots_are_read_again_only_when_the_status_changes(
     browser.wait_for_text("#slots", "boots next")
 
 
-def test_the_cause_of_disabled_updates_is_shown_once(machine: Machine, browser: Browser) -> None:
+def test_the_cause_of_disabled_updates_is_shown_once(
+    machine: MockMachine, browser: Browser
+) -> None:
     off = Settings(updates_off_reason="masked", notes=("the timer is masked",))
     machine.set_updates(replace(IDLE, settings=off))
     machine.open("updates")
@@ -200,7 +206,7 @@ def test_the_cause_of_disabled_updates_is_shown_once(machine: Machine, browser: 
     assert browser.text("#status").count("the timer is masked") == 1
 
 
-def test_a_waiting_reboot_names_the_holder(machine: Machine, browser: Browser) -> None:
+def test_a_waiting_reboot_names_the_holder(machine: MockMachine, browser: Browser) -> None:
     holder = Holder("69d2", MARKUP, NOW, "updating to 362.0.0").as_json(NOW)
     notice = Notice("the reboot lock is taken", "wait", (holder,))
     machine.set_updates(replace(STAGED, reboot=Report(True, NOW, postponed=notice)))
@@ -214,7 +220,7 @@ def test_a_waiting_reboot_names_the_holder(machine: Machine, browser: Browser) -
     assert_fits_as_text(browser)
 
 
-def test_a_refused_rollback_stays_in_its_dialog(machine: Machine, browser: Browser) -> None:
+def test_a_refused_rollback_stays_in_its_dialog(machine: MockMachine, browser: Browser) -> None:
     machine.answers["strakectl rollback --etc --json"] = StrakeError("no snapshot", "omit --etc")
     machine.open("updates")
     browser.click("#roll-back")
@@ -225,7 +231,7 @@ def test_a_refused_rollback_stays_in_its_dialog(machine: Machine, browser: Brows
 
 
 def test_pages_are_read_only_without_administrative_access(
-    machine: Machine, browser: Browser
+    machine: MockMachine, browser: Browser
 ) -> None:
     machine.open("updates", "?limited")
     browser.wait_for_text("#read-only", "read-only")
@@ -238,7 +244,7 @@ def test_pages_are_read_only_without_administrative_access(
     browser.wait_for_text("dialog", "Roll back to 360.0.0?")
 
 
-def test_a_page_outlives_failures_and_a_reboot(machine: Machine, browser: Browser) -> None:
+def test_a_page_outlives_failures_and_a_reboot(machine: MockMachine, browser: Browser) -> None:
     machine.open("updates", "#/history")
     machine.answers["strakectl status --json"] = StrakeError("the machine is shutting down")
     browser.evaluate("mock.refresh()")
@@ -252,7 +258,7 @@ def test_a_page_outlives_failures_and_a_reboot(machine: Machine, browser: Browse
     assert machine.pings == []
 
 
-def test_2000_services_are_paged_and_filtered(machine: Machine, browser: Browser) -> None:
+def test_2000_services_are_paged_and_filtered(machine: MockMachine, browser: Browser) -> None:
     machine.set_services([MARKUP, *(f"app-{number}" for number in range(1999))])
     machine.open("containers", width=400)
     assert browser.evaluate("document.querySelectorAll('tbody').length") == 50
@@ -268,7 +274,7 @@ def test_2000_services_are_paged_and_filtered(machine: Machine, browser: Browser
     assert browser.evaluate("document.activeElement.value") == "APP-199"
 
 
-def test_only_changed_limits_are_sent(machine: Machine, browser: Browser) -> None:
+def test_only_changed_limits_are_sent(machine: MockMachine, browser: Browser) -> None:
     machine.set_services(["web"])
     machine.answers[f"{LIMITS} -- web.service"] = {"memory": 1 << 30, "cpus": 0.5}
     machine.answers[f"{LIMITS} --memory=256M -- web.service"] = {"warnings": ["a slice is lower"]}

@@ -8,7 +8,7 @@ from services.config.disks.rules import Layout
 from services.console.network import links
 from services.lib.errors import StrakeError
 from tests.console import pages_test
-from tests.console.pages_test import ENABLED, MARKUP, Machine, assert_fits_as_text
+from tests.console.pages_test import ENABLED, MARKUP, MockMachine, assert_fits_as_text
 from tools.testing.browser import Browser
 
 browser, machine = pages_test.browser, pages_test.machine
@@ -22,7 +22,7 @@ def disk(name: str, **columns: object) -> dict[str, object]:
 
 
 def test_only_a_further_disk_is_formatted_and_only_on_request(
-    machine: Machine, browser: Browser
+    machine: MockMachine, browser: Browser
 ) -> None:
     rows = [disk("vda", mountpoints=["/state"]), disk("vdb", fstype="xfs", label=MARKUP)]
     layout = Layout(devices.parse(rows))
@@ -59,7 +59,7 @@ def test_only_a_further_disk_is_formatted_and_only_on_request(
     browser.wait_for_text("#recovery-key", "0123abcd")
 
 
-def test_rates_start_again_after_a_reboot(machine: Machine, browser: Browser) -> None:
+def test_rates_start_again_after_a_reboot(machine: MockMachine, browser: Browser) -> None:
     def report(seconds: int, received: int) -> None:
         counters = f"\n\neth0: {received}{' 0' * 15}\n"
         found = links.interfaces({"Interfaces": [{"Name": "eth0"}, {"Name": MARKUP}]}, counters)

@@ -12,7 +12,7 @@ import pytest
 import tests.machines
 from services.lib.proc import run
 from tests.outputs import built
-from tools.vm import Machine, Programs, locate, ssh
+from tools.vm import Programs, VirtualMachine, locate, ssh
 from tools.vm.accel import choose
 from tools.vm.firmware import uefi
 from tools.vm.prompt import wait_login
@@ -25,7 +25,7 @@ pytest_runtest_makereport = tests.machines.pytest_runtest_makereport
 pytest_runtest_protocol = tests.machines.pytest_runtest_protocol
 
 Formats = Callable[[str, str], Path]
-Boot = Callable[..., AbstractContextManager[Machine]]
+Boot = Callable[..., AbstractContextManager[VirtualMachine]]
 
 
 @pytest.fixture(scope="session")
@@ -67,7 +67,7 @@ def boot(programs: Programs, tmp_path: Path, consoles: list[tuple[str, Serial]])
         direct: DirectBoot | None = None,
         memory: int = 1024,
         extra: tuple[str, ...] = (),
-    ) -> Iterator[Machine]:
+    ) -> Iterator[VirtualMachine]:
         key = ssh.make_key(tmp_path, programs)
         firmware: Uefi | DirectBoot = direct or uefi(programs, tmp_path, None)
         spec = VmSpec(
@@ -81,7 +81,7 @@ def boot(programs: Programs, tmp_path: Path, consoles: list[tuple[str, Serial]])
             ),
             extra=extra,
         )
-        with Machine(spec, programs, tmp_path, key=key) as machine:
+        with VirtualMachine(spec, programs, tmp_path, key=key) as machine:
             consoles.append((spec.name, machine.console))
             wait_login(machine)
             machine.wait_ssh()

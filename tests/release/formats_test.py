@@ -17,7 +17,7 @@ import pytest
 from services.lib.disk import gpt
 from services.lib.proc import run
 from tests.release.conftest import Boot, Formats
-from tools.vm import Machine, Programs
+from tools.vm import Programs, VirtualMachine
 from tools.vm.spec import DirectBoot, Disk
 
 OVF = "{http://schemas.dmtf.org/ovf/envelope/1}"
@@ -47,7 +47,7 @@ def decompress(programs: Programs, path: Path, target: Path) -> Path:
     return target
 
 
-def wait_for_boot(machine: Machine) -> str:
+def wait_for_boot(machine: VirtualMachine) -> str:
     return machine.ssh("systemctl is-system-running --wait", check=False).text.strip()
 
 

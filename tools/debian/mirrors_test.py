@@ -16,7 +16,7 @@ HOST = "Types: deb\nURIs: http://host/debian\nSuites: older older-updates\nCompo
 
 
 @dataclass(frozen=True, slots=True)
-class Machine:
+class FakeHost:
     """A fake host with a home directory, a store and /etc/apt."""
 
     root: Path
@@ -36,8 +36,8 @@ class Machine:
 
 
 @pytest.fixture
-def machine(tmp_path: Path) -> Machine:
-    made = Machine(tmp_path)
+def machine(tmp_path: Path) -> FakeHost:
+    made = FakeHost(tmp_path)
     made.write("apt/sources.list.d/debian.sources", HOST)
     made.write("store/mirror.json", json.dumps({"STRAKE_DEBIAN_MIRROR": "http://recorded"}))
     made.write("home/.config/strake/config.toml", '[mirror]\ndebian = "http://user"\n')
@@ -50,7 +50,7 @@ def _bases(choice: mirrors.MirrorSelection) -> list[str]:
     ]
 
 
-def test_precedence_of_settings(machine: Machine) -> None:
+def test_precedence_of_settings(machine: FakeHost) -> None:
     both = {"STRAKE_MIRROR": "/m", "STRAKE_DEBIAN_MIRROR": "http://env"}
     assert _bases(machine.choose(**both)) == ["/m", "http://env/debian"]
     assert _bases(machine.choose(STRAKE_MIRROR="/m")) == ["/m"]
@@ -62,13 +62,13 @@ def test_precedence_of_settings(machine: Machine) -> None:
     assert _bases(machine.choose()) == ["http://host/debian"]
 
 
-def test_indices_never_come_from_a_content_mirror(machine: Machine) -> None:
+def test_indices_never_come_from_a_content_mirror(machine: FakeHost) -> None:
     assert _bases(machine.choose_debian(STRAKE_MIRROR="/m")) == ["http://user/debian"]
 
 
 def test_no_mirror_at_all_is_one_error_that_names_the_variables(tmp_path: Path) -> None:
     with pytest.raises(MirrorError, match="no Debian mirror is known") as caught:
-        Machine(tmp_path).choose()
+        FakeHost(tmp_path).choose()
     assert "STRAKE_DEBIAN_MIRROR" in caught.value.hint
     assert "STRAKE_MIRROR" in caught.value.hint
 
@@ -126,13 +126,13 @@ def test_urls_of_packages() -> None:
 def test_reads_the_hosts_sources(
     name: str, text: str, expected: str | None, tmp_path: Path
 ) -> None:
-    Machine(tmp_path).write(name, text)
+    FakeHost(tmp_path).write(name, text)
     found = mirrors.from_sources(aptsources.read(tmp_path))
     assert (found.debian if found else None) == expected
 
 
 def test_uses_an_explicit_security_archive(tmp_path: Path) -> None:
-    Machine(tmp_path).write(
+    FakeHost(tmp_path).write(
         "sources.list",
         "deb http://m/debian old main\ndeb http://s/debian-security old-security main\n",
     )
@@ -149,7 +149,7 @@ def test_a_comment_in_another_encoding_hides_no_source(tmp_path: Path) -> None:
 
 
 def test_follows_a_list_of_mirrors(tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+    machine = FakeHost(tmp_path)
     machine.write("mirrors.list", "# ours\nhttp://m/debian priority:1\n")
     machine.write("sources.list", f"deb mirror+file:{tmp_path}/mirrors.list old main\n")
     assert mirrors.from_sources(aptsources.read(tmp_path)) == DebianMirror(
@@ -168,7 +168,7 @@ def test_follows_a_list_of_mirrors(tmp_path: Path) -> None:
     ],
 )
 def test_a_broken_file_is_named(name: str, text: str, message: str, tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+    machine = FakeHost(tmp_path)
     machine.write(name, text)
     with pytest.raises(MirrorError, match=message) as caught:
         machine.choose()
@@ -221,7 +221,7 @@ Acquire::https::Proxy "DIRECT";
 def test_precedence_of_network_settings(
     env: dict[str, str], recorded: dict[str, str], expected: settings.Network, tmp_path: Path
 ) -> None:
-    machine = Machine(tmp_path)
+    machine = FakeHost(tmp_path)
     machine.write("store/mirror.json", json.dumps(recorded))
     machine.write("apt/apt.conf.d/80proxy", APT)
     assert settings.network(tmp_path / "store", env, tmp_path / "apt") == expected
@@ -245,7 +245,7 @@ def test_precedence_of_network_settings(
     ids=["one line", "blocks", "direct host", "no proxy settings"],
 )
 def test_reads_apt_proxies(text: str, expected: dict[str, str], tmp_path: Path) -> None:
-    machine = Machine(tmp_path)
+    machine = FakeHost(tmp_path)
     machine.write("apt/apt.conf", text)
     assert settings.network(tmp_path / "store", {}, tmp_path / "apt").proxies == expected
 

@@ -28,7 +28,7 @@ class IndexFile:
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
+class SuiteRelease:
     """The fields of a verified Release file. `valid_until` is None if it never expires."""
 
     suite: str
@@ -45,7 +45,7 @@ class Release:
         return int(self.date.timestamp())
 
 
-def parse(text: str) -> Release:
+def parse(text: str) -> SuiteRelease:
     """Parse the signed text of a Release file.
 
     Raises:
@@ -62,7 +62,7 @@ def parse(text: str) -> Release:
         raise SignatureError(f"the release file has an unreadable date: {error}") from error
     architectures = fields.get("architectures", "").split()
     unsplit = "Packages" in fields.get("no-support-for-architecture-all", "").split()
-    return Release(
+    return SuiteRelease(
         suite=suite,
         codename=codename,
         date=date,
@@ -73,7 +73,9 @@ def parse(text: str) -> Release:
     )
 
 
-def check(release: Release, suite_name: str, now: datetime, allow_expired: bool = False) -> None:
+def check(
+    release: SuiteRelease, suite_name: str, now: datetime, allow_expired: bool = False
+) -> None:
     """Check that a Release file belongs to the suite `suite_name` and is valid at `now`.
 
     The signature alone does not stop a mirror from serving another suite's file or replaying an old

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from services.lib.proc import Completed, Output, run
 from tools.lab.lab import SwitchPort
-from tools.vm.machine import Machine
+from tools.vm.machine import VirtualMachine
 from tools.vm.prompt import wait_login
 from tools.vm.serial import Serial
 from tools.vm.spec import Credential, Nic
@@ -23,7 +23,7 @@ class VmBackend:
     `launch` takes the machine's name, and fields of `tools.vm.Options` as keyword arguments.
     """
 
-    launch: Callable[..., AbstractContextManager[Machine]]
+    launch: Callable[..., AbstractContextManager[VirtualMachine]]
 
     @contextmanager
     def start(
@@ -41,7 +41,7 @@ class VmBackend:
 class RunningMachine:
     """A running VM, controlled over SSH."""
 
-    machine: Machine
+    machine: VirtualMachine
 
     @property
     def console(self) -> Serial:

@@ -7,7 +7,7 @@
         print(machine.ssh("uptime").text)
 
 `locate` finds QEMU and its firmware in the locked tools tree. `launched` creates an overlay disk,
-an SSH key, systemd credentials and UEFI variables, and yields a `Machine`. The machine has a serial
+an SSH key, systemd credentials and UEFI variables, and yields a `VirtualMachine`. It has a serial
 `console`, a QMP `monitor` and an `ssh` method. It is stopped when the block exits.
 `check.boot_check` boots an image once and reports on its health. `state.running` finds a machine
 that another process started.
@@ -24,8 +24,17 @@ Checking:   check (boot health check), probe (measurements inside the guest),
 from tools.vm.errors import VmError
 from tools.vm.image import Image
 from tools.vm.launch import Options, launched
-from tools.vm.machine import Machine
+from tools.vm.machine import VirtualMachine
 from tools.vm.programs import Programs, locate
 from tools.vm.spec import Credential
 
-__all__ = ["Credential", "Image", "Machine", "Options", "Programs", "VmError", "launched", "locate"]
+__all__ = [
+    "Credential",
+    "Image",
+    "VirtualMachine",
+    "Options",
+    "Programs",
+    "VmError",
+    "launched",
+    "locate",
+]

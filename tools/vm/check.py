@@ -16,7 +16,7 @@ from tools.vm import probe
 from tools.vm.errors import VmEnded, VmError, VmTimeout
 from tools.vm.image import Image
 from tools.vm.launch import Options, launched
-from tools.vm.machine import Machine
+from tools.vm.machine import VirtualMachine
 from tools.vm.programs import Programs
 from tools.vm.prompt import FATAL, IDLE_TIMEOUT_S, LOGIN, TIMER_LOST, UEFI_SHELL
 from tools.vm.qmp import Event
@@ -119,7 +119,7 @@ def boot_check(
 
 
 def examine(
-    machine: Machine, mode: str, limits: Limits, notify: Callable[[str], None]
+    machine: VirtualMachine, mode: str, limits: Limits, notify: Callable[[str], None]
 ) -> BootReport:
     """Monitor a newly started machine until it is idle, then power it off."""
     spec = machine.spec
@@ -145,7 +145,7 @@ def examine(
 
 
 def _wait_for_login(
-    machine: Machine, report: BootReport, limits: Limits, notify: Callable[[str], None]
+    machine: VirtualMachine, report: BootReport, limits: Limits, notify: Callable[[str], None]
 ) -> BootReport:
     notify("waiting for the login prompt")
     try:
@@ -172,7 +172,7 @@ def _wait_for_login(
 
 
 def _collect_measurements(
-    machine: Machine, report: BootReport, limits: Limits, notify: Callable[[str], None]
+    machine: VirtualMachine, report: BootReport, limits: Limits, notify: Callable[[str], None]
 ) -> BootReport:
     notify(f"waiting until the guest has been idle for {limits.settle} s to measure it")
     machine.probe.wait_for(probe.END, limits.report)
@@ -198,7 +198,7 @@ def _collect_measurements(
 
 
 def _check_ssh(
-    machine: Machine, report: BootReport, limits: Limits, notify: Callable[[str], None]
+    machine: VirtualMachine, report: BootReport, limits: Limits, notify: Callable[[str], None]
 ) -> BootReport:
     if not machine.spec.network:
         return report

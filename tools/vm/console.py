@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from tools.vm.errors import VmEnded
-from tools.vm.machine import Machine
+from tools.vm.machine import VirtualMachine
 
 DETACH_KEY = b"\x1d"
 """Ctrl-] detaches, as in telnet. All other keys go to the guest."""
@@ -54,7 +54,7 @@ class Screen:
             raise self._error
 
 
-def attach(machine: Machine, screen: Screen, keyboard: int = 0) -> bool:
+def attach(machine: VirtualMachine, screen: Screen, keyboard: int = 0) -> bool:
     """Forward keyboard input to the console until Ctrl-] is pressed or the machine stops.
 
     Returns:
@@ -77,7 +77,7 @@ def split_detach(data: bytes) -> tuple[bytes, bool]:
     return typed, bool(found)
 
 
-def _relay(machine: Machine, screen: Screen, source: int, pidfd: int) -> bool:
+def _relay(machine: VirtualMachine, screen: Screen, source: int, pidfd: int) -> bool:
     watched = [source, pidfd, screen.fileno()]
     while True:
         ready, _, _ = select.select(watched, [], [])

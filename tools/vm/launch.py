@@ -1,4 +1,4 @@
-"""Launch a `Machine` from an `Image`: prepare its directory, disk, SSH key and firmware."""
+"""Launch a `VirtualMachine` from an `Image`: prepare its directory, disk, SSH key and firmware."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tools.vm import ssh, tpm
 from tools.vm.accel import AccelChoice, choose
 from tools.vm.firmware import uefi
 from tools.vm.image import MIB, Image, overlay, raw_disk
-from tools.vm.machine import Machine
+from tools.vm.machine import VirtualMachine
 from tools.vm.programs import Programs
 from tools.vm.spec import (
     SSH_PORT,
@@ -82,7 +82,7 @@ def launched(
     base: Path | None = None,
     tap: Callable[[bytes], None] | None = None,
     notify: Callable[[str], None] = lambda _: None,
-) -> Iterator[Machine]:
+) -> Iterator[VirtualMachine]:
     """Boot an image and yield the running machine. User `core` accepts the machine's SSH key.
 
     Args:
@@ -104,7 +104,7 @@ def launched(
         chip = tpm.emulated(programs, directory, keep=options.keep) if options.tpm else None
         with (
             chip or nullcontext() as socket,
-            Machine(
+            VirtualMachine(
                 replace(spec, tpm_socket=socket), programs, directory, key=key, tap=tap
             ) as machine,
         ):

@@ -1,6 +1,6 @@
 """Run and control one QEMU process.
 
-    with claim(base, "strake") as directory, Machine(spec, programs, directory) as machine:
+    with claim(base, "strake") as directory, VirtualMachine(spec, programs, directory) as machine:
         machine.console.wait_for("login:", 120)
         machine.ssh("uptime")
         machine.shutdown()
@@ -51,7 +51,7 @@ def dying_with_parent(argv: Sequence[str]) -> list[str]:
     return [sys.executable, "-ISc", _TRAMPOLINE, str(os.getpid()), *argv]
 
 
-class Machine:
+class VirtualMachine:
     """A running virtual machine. Times are measured from the start of the QEMU process.
 
     Args:
@@ -83,7 +83,7 @@ class Machine:
         self._forwards: dict[int, int] = {}
         self._ssh_master: ssh.ControlMaster | None = None
 
-    def __enter__(self) -> Machine:
+    def __enter__(self) -> VirtualMachine:
         with ExitStack() as stack:
             self._start(stack)
             self._stack = stack.pop_all()

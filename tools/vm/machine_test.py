@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tools.vm.errors import VmEnded, VmError, VmTimeout
-from tools.vm.machine import Machine, parse_forwards
+from tools.vm.machine import VirtualMachine, parse_forwards
 from tools.vm.programs import Programs
 from tools.vm.spec import DirectBoot, QemuFds, VmSpec
 
@@ -70,7 +70,7 @@ def exists(pid: int) -> bool:
 
 
 def test_machine_runs_for_the_duration_of_the_block(tmp_path: Path) -> None:
-    with Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
         machine.console.wait_for("dummy up", 60)
         assert machine.qemu_version == "9.1.2"
         assert machine.port() == 43151
@@ -80,15 +80,18 @@ def test_machine_runs_for_the_duration_of_the_block(tmp_path: Path) -> None:
 
 
 def test_exception_in_the_block_stops_the_machine(tmp_path: Path) -> None:
-    with pytest.raises(KeyboardInterrupt), Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+    with (
+        pytest.raises(KeyboardInterrupt),
+        VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine,
+    ):
         raise KeyboardInterrupt
     assert not exists(machine.pid)
 
 
 def test_shutdown_returns_whether_the_guest_powered_off(tmp_path: Path) -> None:
-    with Machine(SPEC, HOST, tmp_path, argv=dummy("obeys")) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy("obeys")) as machine:
         assert machine.shutdown(60)
-    with Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
         assert not machine.shutdown(0)
         assert not exists(machine.pid)
 
@@ -97,7 +100,7 @@ def test_qemu_that_ignores_sigterm_is_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tools.vm.machine._QUIT_S", 0.2)
-    with Machine(SPEC, HOST, tmp_path, argv=dummy("ignore-sigterm")) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy("ignore-sigterm")) as machine:
         machine.console.wait_for("dummy up", 60)
     assert machine._process.returncode == -signal.SIGKILL
 
@@ -107,8 +110,8 @@ def test_qemu_dies_with_its_parent(tmp_path: Path) -> None:
         f"""
         import os, signal
         from pathlib import Path
-        from tools.vm.machine_test import Machine, SPEC, HOST, dummy
-        with Machine(SPEC, HOST, Path({str(tmp_path)!r}), argv=dummy()) as machine:
+        from tools.vm.machine_test import VirtualMachine, SPEC, HOST, dummy
+        with VirtualMachine(SPEC, HOST, Path({str(tmp_path)!r}), argv=dummy()) as machine:
             print(machine.pid, flush=True)
             os.kill(os.getpid(), signal.SIGKILL)
         """
@@ -143,13 +146,13 @@ def test_startup_failure_includes_qemus_message(tmp_path: Path) -> None:
 
     with (
         pytest.raises(VmError, match="QEMU did not start: qemu: no such disk"),
-        Machine(SPEC, HOST, tmp_path, argv=broken),
+        VirtualMachine(SPEC, HOST, tmp_path, argv=broken),
     ):
         pass
 
 
 def test_waiting_for_power_off(tmp_path: Path) -> None:
-    with Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
         with pytest.raises(VmTimeout):
             machine.wait(0)
         os.kill(machine.pid, signal.SIGKILL)
@@ -165,7 +168,7 @@ def test_forwards_are_read(guest: int, host: int) -> None:
 
 
 def test_a_port_that_is_not_forwarded(tmp_path: Path) -> None:
-    with Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+    with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
         with pytest.raises(VmError, match="port 80"):
             machine.port(80)
         with pytest.raises(VmError, match="without an ssh key"):
@@ -175,7 +178,7 @@ def test_a_port_that_is_not_forwarded(tmp_path: Path) -> None:
 def test_each_power_on_leaves_its_console_as_evidence(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("STRAKE_EVIDENCE", str(tmp_path / "evidence"))
     for _ in range(2):
-        with Machine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
+        with VirtualMachine(SPEC, HOST, tmp_path, argv=dummy()) as machine:
             machine.console.wait_for("dummy up", 60)
     kept = {path.name: path.read_text() for path in (tmp_path / "evidence").iterdir()}
     assert kept.keys() == {"dummy.console", "dummy-2.console"}

@@ -10,7 +10,7 @@ from tools.vm.errors import VmError, VmTimeout
 from tools.vm.spec import Accel
 
 if TYPE_CHECKING:
-    from tools.vm.machine import Machine
+    from tools.vm.machine import VirtualMachine
 
 LOGIN = r"(?<!Last )\blogin:(?:\s|$)"
 """The login prompt. Other console messages may follow on the same line."""
@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 def wait_login(
-    machine: Machine,
+    machine: VirtualMachine,
     since: int = 0,
     *,
     idle_timeout: float = IDLE_TIMEOUT_S,

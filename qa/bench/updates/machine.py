@@ -20,7 +20,7 @@ from qa.scenarios.releases.derived import BootableRelease, adjacent_versions
 from qa.scenarios.releases.repository import publish
 from qa.scenarios.releases.serving import serve_repository
 from release.keys import KeyDirectory
-from tools.vm import Image, Machine, Options, Programs
+from tools.vm import Image, Options, Programs, VirtualMachine
 from tools.vm.check import boot_check
 
 P99_LIMIT = 1.5
@@ -97,7 +97,7 @@ def _update_under_etcd_load(situation: UpdateSetup) -> Any:
         )
 
 
-def _measure_apply(machine: Machine, setting: str) -> list[Row]:
+def _measure_apply(machine: VirtualMachine, setting: str) -> list[Row]:
     """Time full and delta writes of the inactive slot, under the agent's memory limit."""
     script, (unit, time_ratio) = inspect.getsource(apply_probe).encode(), _SLICES[setting]
 

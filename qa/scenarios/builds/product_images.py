@@ -24,7 +24,7 @@ from services.lib import proc
 from services.lib.version import Version, load_version
 from tools.brand import load_brand
 from tools.testing.programs import package_tree
-from tools.vm import Image, Machine, evidence
+from tools.vm import Image, VirtualMachine, evidence
 from tools.workspace import repo_root
 
 NAME = "acme"
@@ -130,7 +130,7 @@ def run_machine(setup: UpdateSetup, versions: Sequence[Version], log: Log) -> No
         _expect_edition(machine, EDITIONS[0], f"{first} has booted with free space again", log)
 
 
-def _lose_the_image_on_a_full_disk(machine: Machine, log: Log) -> None:
+def _lose_the_image_on_a_full_disk(machine: VirtualMachine, log: Log) -> None:
     machine.ssh("sudo podman system prune --all --force", timeout=UPDATE_TIMEOUT_S)
     machine.ssh(f"sudo sh -c '! cat /dev/zero >{_FILLER}'", timeout=UPDATE_TIMEOUT_S)
     try:
@@ -143,7 +143,7 @@ def _lose_the_image_on_a_full_disk(machine: Machine, log: Log) -> None:
     log("with a pruned image and a full STATE, the machine boots and reports the failed unit")
 
 
-def _update_by_delta(machine: Machine, version: Version, log: Log) -> None:
+def _update_by_delta(machine: VirtualMachine, version: Version, log: Log) -> None:
     command = f"sudo strakectl update --to {version} --dry-run --json"
     preview = json.loads(machine.ssh(command, timeout=UPDATE_TIMEOUT_S).text)
     log(machines.update(machine, version))
@@ -155,7 +155,7 @@ def _update_by_delta(machine: Machine, version: Version, log: Log) -> None:
     log(f"the delta to {version} has {preview['bytes']:,} bytes")
 
 
-def _expect_edition(machine: Machine, edition: str, situation: str, log: Log) -> None:
+def _expect_edition(machine: VirtualMachine, edition: str, situation: str, log: Log) -> None:
     for command, expected in (
         ("systemctl is-active acme-tool.service agent.service", "active active"),
         (TOOL, edition),

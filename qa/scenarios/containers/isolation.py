@@ -11,7 +11,7 @@ from qa.scenarios.frame import expect
 from qa.scenarios.frame.context import Context
 from qa.scenarios.frame.shell import denials, expect_no_denials
 from qa.scenarios.updates.used_machine import TINY_IMAGE
-from tools.vm import Image, Machine
+from tools.vm import Image, VirtualMachine
 from tools.vm.prompt import wait_login
 
 _TIMEOUT_S = 600
@@ -119,7 +119,7 @@ def run(context: Context) -> None:
     expect(passed, "an outcome is not the expected one")
 
 
-def try_all(machine: Machine) -> Iterator[Outcome]:
+def try_all(machine: VirtualMachine) -> Iterator[Outcome]:
     """Yield the outcome of each of `ATTEMPTS` on a fresh machine.
 
     Raises:

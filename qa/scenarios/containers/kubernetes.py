@@ -13,7 +13,7 @@ from qa.scenarios.frame.shell import succeed
 from qa.scenarios.storage import metal_server
 from qa.subject import TREE
 from services.lib.version import Version
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 _TIMEOUT_S = 2400.0
 """An emulated control plane takes many minutes to start."""
@@ -94,7 +94,7 @@ def run(context: Context) -> None:
     log("all steps passed")
 
 
-def _serve_through_update(machine: Machine, target: Version, log: Log) -> None:
+def _serve_through_update(machine: VirtualMachine, target: Version, log: Log) -> None:
     as_root = partial(succeed, machine, timeout=_TIMEOUT_S)
     as_root("systemctl mask --now update-engine.timer")
     log(as_root("strakectl extension enable kubernetes"))
@@ -111,7 +111,7 @@ def _serve_through_update(machine: Machine, target: Version, log: Log) -> None:
     log(f"{target} is running, and the Service answers again")
 
 
-def _wait_for_service(machine: Machine) -> None:
+def _wait_for_service(machine: VirtualMachine) -> None:
     # The machine has no default route, and a packet needs a route to reach kube-proxy's rules.
     succeed(machine, f"ip route replace {_SERVICE} via 10.0.2.2")
     wait_until(

@@ -28,7 +28,7 @@ from release.repository import Repository
 from services.lib.errors import StrakeError
 from tools.lab import Backend, ContainerBackend, Lab, NotAllowed, VmBackend, mode
 from tools.sandbox import SandboxError
-from tools.vm import Image, Machine, Options, Programs, launched, locate
+from tools.vm import Image, Options, Programs, VirtualMachine, launched, locate
 
 
 def exit_status(error: StrakeError) -> ExitStatus:
@@ -144,7 +144,7 @@ class Context:
         return BootableRelease.of(self.subject, extensions, target)
 
     @contextmanager
-    def machine(self, image: Image, name: str, **options: Any) -> Iterator[Machine]:
+    def machine(self, image: Image, name: str, **options: Any) -> Iterator[VirtualMachine]:
         """Power on a virtual machine without an update server. `options` are those of `Options`."""
         chosen = Options(name=name, accel=self.accel, **options)
         with (
@@ -171,7 +171,7 @@ class Context:
         """Return the lab backend that boots the subject in virtual machines, without firmware."""
         first_use = threading.Lock()
 
-        def launch(name: str, **options: Any) -> AbstractContextManager[Machine]:
+        def launch(name: str, **options: Any) -> AbstractContextManager[VirtualMachine]:
             with first_use:
                 image, _ = self.image(), self.programs
             return self.machine(image, name, direct=True, **options)

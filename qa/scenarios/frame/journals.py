@@ -17,7 +17,7 @@ from services.lib.errors import StrakeError
 from tools.lab import Backend, SwitchPort
 from tools.lab.lab import SystemHandle
 from tools.lab.machine import RunningMachine
-from tools.vm import Credential, Machine
+from tools.vm import Credential, VirtualMachine
 
 _COMMAND = "journalctl --no-pager --all --output=short-precise"
 _TIMEOUT_S = 120.0
@@ -34,7 +34,7 @@ def save_all() -> None:
 
 
 @contextmanager
-def saved_on_failure(machine: Machine) -> Iterator[None]:
+def saved_on_failure(machine: VirtualMachine) -> Iterator[None]:
     """Register a virtual machine for the block, and save its journal if the block fails."""
 
     def read() -> bytes:

@@ -19,7 +19,7 @@ from qa.scenarios.frame.errors import ScenarioError
 from qa.scenarios.releases.repository import CHANNEL
 from services.lib.trust import PINNED_ROOT
 from services.lib.version import Version, parse_version
-from tools.vm import Credential, Image, Machine, Options, Programs, launched
+from tools.vm import Credential, Image, Options, Programs, VirtualMachine, launched
 from tools.vm.prompt import wait_login
 from tools.vm.spec import VIRTIO_NIC, Bus, HostServer, Nic
 
@@ -93,7 +93,7 @@ class UpdateSetup:
     """Further lines for update.conf."""
     automatic_reboots: bool = False
     """Whether the machine has the default reboot strategy. Otherwise the scenario reboots it."""
-    on_launch: Callable[[str, Machine], None] = field(default=lambda _name, _machine: None)
+    on_launch: Callable[[str, VirtualMachine], None] = field(default=lambda _name, _machine: None)
     """A callback for each machine that is started, so that reports can include its console."""
 
     def with_disk(self, serial: str, size: int) -> UpdateSetup:
@@ -113,7 +113,7 @@ class UpdateSetup:
         fresh: bool = False,
         nics: tuple[Nic, ...] = (),
         credentials: tuple[Credential, ...] = (),
-    ) -> Iterator[Machine]:
+    ) -> Iterator[VirtualMachine]:
         """Power on a machine. It keeps the disk of its previous run unless `fresh` is set."""
         server = HostServer(self.server.server_port)
         settings = f"GROUP={self.channel}\nSERVER={server.url}{self.server_path}\n{self.settings}"
@@ -148,14 +148,14 @@ class UpdateSetup:
             yield machine
 
 
-def version(machine: Machine) -> Version:
+def version(machine: VirtualMachine) -> Version:
     """Return the version that the machine is running."""
     words = machine.ssh(_READ_CMDLINE).text.split()
     named = [word for word in words if word.startswith("strake.version=")]
     return parse_version(named[-1].partition("=")[2])
 
 
-def wait_booted(machine: Machine, since: int = 0) -> Version:
+def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
     """Wait until the machine has finished booting, and return the version that it runs.
 
     An unhealthy release that is not yet marked good reboots the machine until boot counting falls
@@ -178,13 +178,13 @@ def wait_booted(machine: Machine, since: int = 0) -> Version:
     return version(machine)
 
 
-def update(machine: Machine, target: Version | None = None) -> str:
+def update(machine: VirtualMachine, target: Version | None = None) -> str:
     """Install a release, by default the newest, and return the output of `strakectl update`."""
     option = f" --to {target}" if target else ""
     return machine.ssh(f"sudo strakectl update{option}", timeout=UPDATE_TIMEOUT_S).text.strip()
 
 
-def reboot(machine: Machine) -> Version:
+def reboot(machine: VirtualMachine) -> Version:
     """Reboot the machine, wait for it, and return the version that it runs."""
     mark = machine.console.mark()
     machine.ssh("sudo systemctl reboot", check=False)

@@ -13,9 +13,9 @@ from qa.scenarios.frame.assertions import expect, expect_equal
 from qa.scenarios.frame.waiting import TIMEOUT_S, wait_until
 from services.lib.proc import Completed
 from tools.lab import System
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
-Host = System | Machine
+Host = System | VirtualMachine
 
 _SCRIPT_TIMEOUT_S = 1200.0
 _SHOWN_CHARACTERS = 4000
@@ -66,7 +66,7 @@ def expect_output(host: Host, script: str, expected: str) -> None:
     expect_equal(" ".join(output(host, script).split()), expected, f"the output of `{script}`")
 
 
-def denials(machine: Machine) -> list[str]:
+def denials(machine: VirtualMachine) -> list[str]:
     """Return the SELinux denials in a machine's journal, of all boots."""
     lines = _text(
         _run(machine, f"set +e; {_AVC_LINES}", "", _SCRIPT_TIMEOUT_S, check=True)
@@ -74,7 +74,7 @@ def denials(machine: Machine) -> list[str]:
     return [line for line in lines if "avc:  denied" in line]
 
 
-def expect_no_denials(machine: Machine) -> None:
+def expect_no_denials(machine: VirtualMachine) -> None:
     """Fail if SELinux has denied anything."""
     found = denials(machine)
     expect(not found, "\n".join(["unexpected SELinux denials:", *found]))

@@ -22,7 +22,7 @@ from qa.scenarios.frame.machines import (
 )
 from qa.scenarios.releases.derived import BootableRelease
 from qa.scenarios.rollouts.update_server import UpdateServer
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 _ALIAS = "virtual-machine"
 _INTERVAL_S = 30
@@ -53,7 +53,7 @@ class VmRollouts:
             self._roll_out_good(machine, good)
             self._roll_out_bad(machine, good, bad)
 
-    def _roll_out_good(self, machine: Machine, good: BootableRelease) -> None:
+    def _roll_out_good(self, machine: VirtualMachine, good: BootableRelease) -> None:
         self.context.publish([good])
         route = self.server.start_rollout(good.version, {})
         self.context.log(f"rolling out {good.version}: download now, reboot later")
@@ -69,7 +69,9 @@ class VmRollouts:
         machine.wait_ssh()
         expect_version(version(machine), good.version)
 
-    def _roll_out_bad(self, machine: Machine, good: BootableRelease, bad: BootableRelease) -> None:
+    def _roll_out_bad(
+        self, machine: VirtualMachine, good: BootableRelease, bad: BootableRelease
+    ) -> None:
         self.context.publish([bad])
         route = self.server.start_rollout(bad.version, {})
         self.context.log(f"rolling out {bad.version}, which fails its health checks")
@@ -92,7 +94,7 @@ class VmRollouts:
         wait_until(matches, what, 2 * UPDATE_TIMEOUT_S)
         self.context.log(what)
 
-    def _show_status(self, machine: Machine, reason: str) -> None:
+    def _show_status(self, machine: VirtualMachine, reason: str) -> None:
         def waits() -> bool:
             status: Any = json.loads(machine.ssh("strakectl status --json").text)
             return bool((status["update_server"]["waiting"] or {}).get("code") == reason)

@@ -14,7 +14,7 @@ from qa.scenarios.frame.machines import update
 from qa.scenarios.frame.shell import fail, output, retry, succeed
 from qa.scenarios.storage.encrypted_machine import PROMPT, EncryptedMachine, wait_console
 from services.lib.version import Version
-from tools.vm import Machine, tpm
+from tools.vm import VirtualMachine, tpm
 from tools.vm.prompt import LOGIN
 
 _DISK, _DATA = "/dev/disk/by-id/virtio-data", "/var/mnt/data"
@@ -54,7 +54,7 @@ def with_data_disk(host: EncryptedMachine) -> EncryptedMachine:
     return replace(host, name="database", setup=host.setup.with_disk("data", _DISK_BYTES))
 
 
-def run(host: EncryptedMachine, newer: Version, prepare: Callable[[Machine], None]) -> None:
+def run(host: EncryptedMachine, newer: Version, prepare: Callable[[VirtualMachine], None]) -> None:
     """Fill the disk, clean up and update. Then replace the TPM, and get every volume back."""
     host = with_data_disk(host)
     with host.machine(fresh=True) as machine:
@@ -72,7 +72,7 @@ def run(host: EncryptedMachine, newer: Version, prepare: Callable[[Machine], Non
         host.power_off(machine)
 
 
-def install(host: EncryptedMachine, machine: Machine) -> str:
+def install(host: EncryptedMachine, machine: VirtualMachine) -> str:
     """Format the disk and start the database. Return the disk's recovery key."""
     host.key_file.write_text(output(machine, "strakectl encryption recovery-key"))
     command = f"strakectl disk format {_DISK} --mount {_DATA} --encrypt tpm --yes --json"
@@ -85,7 +85,7 @@ def install(host: EncryptedMachine, machine: Machine) -> str:
     return key
 
 
-def fill_and_clean_up(host: EncryptedMachine, machine: Machine) -> None:
+def fill_and_clean_up(host: EncryptedMachine, machine: VirtualMachine) -> None:
     """Fill STATE from inside a container, and remove that container."""
     script = f'{_RUN} --name hog localhost/base sh -c "$(cat)"'
     fail(machine, script, _FILL, reason="No space left")
@@ -98,14 +98,14 @@ def fill_and_clean_up(host: EncryptedMachine, machine: Machine) -> None:
     host.context.check(not _problems(machine), "after `podman rm`, there is no problem")
 
 
-def update_and_check(host: EncryptedMachine, machine: Machine, newer: Version) -> None:
+def update_and_check(host: EncryptedMachine, machine: VirtualMachine, newer: Version) -> None:
     """Update, and find the database running again."""
     update(machine, newer)
     host.context.check(host.reboot(machine) == newer, "the machine updates")
     _await_database(machine, "found")
 
 
-def recover(host: EncryptedMachine, machine: Machine, disk_key: str) -> None:
+def recover(host: EncryptedMachine, machine: VirtualMachine, disk_key: str) -> None:
     """Follow the manual on a machine that has just been powered on with a new TPM."""
     check = host.context.check
     wait_console(machine, PROMPT, may_ask=True)
@@ -130,7 +130,7 @@ def recover(host: EncryptedMachine, machine: Machine, disk_key: str) -> None:
     check(not _problems(machine), "with the disk's recovery key, everything is back")
 
 
-def check_unattended(host: EncryptedMachine, machine: Machine) -> None:
+def check_unattended(host: EncryptedMachine, machine: VirtualMachine) -> None:
     """Check the first boot after the recovery."""
     host.check_intact(machine, "the new TPM unlocks STATE")
     _await_database(machine, "found")
@@ -138,11 +138,11 @@ def check_unattended(host: EncryptedMachine, machine: Machine) -> None:
     host.context.check(times == 1, "the database has never started on an empty directory again")
 
 
-def _await_database(machine: Machine, verb: str) -> None:
+def _await_database(machine: VirtualMachine, verb: str) -> None:
     retry(machine, f"{_LOG} --boot | grep '{verb} the database'", _TIMEOUT_S, interval=2)
 
 
-def _problems(machine: Machine) -> dict[str, str]:
+def _problems(machine: VirtualMachine) -> dict[str, str]:
     """Return the subject of each kind of problem. Checks for updates are not the topic here."""
     listed = json.loads(output(machine, "strakectl health --json || :"))["problems"]
     return {each["kind"]: each["subject"] for each in listed if each["kind"] != "update-failed"}

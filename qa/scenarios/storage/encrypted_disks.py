@@ -23,7 +23,7 @@ from qa.scenarios.storage.encrypted_machine import (
     wait_console,
 )
 from tools.testing.servers import in_thread
-from tools.vm import Machine, Programs
+from tools.vm import Programs, VirtualMachine
 from tools.vm.spec import HostServer
 
 _SECRET = "the secret on a data disk"
@@ -80,7 +80,7 @@ def run_disks(host: EncryptedMachine, tang: TangServer) -> None:
     setup = replace(host.setup, server=tang, qemu_args=drive)
     host = replace(host, setup=setup, name="disks", config=_config(volumes))
 
-    def all_readable(machine: Machine) -> bool:
+    def all_readable(machine: VirtualMachine) -> bool:
         mounts = [f"/var/mnt/{name}" for name in volumes]
         try:
             retry(machine, "\n".join(f"mountpoint {mount}" for mount in mounts), interval=1)

@@ -18,7 +18,7 @@ from qa.scenarios.frame.context import Context
 from qa.scenarios.frame.machines import UpdateSetup, version, wait_booted
 from qa.scenarios.frame.shell import denials, output
 from services.lib.version import Version
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 from tools.vm.prompt import FATAL, IDLE_TIMEOUT_S, LOGIN, wait_login
 
 PROMPT = "Enter the recovery key"
@@ -52,7 +52,7 @@ class EncryptedMachine:
         return self.directory / "recovery-key"
 
     @contextmanager
-    def machine(self, *, fresh: bool = False) -> Iterator[Machine]:
+    def machine(self, *, fresh: bool = False) -> Iterator[VirtualMachine]:
         """Power on the machine, and cut its power at the end. A new disk gets provisioned."""
         setup = with_tpm(self.setup, self.name, self.config)
         with setup.machine(self.name, fresh=fresh) as machine:
@@ -62,7 +62,7 @@ class EncryptedMachine:
                 with (setup.directory / f"{self.name}.log").open("a") as all_boots:
                     all_boots.write(f"{machine.console.text}\n")
 
-    def check_intact(self, machine: Machine, claim: str, unlocked_by: str = "tpm") -> None:
+    def check_intact(self, machine: VirtualMachine, claim: str, unlocked_by: str = "tpm") -> None:
         """Check that STATE is encrypted, was unlocked in this way, and has the config's file."""
         script = (
             "findmnt -no SOURCE /state; cat /etc/secret; echo; strakectl encryption status --json"
@@ -71,7 +71,9 @@ class EncryptedMachine:
         found = (source, secret, json.loads("".join(status)).get("unlocked_by"))
         self.context.check(found == ("/dev/mapper/state", SECRET, unlocked_by), claim)
 
-    def wait_booted(self, machine: Machine, since: int = 0, *, may_ask: bool = False) -> Version:
+    def wait_booted(
+        self, machine: VirtualMachine, since: int = 0, *, may_ask: bool = False
+    ) -> Version:
         """Wait through any reboots for a login, and return the running version."""
         wait_console(machine, LOGIN, since, may_ask=may_ask)
         try:
@@ -84,14 +86,14 @@ class EncryptedMachine:
         return booted
 
     def reboot(
-        self, machine: Machine, command: str = "systemctl reboot", *, may_ask: bool = False
+        self, machine: VirtualMachine, command: str = "systemctl reboot", *, may_ask: bool = False
     ) -> Version:
         """Run a command that reboots the machine, and return the version that boots."""
         mark = machine.console.mark()
         machine.ssh(f"sudo {command}", check=False)
         return self.wait_booted(machine, mark, may_ask=may_ask)
 
-    def power_off(self, machine: Machine, *hidden: str) -> None:
+    def power_off(self, machine: VirtualMachine, *hidden: str) -> None:
         """Write markers, power off, and search the disk file for them and for `hidden`."""
         found = denials(machine)
         self.context.check(not found, "\n".join(["SELinux has denied nothing", *found]))
@@ -118,7 +120,9 @@ def with_tpm(setup: UpdateSetup, name: str, config: Mapping[str, object]) -> Upd
     return replace(setup, tpm=True, qemu_args=(*setup.qemu_args, "-fw_cfg", option))
 
 
-def wait_console(machine: Machine, pattern: str, since: int = 0, *, may_ask: bool = False) -> None:
+def wait_console(
+    machine: VirtualMachine, pattern: str, since: int = 0, *, may_ask: bool = False
+) -> None:
     """Wait for a console message. Raises VmError if the boot can no longer get there."""
     fatal = _DEAD_ENDS if may_ask else (*_DEAD_ENDS, PROMPT)
     timeout = machine.spec.accel.scale_timeout(IDLE_TIMEOUT_S)

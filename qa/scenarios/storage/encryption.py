@@ -25,7 +25,7 @@ from qa.scenarios.storage.encrypted_disks import run_disks, serve_tang
 from qa.scenarios.storage.encrypted_machine import PARTITION, PROMPT, EncryptedMachine, wait_console
 from release.brand.secureboot import generate_key_pair
 from tools.testing.programs import package_tree
-from tools.vm import Machine, Programs, tpm
+from tools.vm import Programs, VirtualMachine, tpm
 from tools.vm.check import ENCRYPTING
 from tools.vm.prompt import LOGIN
 
@@ -181,7 +181,7 @@ def run_new_key(host: EncryptedMachine, releases: Releases) -> None:
 def run_database(host: EncryptedMachine, releases: Releases) -> None:
     """Run `database`. A brand's own key is not on this host, so the test key signs the update."""
 
-    def prepare(machine: Machine) -> None:
+    def prepare(machine: VirtualMachine) -> None:
         if policy_key(releases.good.uki) != policy_key(releases.first.uki):
             _also_trust(machine, TEST_CERTIFICATE.read_text())
 
@@ -225,7 +225,7 @@ def run_recovery(host: EncryptedMachine) -> None:
         host.power_off(machine)
 
 
-def _bind_and_repair(host: EncryptedMachine, machine: Machine, old_key: str) -> None:
+def _bind_and_repair(host: EncryptedMachine, machine: VirtualMachine, old_key: str) -> None:
     output(machine, "strakectl encryption bind; strakectl encryption recovery-key --renew")
     command = f"sudo cryptsetup open --test-passphrase --key-file=- {PARTITION}"
     is_revoked = machine.ssh(command, stdin=old_key.encode(), check=False).returncode
@@ -241,7 +241,7 @@ def _bind_and_repair(host: EncryptedMachine, machine: Machine, old_key: str) -> 
     host.context.check(is_repaired, "a file system error was repaired at boot")
 
 
-def _check_provisioned(host: EncryptedMachine, machine: Machine, claim: str) -> None:
+def _check_provisioned(host: EncryptedMachine, machine: VirtualMachine, claim: str) -> None:
     """Check a machine after the boot that has applied its config."""
     host.check_intact(machine, claim)
     size = int(output(machine, "df --output=size -m /state | tail -n 1"))
@@ -258,7 +258,7 @@ def _check_provisioned(host: EncryptedMachine, machine: Machine, claim: str) -> 
 
 
 def _expect_refusal(
-    host: EncryptedMachine, machine: Machine, release: BootableRelease, cause: str
+    host: EncryptedMachine, machine: VirtualMachine, release: BootableRelease, cause: str
 ) -> None:
     command = f"sudo strakectl update --to {release.version} 2>&1"
     refusal = machine.ssh(command, check=False, timeout=UPDATE_TIMEOUT_S)
@@ -268,9 +268,9 @@ def _expect_refusal(
     )
 
 
-def _header(machine: Machine) -> str:
+def _header(machine: VirtualMachine) -> str:
     return output(machine, f"cryptsetup luksDump {PARTITION}")
 
 
-def _also_trust(machine: Machine, certificate: str) -> None:
+def _also_trust(machine: VirtualMachine, certificate: str) -> None:
     output(machine, "cat >/run/new.crt; strakectl encryption bind --also /run/new.crt", certificate)

@@ -20,7 +20,7 @@ from qa.scenarios.storage import metal_volumes
 from qa.subject import METAL
 from services.lib.version import Version
 from tools.testing.programs import package_tree
-from tools.vm import Image, Machine
+from tools.vm import Image, VirtualMachine
 from tools.vm.spec import Bus
 
 _SYSTEM_DISK_BYTES = 5 << 30
@@ -124,13 +124,13 @@ def _config(setup: UpdateSetup) -> str:
     return yaml.safe_dump(config, sort_keys=False)
 
 
-def _check_layout(machine: Machine, setup: UpdateSetup) -> None:
+def _check_layout(machine: VirtualMachine, setup: UpdateSetup) -> None:
     expect_output(machine, "findmnt -no PARTLABEL,FSTYPE /var", "var xfs")
     if not setup.secure_boot:
         expect_output(machine, f"grep -o {_ARGUMENT} /proc/cmdline", _ARGUMENT)
 
 
-def _type_on_keyboard(machine: Machine) -> None:
+def _type_on_keyboard(machine: VirtualMachine) -> None:
     retry(machine, "grep -q core@ /dev/vcs1")
     for key in "touch typed\n":
         machine.monitor.hmp(f"sendkey {_KEYS.get(key, key)}")

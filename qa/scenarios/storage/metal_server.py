@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from qa.scenarios.frame.shell import expect_output
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 NIC = "igb"
 MIRRORS = ("mirror-a", "mirror-b")
@@ -66,7 +66,7 @@ def devices(directory: Path, mirrors: tuple[str, ...] = MIRRORS) -> Iterator[str
         yield from ("-device", f"virtio-blk-pci,drive={name},serial={name}")
 
 
-def check_kernel(machine: Machine) -> None:
+def check_kernel(machine: VirtualMachine) -> None:
     """Check the kernel's protections, and the drivers of the devices."""
     for script, expected in (
         ("grep -o '\\[.*\\]' /sys/kernel/security/lockdown", "[integrity]"),
@@ -81,7 +81,7 @@ def check_kernel(machine: Machine) -> None:
         expect_output(machine, script, expected)
 
 
-def check_storage(machine: Machine, mirrors: str = "[UU]") -> None:
+def check_storage(machine: VirtualMachine, mirrors: str = "[UU]") -> None:
     """Check that the file systems of `CONFIG` are mounted. `mirrors` is the state of the array."""
     expect_output(
         machine, "findmnt -no FSTYPE /var/data; findmnt -no FSTYPE /var/archive", "xfs btrfs"

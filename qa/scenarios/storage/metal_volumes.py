@@ -5,7 +5,7 @@ from __future__ import annotations
 from qa.scenarios.frame.machines import Log
 from qa.scenarios.frame.shell import expect_output, output
 from qa.scenarios.storage import metal_server as server
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 _PREPARE = f"""\
 {server.IMPORT_IMAGE}
@@ -91,7 +91,7 @@ _VOLUMES = {
 _CONTAINER = "podman run --rm --network none -v /var/volumes/mount:/data localhost/tiny"
 
 
-def use_volumes(machine: Machine, log: Log) -> None:
+def use_volumes(machine: VirtualMachine, log: Log) -> None:
     """Mount each kind of volume, and write to it from a container. Raises StrakeError."""
     output(machine, f"{_PREPARE}mkdir mount")
     for name, script in _VOLUMES.items():

@@ -24,7 +24,7 @@ from qa.scenarios.releases.derived import BootableRelease
 from qa.scenarios.updates import registry_updates
 from services.lib.version import Version
 from services.update.history.store import ROOT, HistoryStore
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 MAX_SHARE_OF_SLOT = 0.1
 MAX_AGENT_MIB = 96
@@ -67,7 +67,7 @@ def run(context: Context) -> None:
         expect_equal(machine.ssh(f"cat {_OWN_FILE}").text.strip(), "before", _OWN_FILE)
 
 
-def _install(machine: Machine, version: Version, log: Log) -> None:
+def _install(machine: VirtualMachine, version: Version, log: Log) -> None:
     """Update, and read the agent's peak memory before it exits."""
     command = f"sudo strakectl update --to {version} && {_PEAK_MEMORY}"
     *lines, peak = machine.ssh(command, timeout=UPDATE_TIMEOUT_S).text.strip().splitlines()
@@ -76,7 +76,7 @@ def _install(machine: Machine, version: Version, log: Log) -> None:
     expect(mib <= MAX_AGENT_MIB, f"the agent needed more than {MAX_AGENT_MIB} MiB")
 
 
-def _check_kept(machine: Machine, releases: Sequence[BootableRelease], log: Log) -> None:
+def _check_kept(machine: VirtualMachine, releases: Sequence[BootableRelease], log: Log) -> None:
     rows = {row["version"]: row for row in _json(machine, "strakectl log")["releases"]}
     places = [rows[str(release.version)]["place"] for release in releases]
     expect_equal(places, ["kept", "kept", "slot", "running"], "the places in `strakectl log`")
@@ -90,7 +90,7 @@ def _check_kept(machine: Machine, releases: Sequence[BootableRelease], log: Log)
     expect_equal(listed, [str(release.version) for release in releases[:1:-1]], "the deployments")
 
 
-def _check_diff(machine: Machine, version: Version, log: Log) -> None:
+def _check_diff(machine: VirtualMachine, version: Version, log: Log) -> None:
     files = _json(machine, f"sudo strakectl diff {version}")["files"]
     expect(
         {"path": "/usr/lib/os-release", "state": "modified"} in files,
@@ -99,7 +99,7 @@ def _check_diff(machine: Machine, version: Version, log: Log) -> None:
     log(f"`strakectl diff {version}` read the kept release, and found its os-release file")
 
 
-def _refuse_damage(machine: Machine, version: Version, log: Log) -> None:
+def _refuse_damage(machine: VirtualMachine, version: Version, log: Log) -> None:
     delta, entries = HistoryStore().delta(version, ROOT), "sudo ls /boot/EFI/Linux"
     before = machine.ssh(entries).text
     machine.ssh(f"printf x | sudo tee -a {delta}")
@@ -114,10 +114,10 @@ def _refuse_damage(machine: Machine, version: Version, log: Log) -> None:
     machine.ssh(f"sudo truncate -s -1 {delta}")
 
 
-def _roll_back_with_etc(machine: Machine, log: Log) -> None:
+def _roll_back_with_etc(machine: VirtualMachine, log: Log) -> None:
     machine.ssh(f"echo after | sudo tee {_OWN_FILE}")
     log(machine.ssh("sudo strakectl rollback --etc", timeout=UPDATE_TIMEOUT_S).text.strip())
 
 
-def _json(machine: Machine, command: str) -> Any:
+def _json(machine: VirtualMachine, command: str) -> Any:
     return json.loads(machine.ssh(f"{command} --json", timeout=UPDATE_TIMEOUT_S).text)

@@ -25,7 +25,7 @@ from qa.scenarios.frame.machines import (
 from qa.scenarios.updates.progress import RunningUpdate, Stage
 from qa.scenarios.updates.update import update_and_reboot
 from services.lib.version import Version
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 Durations = Mapping[Stage, float]
 """The duration of each stage in seconds."""
@@ -133,7 +133,7 @@ def booted_new_release(
 
 
 def _interrupt(
-    machine: Machine, target: Version, cut: PowerCut, durations: Durations, log: Log
+    machine: VirtualMachine, target: Version, cut: PowerCut, durations: Durations, log: Log
 ) -> Stage:
     """Start an update and cut the power, at the latest when the stage ends; return the stage."""
     update = RunningUpdate(machine, target)

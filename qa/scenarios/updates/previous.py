@@ -23,7 +23,7 @@ from qa.subject import IMAGE, NotApplicable, PublishedSubject
 from services.lib import trust
 from services.lib.trust.layout import Channel, Offer
 from services.lib.version import Version
-from tools.vm import Image, Machine
+from tools.vm import Image, VirtualMachine
 from tools.vm.prompt import LOGIN
 
 _NAME = "upgrade"
@@ -99,11 +99,11 @@ def _offers(channels: dict[str, Channel], release: PublishedSubject) -> dict[str
     return {name: offer for name, offer in found if offer and offer.manifest.sha256 == digest}
 
 
-def _follow(machine: Machine, channel: str) -> None:
+def _follow(machine: VirtualMachine, channel: str) -> None:
     output(machine, f"sed -i 's/^GROUP=.*/GROUP={channel}/' {UPDATE_CONF}")
 
 
-def _wait_booted(machine: Machine, since: int) -> Version:
+def _wait_booted(machine: VirtualMachine, since: int) -> Version:
     """Wait for a boot, but fail at once if it panics or asks for the recovery key."""
     encrypted_machine.wait_console(machine, LOGIN, since)
     return machines.wait_booted(machine, since)

@@ -14,7 +14,7 @@ from qa.scenarios.frame import expect
 from qa.scenarios.frame.machines import UPDATE_TIMEOUT_S
 from services.lib.version import Version
 from services.update.machine.status import Operation
-from tools.vm import Machine, probe
+from tools.vm import VirtualMachine, probe
 from tools.vm.lines import Line
 
 _SUCCEEDED, _FAILED = "STRAKECTL-SUCCEEDED", "STRAKECTL-FAILED"
@@ -65,7 +65,7 @@ def start_times(lines: Iterable[Line]) -> dict[Stage, float]:
 class RunningUpdate:
     """A `strakectl update` running in the background, by default to the newest release."""
 
-    def __init__(self, machine: Machine, target: Version | None = None) -> None:
+    def __init__(self, machine: VirtualMachine, target: Version | None = None) -> None:
         self._port = machine.probe
         self._since = self._port.mark()
         command = f"strakectl update --to {target}" if target else "strakectl update"

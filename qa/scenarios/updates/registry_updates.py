@@ -22,7 +22,7 @@ from services.lib import proc, trust
 from services.lib.version import Version
 from tools.testing.programs import programs
 from tools.testing.registry import docker_registry
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 from tools.vm.spec import HostServer
 
 STICK_AGE = datetime.timedelta(days=60)
@@ -45,7 +45,7 @@ def with_stick(setup: UpdateSetup) -> UpdateSetup:
 
 def run(
     context: Context,
-    machine: Machine,
+    machine: VirtualMachine,
     releases: Sequence[BootableRelease],
     reboot_into: Callable[[Version], None],
 ) -> None:
@@ -74,7 +74,7 @@ def run(
     reboot_into(in_registry.version)
 
 
-def _from_stick(machine: Machine, version: Version, log: Log) -> None:
+def _from_stick(machine: VirtualMachine, version: Version, log: Log) -> None:
     _mount(machine)
     _expect_refusal(machine, f"--from {_MOUNT}", "expired")
     output = _update(machine, f"--from {_MOUNT} --accept-expired")
@@ -83,7 +83,7 @@ def _from_stick(machine: Machine, version: Version, log: Log) -> None:
     log(f"from a stick that is {STICK_AGE.days} days old: {output}")
 
 
-def _from_registry(machine: Machine, version: Version, log: Log) -> None:
+def _from_registry(machine: VirtualMachine, version: Version, log: Log) -> None:
     machine.ssh(f"sudo cp {UPDATE_CONF} /run/update.conf")
     line = f"SERVER=oci://{HostServer.ADDRESS}:80/os\n"
     machine.ssh(f"sudo tee -a {UPDATE_CONF}", stdin=line.encode())
@@ -93,14 +93,14 @@ def _from_registry(machine: Machine, version: Version, log: Log) -> None:
     log(f"from docker-registry: {output}")
 
 
-def _refuse_older_stick(machine: Machine, log: Log) -> None:
+def _refuse_older_stick(machine: VirtualMachine, log: Log) -> None:
     _mount(machine)
     _expect_refusal(machine, f"--from {_MOUNT} --accept-expired", "older metadata")
     machine.ssh(f"sudo umount {_MOUNT}")
     log("the stick is refused now that the machine has seen newer metadata")
 
 
-def _mount(machine: Machine) -> None:
+def _mount(machine: VirtualMachine) -> None:
     """Mount the stick for the user core alone, as a desktop would."""
     machine.ssh(
         f"sudo blockdev --flushbufs {_DEVICE} && sudo mkdir -p {_MOUNT}"
@@ -108,12 +108,12 @@ def _mount(machine: Machine) -> None:
     )
 
 
-def _update(machine: Machine, options: str) -> str:
+def _update(machine: VirtualMachine, options: str) -> str:
     done = machine.ssh(f"sudo strakectl update {options}", timeout=UPDATE_TIMEOUT_S)
     return done.text.strip().splitlines()[-1]
 
 
-def _expect_refusal(machine: Machine, options: str, cause: str) -> None:
+def _expect_refusal(machine: VirtualMachine, options: str, cause: str) -> None:
     command = f"sudo strakectl update {options} 2>&1"
     done = machine.ssh(command, check=False, timeout=UPDATE_TIMEOUT_S)
     expect(
@@ -122,7 +122,7 @@ def _expect_refusal(machine: Machine, options: str, cause: str) -> None:
     )
 
 
-def _expect_status(machine: Machine, staged: Version, allowed_by: str | None) -> None:
+def _expect_status(machine: VirtualMachine, staged: Version, allowed_by: str | None) -> None:
     status = json.loads(machine.ssh("strakectl status --json").text)
     expect(
         (status["new_version"], status["metadata"]["allowed_by"]) == (str(staged), allowed_by),

@@ -17,7 +17,7 @@ from qa.scenarios.frame.machines import (
 )
 from qa.scenarios.updates.progress import RunningUpdate, Stage
 from services.lib.version import Version
-from tools.vm import Machine
+from tools.vm import VirtualMachine
 
 
 class Fault(StrEnum):
@@ -51,7 +51,9 @@ def run_update(setup: UpdateSetup, target: Version, log: Log, fault: Fault | Non
         update_and_reboot(machine, target, target, log)
 
 
-def update_and_reboot(machine: Machine, target: Version, expected: Version, log: Log) -> None:
+def update_and_reboot(
+    machine: VirtualMachine, target: Version, expected: Version, log: Log
+) -> None:
     """Update to `target` and reboot, logging each stage as it begins.
 
     Raises:
@@ -72,7 +74,9 @@ def update_and_reboot(machine: Machine, target: Version, expected: Version, log:
         log(f"{booted} is running and passed its health checks")
 
 
-def _update_during_outage(setup: UpdateSetup, machine: Machine, target: Version, log: Log) -> None:
+def _update_during_outage(
+    setup: UpdateSetup, machine: VirtualMachine, target: Version, log: Log
+) -> None:
     """Check that an update fails during a network outage, log the status, and end the outage."""
     log("disconnecting the update server")
     setup.server.unplugged = True

@@ -20,7 +20,7 @@ from qa.scenarios.releases.derived import BootableRelease
 from qa.scenarios.updates.used_machine import DATA_DISK_SERIAL, FEATURES, Feature, Generation
 from qa.subject import IMAGE, PublishedSubject, Subject
 from services.lib.version import Version
-from tools.vm import Image, Machine
+from tools.vm import Image, VirtualMachine
 from tools.workspace import repo_root
 
 _SYSTEM_DISK_MIB = 4096
@@ -45,10 +45,10 @@ class UsedMachine:
         wait_booted: waits for the boot after a position of the console, and returns the version.
     """
 
-    machine: Machine
+    machine: VirtualMachine
     features: Sequence[Feature]
     log: Log
-    wait_booted: Callable[[Machine, int], Version] = machines.wait_booted
+    wait_booted: Callable[[VirtualMachine, int], Version] = machines.wait_booted
 
     def set_up(self, running: Generation, copied_extension: Path | None = None) -> None:
         """Set up and check the features. An earlier release needs the Docker extension's file."""
@@ -116,7 +116,7 @@ def applicable(features: Sequence[Feature], running: Generation) -> list[Feature
     return [feature for feature in features if feature.since <= running]
 
 
-def _set_up(machine: Machine, feature: Feature, log: Log) -> None:
+def _set_up(machine: VirtualMachine, feature: Feature, log: Log) -> None:
     if not feature.setup:
         return
     log(f"setting up {feature.name}")
@@ -126,7 +126,7 @@ def _set_up(machine: Machine, feature: Feature, log: Log) -> None:
     expect(result.returncode == 0, f"{failure}:\n{result.text.strip()}")
 
 
-def _check(machine: Machine, features: Sequence[Feature], log: Log) -> None:
+def _check(machine: VirtualMachine, features: Sequence[Feature], log: Log) -> None:
     broken = []
     for feature in features:
         try:

@@ -30,7 +30,7 @@ from services.fleet.agent.reconcile import (
     reconcile,
 )
 from services.fleet.agent.unit_files import now
-from services.fleet.model import CutOff, JobState, Machine, Outcome, Unit, UnitState
+from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit, UnitState
 from services.fleet.periods import Periods
 from services.fleet.registry import Registry, StoreError, changes
 from services.fleet.registry.retry import Retry, is_denial
@@ -92,7 +92,7 @@ class Agent:
     def __init__(
         self,
         registry: Registry,
-        machine: Callable[[], Machine],
+        machine: Callable[[], FleetMachine],
         units: LocalUnits,
         record: LeaseRecord,
         ttl: float = 30.0,
@@ -233,7 +233,7 @@ class Agent:
         async for _ in self._store.watch(key, revision + 1, only_deletes=True):
             raise StoreError("the machine's registration has been removed")
 
-    def _describe(self) -> Machine:
+    def _describe(self) -> FleetMachine:
         return replace(self._machine(), kept=tuple(sorted(self._continuity.kept)))
 
     async def _renew(self, register: bool = False) -> None:

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from services.fleet.agent.reconcile import LocalUnit
-from services.fleet.model import Machine, Unit, UnitState
+from services.fleet.model import FleetMachine, Unit, UnitState
 
-ME = Machine("a" * 32, "10.0.0.1")
+ME = FleetMachine("a" * 32, "10.0.0.1")
 
 
 @dataclass

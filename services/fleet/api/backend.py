@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
+from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
 
@@ -39,7 +39,7 @@ class Event:
     """`unit`, `machine` or `state`."""
     name: str
     """The unit name or the machine ID."""
-    value: ScheduledUnit | Machine | UnitState | None
+    value: ScheduledUnit | FleetMachine | UnitState | None
     """The new value, or None after a deletion."""
     machine: str = ""
     """The machine ID, for `state` events only."""
@@ -83,7 +83,7 @@ class Backend(Protocol):
     has disappeared since that check.
     """
 
-    async def machines(self) -> Sequence[Machine]:
+    async def machines(self) -> Sequence[FleetMachine]:
         """Return the live machines."""
 
     async def units(self) -> Sequence[ScheduledUnit]:

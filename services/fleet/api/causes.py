@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from services.fleet.engine.state import SHORT_ID_LENGTH
-from services.fleet.model import Health, Machine, UnitState
+from services.fleet.model import FleetMachine, Health, UnitState
 
 _HEALTH = {
     Health.STARTING: "it is waiting for its container to run, or for its health check to pass",
@@ -26,7 +26,9 @@ def cause(state: UnitState) -> str:
     return "it failed" if state.active == "failed" else _HEALTH.get(state.health, "")
 
 
-def reasons(name: str, states: Iterable[UnitState], machines: Iterable[Machine]) -> Iterator[str]:
+def reasons(
+    name: str, states: Iterable[UnitState], machines: Iterable[FleetMachine]
+) -> Iterator[str]:
     """Yield what the machines say about a unit, as opposed to what the scheduler says."""
     for state in sorted(states, key=lambda state: state.machine):
         if text := cause(state):

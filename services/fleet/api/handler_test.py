@@ -16,12 +16,12 @@ from services.fleet.api.backend import Unavailable
 from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.lib.transport.testkit_certs import write_pem
 from services.lib.transport.tls import TlsConfig
 
 ONE, TWO = "1" * 32, "2" * 32
-MACHINES = (Machine(TWO, "192.0.2.2"), Machine(ONE, "192.0.2.1", {"disk": "ssd"}))
+MACHINES = (FleetMachine(TWO, "192.0.2.2"), FleetMachine(ONE, "192.0.2.1", {"disk": "ssd"}))
 TRUE = [{"section": "Service", "name": "ExecStart", "value": "/bin/true"}]
 JSON = {"Content-Type": "application/json"}
 

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mappi
 from dataclasses import replace
 
 from services.fleet.api.backend import Event, MetadataChange, QueryResult, ScheduledUnit, UnitQuery
-from services.fleet.model import CutOff, JobState, Machine, Removal, Unit, UnitState
+from services.fleet.model import CutOff, FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry.members import MemberHealth
 
 _MAX_BACKLOG = 10_000
@@ -30,7 +30,7 @@ def running(unit: Unit) -> tuple[str, str]:
 class MemoryBackend:
     """A `Cluster` whose simulated machines apply every change immediately."""
 
-    def __init__(self, machines: Iterable[Machine], outcome: Outcome = running) -> None:
+    def __init__(self, machines: Iterable[FleetMachine], outcome: Outcome = running) -> None:
         self.outcome = outcome
         self._machines = {machine.id: machine for machine in machines}
         self._units: dict[str, ScheduledUnit] = {}
@@ -39,7 +39,7 @@ class MemoryBackend:
 
     # --- queries
 
-    async def machines(self) -> Sequence[Machine]:
+    async def machines(self) -> Sequence[FleetMachine]:
         return tuple(self._machines.values())
 
     async def units(self) -> Sequence[ScheduledUnit]:
@@ -244,7 +244,7 @@ class MemoryBackend:
                 self._states[name, machine] = state
                 self._publish(Event("state", name, state, machine))
 
-    def _set_machine(self, machine: Machine) -> None:
+    def _set_machine(self, machine: FleetMachine) -> None:
         self._machines[machine.id] = machine
         self._publish(Event("machine", machine.id, machine))
 
@@ -255,14 +255,14 @@ class MemoryBackend:
         fit = [m for m, row in self._machines.items() if not self._infeasible_reason(row, unit)]
         return min(fit, key=lambda machine: (self._load(machine), machine), default="")
 
-    def _runs_global(self, machine: Machine, unit: Unit) -> bool:
+    def _runs_global(self, machine: FleetMachine, unit: Unit) -> bool:
         """Return whether a global unit runs on a machine. Cordoning does not evict global units."""
         present = (unit.name, machine.id) in self._states
         return not self._infeasible_reason(
             replace(machine, cordoned=machine.cordoned and not present), unit
         )
 
-    def _infeasible_reason(self, machine: Machine, unit: Unit) -> str:
+    def _infeasible_reason(self, machine: FleetMachine, unit: Unit) -> str:
         """Return the reason why a machine cannot run a unit, or an empty string if it can."""
         requirements = unit.requirements
         if machine.cordoned:

@@ -34,7 +34,7 @@ from services.fleet.api.events import EventTranslator, as_scheduled, holder_keys
 from services.fleet.engine import ClusterState, explain, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
-from services.fleet.model import JobState, Machine, Removal, Unit, UnitState
+from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
 from services.fleet.registry import Change, Guard, Item, Registry, StoreError, changes, kept
 from services.fleet.registry.feed import decode_unit, decode_units
 from services.fleet.registry.members import MemberHealth
@@ -67,7 +67,7 @@ class RegistryBackend:
 
     # --- queries
 
-    async def machines(self) -> Sequence[Machine]:
+    async def machines(self) -> Sequence[FleetMachine]:
         with _translate_errors():
             return await self._registry.machines()
 

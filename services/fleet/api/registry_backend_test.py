@@ -13,15 +13,15 @@ from services.fleet.api.testkit import FAILURE_MARKER, ClusterApi, running
 from services.fleet.client import waiting
 from services.fleet.ctl.testkit import check_transcript
 from services.fleet.engine import leader
-from services.fleet.model import JobState, Machine, Placement, Removal, UnitState
+from services.fleet.model import FleetMachine, JobState, Placement, Removal, UnitState
 from services.fleet.registry import MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway
 from services.fleet.unit import unit
 from services.lib import tasks
 from services.lib.tasks import cancel
 
-ONE = Machine("113f16a7" + "1" * 24, "172.17.8.103", {"disk": "ssd"})
-TWO = Machine("d16f9669" + "2" * 24, "10.0.33.214")
+ONE = FleetMachine("113f16a7" + "1" * 24, "172.17.8.103", {"disk": "ssd"})
+TWO = FleetMachine("d16f9669" + "2" * 24, "10.0.33.214")
 HELLO = "[Service]\nExecStart=/bin/hello\n"
 
 

@@ -13,10 +13,10 @@ from services.fleet.api.testkit import ClusterApi
 from services.fleet.client import waiting
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.ctl.testkit import check_transcript, programs
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 
-ONE = Machine("113f16a7" + "1" * 24, "172.17.8.103", {"hostname": "one"})
-TWO = Machine("d16f9669" + "2" * 24, "10.0.33.214", {"hostname": "two"})
+ONE = FleetMachine("113f16a7" + "1" * 24, "172.17.8.103", {"hostname": "one"})
+TWO = FleetMachine("d16f9669" + "2" * 24, "10.0.33.214", {"hostname": "two"})
 
 
 @pytest.fixture

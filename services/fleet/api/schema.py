@@ -9,7 +9,7 @@ from typing import Any
 
 from services.fleet.api import causes
 from services.fleet.api.backend import Event, ScheduledUnit
-from services.fleet.model import JobState, Machine, Option, Resources, UnitState
+from services.fleet.model import FleetMachine, JobState, Option, Resources, UnitState
 from services.fleet.unit import parse
 from services.lib.errors import StrakeError
 
@@ -46,7 +46,7 @@ def unit_json(scheduled: ScheduledUnit) -> Json:
     )
 
 
-def machine_json(machine: Machine) -> Json:
+def machine_json(machine: FleetMachine) -> Json:
     """Encode a machine. fleet 1.0 has only the first three fields. "room" is the capacity."""
     return _without_empty(
         id=machine.id,
@@ -98,7 +98,7 @@ def event_json(event: Event) -> Json:
     match event.value:
         case ScheduledUnit() as scheduled:
             encoded["unit"] = unit_json(scheduled)
-        case Machine() as machine:
+        case FleetMachine() as machine:
             encoded["machine"] = machine_json(machine)
         case UnitState() as state:
             encoded["state"] = state_json(state)

@@ -17,7 +17,7 @@ from services.fleet.api.handler import Api
 from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.api.router import Router
 from services.fleet.engine.leader import Engine
-from services.fleet.model import JobState, Machine, Outcome, UnitState
+from services.fleet.model import FleetMachine, JobState, Outcome, UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
 from services.fleet.registry.members import MemberHealth
 from services.lib.tasks import cancel
@@ -31,7 +31,7 @@ CRASH_MARKER = "crashes-here"
 
 @asynccontextmanager
 async def running(
-    *machines: Machine, store: Store | None = None, journal: Sequence[str] = ()
+    *machines: FleetMachine, store: Store | None = None, journal: Sequence[str] = ()
 ) -> AsyncIterator[RegistryBackend]:
     """Run a cluster and yield its API backend.
 
@@ -56,7 +56,7 @@ async def running(
 class ClusterApi(Api):
     """An API handler whose cluster starts on the first request, in the server's event loop."""
 
-    def __init__(self, *machines: Machine, access: Callable[[], Access] = Access) -> None:
+    def __init__(self, *machines: FleetMachine, access: Callable[[], Access] = Access) -> None:
         self._started: AbstractAsyncContextManager[RegistryBackend] | None = None
         self._members = machines
         self.journal: list[str] = []
@@ -84,7 +84,7 @@ async def _fake_etcd_health() -> Sequence[MemberHealth]:
     return MemberHealth("one", "http://one:2379"), MemberHealth("two", "http://two:2379", "NOSPACE")
 
 
-async def _serve_fake_journal(store: Store, machine: Machine, journal: Sequence[str]) -> None:
+async def _serve_fake_journal(store: Store, machine: FleetMachine, journal: Sequence[str]) -> None:
     async def read(query: UnitQuery) -> bytes:
         if query.lines is None:
             return f"{query.unit} is active on {machine.address}\n-- status: 0\n".encode()
@@ -96,7 +96,7 @@ async def _serve_fake_journal(store: Store, machine: Machine, journal: Sequence[
     await journal_relay.serve_queries(store, machine.id, read)
 
 
-async def fake_agent(registry: Registry, machine: Machine) -> None:
+async def fake_agent(registry: Registry, machine: FleetMachine) -> None:
     """Register a machine and acknowledge its assignments until cancelled."""
     lease = await registry.store.grant(60)
     await registry.join(machine, lease)

@@ -11,12 +11,12 @@ from services.fleet.api import access
 from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import CRASH_MARKER, FAILURE_MARKER, ClusterApi
 from services.fleet.ctl.__main__ import main as fleetctl
-from services.fleet.model import Machine, Resources
+from services.fleet.model import FleetMachine, Resources
 from tools.testing.browser import Browser, chromium
 
 MACHINES = (
-    Machine("a" * 32, "192.0.2.1", {"disk": "ssd"}, Resources(4, 8 << 30), hostname="one"),
-    Machine("b" * 32, "192.0.2.2", disk_full=True),
+    FleetMachine("a" * 32, "192.0.2.1", {"disk": "ssd"}, Resources(4, 8 << 30), hostname="one"),
+    FleetMachine("b" * 32, "192.0.2.2", disk_full=True),
 )
 MARKUP = "<img src=x onerror=alert(1)>"
 ANY_PORT = "http://127.0.0.1:0"

@@ -12,11 +12,11 @@ from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.client import ssh
 from services.fleet.client.errors import FleetError
 from services.fleet.ctl.__main__ import main
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.lib.transport.testkit_certs import write_pem
 from services.lib.transport.tls import TlsConfig
 
-MACHINES = (Machine("1" * 32, "192.0.2.1"),)
+MACHINES = (FleetMachine("1" * 32, "192.0.2.1"),)
 LISTING = "MACHINE\t\tIP\t\tMETADATA\n11111111...\t192.0.2.1\t-\n"
 
 

@@ -15,14 +15,14 @@ from services.fleet.api.testkit import serve_only
 from services.fleet.client import waiting
 from services.fleet.ctl.__main__ import main
 from services.fleet.ctl.testkit import check_transcript, programs
-from services.fleet.model import Machine, Resources
+from services.fleet.model import FleetMachine, Resources
 from services.lib.systemd import machine_id
 
 ONE = "113f16a7" + "1" * 24
 TWO = "d16f9669" + "2" * 24
 MACHINES = (
-    Machine(ONE, "172.17.8.103", {"region": "eu", "disk": "ssd"}, Resources(4, 8 << 30)),
-    Machine(TWO, "10.0.33.214"),
+    FleetMachine(ONE, "172.17.8.103", {"region": "eu", "disk": "ssd"}, Resources(4, 8 << 30)),
+    FleetMachine(TWO, "10.0.33.214"),
 )
 HELLO = """\
 # Says hello.

@@ -25,7 +25,7 @@ from services.fleet.features.group_config.model import MAX_CONFIG_BYTES
 from services.fleet.features.group_config.routes import ConfigApi
 from services.fleet.features.group_config.testkit import World
 from services.fleet.features.group_config.validation import Finding, Validation
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry, changes
 from services.lib.errors import StrakeError
 from services.lib.transport.http import HttpResponse
@@ -177,7 +177,7 @@ def test_a_machine_that_a_revision_has_cut_off_is_not_called_skipped(capsys):
 
 def test_machines_that_are_skipped_are_named(check, server):
     server.world.stop("b")
-    server.world.store.keys.apply(changes.join(Machine("old", "10.0.0.9"), 0))
+    server.world.store.keys.apply(changes.join(FleetMachine("old", "10.0.0.9"), 0))
     check("""
         $ fleetctl config set all one role=db two
         all: stored revision 1

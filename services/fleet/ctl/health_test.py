@@ -13,10 +13,10 @@ from services.fleet.api.routes import Route, reply
 from services.fleet.ctl.__main__ import main
 from services.fleet.features.health import diagnosis
 from services.fleet.features.health.survey import EtcdMember, State
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.registry.members import MemberHealth
 
-MACHINES = [Machine(str(n) * 32, f"10.0.0.{n}") for n in (1, 2, 3)]
+MACHINES = [FleetMachine(str(n) * 32, f"10.0.0.{n}") for n in (1, 2, 3)]
 GOOD, LOST, DOWN = State.HEALTHY, State.NO_QUORUM, State.DOWN
 
 

@@ -11,9 +11,9 @@ from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import ClusterApi, serve_only
 from services.fleet.client import cache, waiting
 from services.fleet.ctl.__main__ import main as fleetctl
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 
-MACHINES = [Machine(f"{index:x}" * 32, f"10.0.0.{index}") for index in range(1, 6)]
+MACHINES = [FleetMachine(f"{index:x}" * 32, f"10.0.0.{index}") for index in range(1, 6)]
 
 
 class CountingApi(ClusterApi):

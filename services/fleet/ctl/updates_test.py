@@ -10,9 +10,11 @@ from services.fleet.api.inprocess import serving
 from services.fleet.client import Cluster, FleetError, waiting
 from services.fleet.ctl.__main__ import main
 from services.fleet.engine import leader
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 
-MACHINES = [Machine(str(n) * 32, f"10.0.0.{n}", {"zone": "a"}, hostname=f"m{n}") for n in (1, 2, 3)]
+MACHINES = [
+    FleetMachine(str(n) * 32, f"10.0.0.{n}", {"zone": "a"}, hostname=f"m{n}") for n in (1, 2, 3)
+]
 OLD, NEW = "[Service]\nExecStart=/bin/old\n", "[Service]\nExecStart=/bin/new\n"
 ALONE = "[X-Fleet]\nConflicts=a@*.service\n"
 

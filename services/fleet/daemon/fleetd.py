@@ -28,7 +28,7 @@ from services.fleet.daemon.worker import WorkerApi, WorkerStore
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.supervision import supervise
 from services.fleet.metrics import Metrics
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.periods import Periods
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
@@ -90,7 +90,7 @@ class Daemon:
             for callback in self._on_reload:
                 asyncio.get_running_loop().call_soon(callback)
 
-    def _machine(self, units: UnitManager) -> Machine:
+    def _machine(self, units: UnitManager) -> FleetMachine:
         return local_machine.machine(self._machine_id, self.settings, units.declared_disk)
 
     async def run(self) -> None:

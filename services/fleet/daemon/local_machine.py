@@ -12,7 +12,7 @@ from pathlib import Path
 
 from services.fleet import addresses, interfaces
 from services.fleet.client.settings import Settings
-from services.fleet.model import Machine, Resources
+from services.fleet.model import FleetMachine, Resources
 
 _ROUTES = Path("/proc/net/route")
 _LOCAL = ("lo", "fleet-dns")
@@ -23,10 +23,10 @@ _FULL_BYTES, _FULL_FRACTION, _FULL_INODES = 256 << 20, 0.02, 100
 _SIOCGIFADDR = 0x8915
 
 
-def machine(machine_id: str, settings: Settings, declared_disk: int) -> Machine:
+def machine(machine_id: str, settings: Settings, declared_disk: int) -> FleetMachine:
     """Describe the local machine. `declared_disk` is the bytes of disk that its units request."""
     disk = os.statvfs("/var")
-    return Machine(
+    return FleetMachine(
         machine_id,
         settings.public_ip or cluster_ip(settings.members) or primary_ip(),
         settings.metadata,

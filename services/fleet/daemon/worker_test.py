@@ -29,7 +29,7 @@ from services.fleet.daemon.worker import WorkerApi, commit_as_worker
 from services.fleet.features.ca import permissions
 from services.fleet.features.ca.issuer import new_authority
 from services.fleet.metrics import Metrics
-from services.fleet.model import Assignment, JobState, Machine, Outcome, Placement, Removal
+from services.fleet.model import Assignment, FleetMachine, JobState, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 from services.lib import files, pki, tasks
 from services.lib.http.http1 import AsyncConnection, encode_request
@@ -37,7 +37,7 @@ from services.lib.http.reloading_tls import ClientTls
 from services.lib.identity import Identity, Paths
 from services.lib.transport.tls import TlsConfig
 
-OTHER = Machine("b" * 32, "10.0.0.2")
+OTHER = FleetMachine("b" * 32, "10.0.0.2")
 WORKER = f"machine:{ME.id}"
 JOB = units.unit(
     "job.service", "[Service]\nExecStart=/bin/job\n[X-Fleet]\nRunOnce=true\n", JobState.LAUNCHED

@@ -8,7 +8,7 @@ import gc
 from services.fleet.engine.heap_freezer import FREEZE_THRESHOLD
 from services.fleet.engine.leader import Engine
 from services.fleet.engine.records import Job
-from services.fleet.model import Machine, Unit
+from services.fleet.model import FleetMachine, Unit
 from services.fleet.registry import MemoryStore, Registry
 from services.lib import tasks
 
@@ -22,7 +22,7 @@ def tracked_jobs():
 def test_heap_is_frozen_only_while_leading():
     async def body():
         registry = Registry(MemoryStore())
-        await registry.join(Machine("a"), await registry.store.grant(600))
+        await registry.join(FleetMachine("a"), await registry.store.grant(600))
         await asyncio.gather(*(registry.put(Unit(f"u@{n}.service", "")) for n in range(UNITS)))
         engine = Engine(registry, "a", ttl=600)
         running = asyncio.create_task(engine.run())

@@ -6,7 +6,7 @@ import asyncio
 
 from services.fleet.engine.leader import Engine
 from services.fleet.metrics import Metrics
-from services.fleet.model import JobState, Machine, Unit
+from services.fleet.model import FleetMachine, JobState, Unit
 from services.fleet.registry import MemoryStore, Registry, StoreError
 from services.lib import tasks
 
@@ -35,7 +35,7 @@ def test_cancellation_works_during_a_registry_outage():
 def test_decisions_are_counted():
     async def body():
         registry, metrics = Registry(MemoryStore()), Metrics()
-        await registry.join(Machine("a"), await registry.store.grant(60))
+        await registry.join(FleetMachine("a"), await registry.store.grant(60))
         await registry.put(Unit("web.service", "[Service]\nUser=web\n", JobState.LAUNCHED))
         running = asyncio.create_task(Engine(registry, "a", metrics=metrics).run())
         async with asyncio.timeout(60):

@@ -11,8 +11,8 @@ from services.fleet.model import (
     Affinity,
     Assignment,
     CutOff,
+    FleetMachine,
     JobState,
-    Machine,
     Outcome,
     Resources,
     Unit,
@@ -63,7 +63,7 @@ class MachineRecord:
     """A machine, with its assigned units and their total resource use."""
 
     index: int
-    machine: Machine
+    machine: FleetMachine
     alive: bool = False
     jobs: dict[str, Resources] = field(default_factory=dict)
     """The resources accounted to each assigned unit, by unit name."""

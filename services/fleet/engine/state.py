@@ -8,7 +8,7 @@ from services.fleet.engine.machine_index import Key, MachineIndex
 from services.fleet.engine.patterns import Patterns, is_glob
 from services.fleet.engine.records import Job, MachineRecord, SchedulingClass, count
 from services.fleet.events import HealthTimerFired
-from services.fleet.model import Assignment, Machine, Resources, Unit
+from services.fleet.model import Assignment, FleetMachine, Resources, Unit
 
 SHORT_ID_LENGTH = 8
 """The length of an abbreviated machine ID."""
@@ -178,7 +178,7 @@ class ClusterState:
         host = self.hosts.get(machine_id)
         if host is None:
             host = self.hosts[machine_id] = MachineRecord(
-                len(self._index.hosts), Machine(machine_id)
+                len(self._index.hosts), FleetMachine(machine_id)
             )
             self._index.hosts.append(host)
             self._by_short_id.setdefault(machine_id[:SHORT_ID_LENGTH], machine_id)
@@ -188,7 +188,7 @@ class ClusterState:
         """Look up a host by its full or abbreviated machine ID."""
         return self.hosts.get(text) or self.hosts.get(self._by_short_id.get(text, ""))
 
-    def set_machine(self, machine: Machine) -> MachineRecord:
+    def set_machine(self, machine: FleetMachine) -> MachineRecord:
         """Mark a machine as alive and update its properties."""
         host = self.host(machine.id)
         counted = [(self.jobs[name], host.jobs[name]) for name in host.jobs]

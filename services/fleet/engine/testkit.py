@@ -7,8 +7,8 @@ from typing import Any
 from services.fleet.engine import ClusterState, Decision, step
 from services.fleet.events import Event, MachineSet, Ready, StateSet, UnitReleased, UnitSet
 from services.fleet.model import (
+    FleetMachine,
     JobState,
-    Machine,
     Placement,
     Removal,
     Requirements,
@@ -22,9 +22,9 @@ LAUNCHED = JobState.LAUNCHED
 
 def machine(
     name: str, capacity: Resources | None = None, cordoned: bool = False, **metadata: str
-) -> Machine:
+) -> FleetMachine:
     """Build a machine whose ID is `name`."""
-    return Machine(name, "", metadata, capacity or Resources(), cordoned)
+    return FleetMachine(name, "", metadata, capacity or Resources(), cordoned)
 
 
 def unit(name: str, desired: JobState = LAUNCHED, contents: str = "", **requirements: Any) -> Unit:
@@ -40,7 +40,7 @@ def unit(name: str, desired: JobState = LAUNCHED, contents: str = "", **requirem
 class Harness:
     """A scheduler with fake machines that carry out its decisions immediately."""
 
-    def __init__(self, *machines: Machine) -> None:
+    def __init__(self, *machines: FleetMachine) -> None:
         self.cluster = ClusterState()
         self.decisions: list[Decision] = []
         for member in machines:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from services.fleet.client.members import MemberClient
     from services.fleet.client.settings import Settings
     from services.fleet.metrics import Metrics
-    from services.fleet.model import Machine
+    from services.fleet.model import FleetMachine
     from services.fleet.periods import Periods
     from services.fleet.registry import Guard, Registry
     from services.lib.identity import Identity
@@ -28,7 +28,7 @@ class FeatureHost:
     machine_id: str
     settings: Callable[[], Settings]
     """Returns the current settings, which a reload may change."""
-    machine: Callable[[], Machine]
+    machine: Callable[[], FleetMachine]
     """Describes this machine, without the overrides that were set through the API."""
     etcd: GatewayClient
     registry: Registry

@@ -44,9 +44,9 @@ from typing import Any
 
 from services.fleet.model import (
     Assignment,
+    FleetMachine,
     Health,
     JobState,
-    Machine,
     Outcome,
     Placement,
     Removal,
@@ -196,7 +196,7 @@ def report(state: UnitState, lease: int, kept: bool = False) -> Change:
     )
 
 
-def join(machine: Machine, lease: int) -> Change:
+def join(machine: FleetMachine, lease: int) -> Change:
     """Build the transaction that registers a machine until its lease expires."""
     fields = {
         "address": machine.address,
@@ -271,7 +271,7 @@ def decode_resources(fields: dict[str, Any]) -> Resources:
     return Resources(cpu, memory, disk, ports)
 
 
-def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Machine:
+def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> FleetMachine:
     """Decode a machine and apply the API's overrides. An empty metadata value hides the key.
 
     A machine with a malformed registration is cordoned and has no properties of its own. Ignoring
@@ -281,7 +281,7 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Mach
     try:
         machine = _decode_registration(machine_id, load(value))
     except (ValueError, KeyError, TypeError, AttributeError):
-        machine = Machine(machine_id, cordoned=True)
+        machine = FleetMachine(machine_id, cordoned=True)
     if not overrides:
         return machine
     metadata = {**machine.metadata, **overrides.get("metadata", {})}
@@ -292,9 +292,9 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Mach
     )
 
 
-def _decode_registration(machine_id: str, fields: dict[str, Any]) -> Machine:
+def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachine:
     address = fields["address"]
-    return Machine(
+    return FleetMachine(
         machine_id,
         address if _ADDRESS.fullmatch(address) else "",
         {_text(key): _text(value) for key, value in fields["metadata"].items() if value},

@@ -11,7 +11,7 @@ import pytest
 
 from qa.faults.processes import LocalCluster, upstream
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.model import JobState, Machine
+from services.fleet.model import FleetMachine, JobState
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.migration import PREFIX, V2Keys, migrate
@@ -66,7 +66,7 @@ def test_units_are_migrated_once(tmp_path):
             )
             assert f"unit/{hello.hash}" in OLD
             assert web.desired is JobState.INACTIVE
-            await registry.join(Machine(MACHINE_ID), await store.grant(60))
+            await registry.join(FleetMachine(MACHINE_ID), await store.grant(60))
             assert (await registry.machines())[0].metadata == {"disk": "ssd"}
             await registry.destroy("hello.service")
             await registry.open(old)
@@ -98,10 +98,10 @@ def test_both_versions_can_share_a_prefix(caplog):
         store = MemoryStore()
         registry = Registry(store)
         await store.commit(stored(OLD))
-        await registry.join(Machine(MACHINE_ID), await store.grant(60))
+        await registry.join(FleetMachine(MACHINE_ID), await store.grant(60))
         await registry.open(store)
         assert len(await registry.units()) == 2
-        assert await registry.machines() == (Machine(MACHINE_ID, metadata={"disk": "ssd"}),)
+        assert await registry.machines() == (FleetMachine(MACHINE_ID, metadata={"disk": "ssd"}),)
 
     tasks.run(body())
     assert "cannot read" not in caplog.text

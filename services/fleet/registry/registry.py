@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from services.fleet.events import AssignmentsObserved, MachineSet
-from services.fleet.model import JobState, Machine, Placement, Removal, Unit, UnitState
+from services.fleet.model import FleetMachine, JobState, Placement, Removal, Unit, UnitState
 from services.fleet.registry import changes
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.registry.feed import (
@@ -144,9 +144,9 @@ class Registry:
 
     # Machines
 
-    async def machines(self) -> tuple[Machine, ...]:
+    async def machines(self) -> tuple[FleetMachine, ...]:
         """Return the live machines, sorted by ID."""
-        decoder, found = EventDecoder(), dict[str, Machine]()
+        decoder, found = EventDecoder(), dict[str, FleetMachine]()
         for kind in ("machines/", "changed/"):
             items, _ = await self.store.read(kind)
             for event in decoder.events(items):
@@ -154,12 +154,12 @@ class Registry:
                     found[event.machine.id] = event.machine
         return tuple(found.values())
 
-    async def join(self, machine: Machine, lease: int) -> None:
+    async def join(self, machine: FleetMachine, lease: int) -> None:
         """Register a machine until `lease` expires."""
         if not await self._commit(changes.join(machine, lease)):
             raise StoreError(f"machine {machine.id} cannot join", "its lease has expired")
 
-    async def find_duplicate(self, machine: Machine) -> str:
+    async def find_duplicate(self, machine: FleetMachine) -> str:
         """Return the IP address of another machine that has the same ID, or an empty string."""
         key = f"machines/{machine.id}"
         for item in (await self.store.read(key))[0]:

@@ -13,8 +13,8 @@ from services.fleet.engine.leader import Engine
 from services.fleet.events import MachineGone, MachineSet, Ready, UnitSet
 from services.fleet.model import (
     Assignment,
+    FleetMachine,
     JobState,
-    Machine,
     Placement,
     Removal,
     Resources,
@@ -25,8 +25,8 @@ from services.fleet.registry.testkit import gateway, upstream_node
 from services.lib import tasks
 from services.lib.tasks import cancel
 
-A = Machine("a" * 32, "10.0.0.1", {"zone": "x"}, Resources(cpu=4, memory=1 << 30))
-B = Machine("b" * 32, "10.0.0.2", {"zone": "y"})
+A = FleetMachine("a" * 32, "10.0.0.1", {"zone": "x"}, Resources(cpu=4, memory=1 << 30))
+B = FleetMachine("b" * 32, "10.0.0.2", {"zone": "y"})
 WEB = units.unit("web@1.service", "[Service]\nExecStart=/bin/web\n", JobState.LAUNCHED)
 
 
@@ -236,7 +236,10 @@ def test_malformed_units_are_skipped_and_machines_cordoned(run_with_registry):
         bad = [("units/x.service", b"{"), ("machines/1", b"[]"), ("units/no name", b'{"text":""}')]
         await registry.store.commit([Change((), (entry,)) for entry in bad])
         async with registry.feed() as feed:
-            assert await anext(aiter(feed)) == [MachineSet(Machine("1", cordoned=True)), Ready()]
+            assert await anext(aiter(feed)) == [
+                MachineSet(FleetMachine("1", cordoned=True)),
+                Ready(),
+            ]
         await registry.put(WEB)
         assert await registry.units() == (WEB,)
 

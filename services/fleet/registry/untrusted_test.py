@@ -11,7 +11,7 @@ from services.fleet.api.events import EventTranslator
 from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.engine import ClusterState, step
 from services.fleet.events import Ready, UnitSet
-from services.fleet.model import JobState, Machine, Resources
+from services.fleet.model import FleetMachine, JobState, Resources
 from services.fleet.registry import Change, Item, MemoryStore, Registry, changes, kept
 from services.fleet.registry.feed import EventDecoder
 from services.lib import tasks
@@ -88,7 +88,7 @@ def test_engine_and_api_survive_any_value():
 
 def test_machine_with_a_malformed_registration_is_visible_and_cordoned():
     machine = changes.decode_machine(ME, b"{", b'{"metadata":{"role":"web"},"cordoned":false}')
-    assert machine == Machine(ME, metadata={"role": "web"}, cordoned=True)
+    assert machine == FleetMachine(ME, metadata={"role": "web"}, cordoned=True)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_workers_unit_file_is_submitted_only_on_request_and_while_it_is_kept():
     async def test():
         registry = Registry(store := MemoryStore())
         api, lease = RegistryBackend(registry), await store.grant(1)
-        await registry.join(Machine(ME, kept=(WEB.name,)), lease)
+        await registry.join(FleetMachine(ME, kept=(WEB.name,)), lease)
         await store.commit([changes.keep(WEB, ME, 0, by_worker=True)])
         with pytest.raises(StrakeError, match="only the worker aaaaaaaa has this version"):
             await api.recover([WEB.name], discard=False)
@@ -129,7 +129,7 @@ def test_a_member_that_keeps_the_same_file_vouches_for_the_worker():
     async def test():
         registry = Registry(store := MemoryStore())
         api, lease = RegistryBackend(registry), await store.grant(1)
-        await registry.join(Machine(ME, kept=(WEB.name,)), lease)
+        await registry.join(FleetMachine(ME, kept=(WEB.name,)), lease)
         other = units.unit(WEB.name, "[Service]\nExecStart=/bin/other\n", JobState.LAUNCHED)
         await store.commit([changes.keep(WEB, "b" * 32, lease), changes.keep(other, ME, 0, True)])
         with pytest.raises(StrakeError, match="only the worker"):

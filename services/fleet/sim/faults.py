@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
-from services.fleet.model import CutOff, JobState, Machine, Resources, Unit
+from services.fleet.model import CutOff, FleetMachine, JobState, Resources, Unit
 from services.fleet.sim.engine import Engine
 from services.fleet.sim.machine import SimulatedMachine
 from services.fleet.sim.world import TTL_S, World
@@ -200,8 +200,8 @@ LOSSES: Mapping[str, Callable[[SimulatedMachine], None]] = {
 }
 
 
-def _member(index: int) -> Machine:
-    return Machine(
+def _member(index: int) -> FleetMachine:
+    return FleetMachine(
         f"{index:032x}",
         f"10.0.0.{index}",
         {"zone": str(index % ZONES)},

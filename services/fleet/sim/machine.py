@@ -16,7 +16,7 @@ from services.fleet.agent.reconcile import (
     Unload,
     reconcile,
 )
-from services.fleet.model import Machine, Unit, UnitState
+from services.fleet.model import FleetMachine, Unit, UnitState
 from services.fleet.registry import Change, Item
 from services.fleet.registry.changes import decode_assignment, join, release, report
 from services.fleet.registry.feed import decode_unit
@@ -33,7 +33,7 @@ START_S, STOP_S = (0.05, 0.6), (0.05, 4.0)
 class SimulatedMachine:
     """A simulated machine. It boots and joins the cluster on creation."""
 
-    def __init__(self, world: World, member: Machine) -> None:
+    def __init__(self, world: World, member: FleetMachine) -> None:
         self.member, self.id = member, member.id
         self.can_receive = self.can_send = True
         """Whether messages from and to the registry are delivered."""

@@ -104,7 +104,7 @@ def fleet_lock_server() -> Iterator[FleetLockServer]:
 
 
 @dataclass
-class Machine:
+class RebootingMachine:
     """What the reboot sequence sees of a machine. Commands are recorded instead of being run."""
 
     root: Path
@@ -145,9 +145,9 @@ class Machine:
         return Completed(tuple(argv), 0, output.encode(), b"", 0.0)
 
 
-def fake_machine(root: Path, patch: pytest.MonkeyPatch) -> Machine:
-    """Redirect the files and commands of the reboot sequence to a `Machine`."""
-    machine = Machine(root)
+def fake_machine(root: Path, patch: pytest.MonkeyPatch) -> RebootingMachine:
+    """Redirect the files and commands of the reboot sequence to a `RebootingMachine`."""
+    machine = RebootingMachine(root)
     (root / "run").mkdir()
     for module, name in (
         (reboot_record, "MUTEX"),

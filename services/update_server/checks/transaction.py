@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.auth.roles import Caller, Role
 from services.update_server.checks.admission import Admission
-from services.update_server.model import Event, Group, Machine, Participant, Report, Rollout
+from services.update_server.model import Event, Group, MachineRecord, Participant, Report, Rollout
 from services.update_server.policy import lifecycle
 from services.update_server.policy.decision import Decision, GroupState, poll_interval
 from services.update_server.store import (
@@ -172,8 +172,8 @@ class Batch:
         self._served = served
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock
         self._groups: dict[tuple[str, str], LockedGroup | Refusal] = {}
-        self._stored: dict[tuple[str, str], Machine] = {}
-        self._machines: dict[tuple[str, str], Machine] = {}
+        self._stored: dict[tuple[str, str], MachineRecord] = {}
+        self._machines: dict[tuple[str, str], MachineRecord] = {}
         self._event_ids: set[tuple[str, str, str]] = set()
         self._changes: list[lifecycle.Change] = []
         self._strays: dict[strays.Problem, list[tuple[Report, str]]] = {}
@@ -227,7 +227,7 @@ class Batch:
             self._event_ids.update((app_id, *pair) for pair in stored)
 
     async def _load_counts(
-        self, locked: Sequence[LockedGroup], requests: Sequence[tuple[Machine | None, Report]]
+        self, locked: Sequence[LockedGroup], requests: Sequence[tuple[MachineRecord | None, Report]]
     ) -> None:
         """Load the rollouts and records for which the requests can count."""
         names, versions = set(), set[str | None]()

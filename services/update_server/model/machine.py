@@ -125,7 +125,7 @@ class Event:
 
 
 @dataclass(slots=True)
-class Machine:
+class MachineRecord:
     """One machine's use of one application.
 
     Attributes:
@@ -184,11 +184,11 @@ class Machine:
     logged_since: float = 0.0
 
     def values(self) -> tuple[Any, ...]:
-        """Return the fields in their order. `Machine(*values)` is the quickest way to a copy."""
+        """Return the fields in their order. `MachineRecord(*values)` is the quickest copy."""
         return _machine_values(self)
 
 
-_machine_values = operator.attrgetter(*(field.name for field in fields(Machine)))
+_machine_values = operator.attrgetter(*(field.name for field in fields(MachineRecord)))
 
 
 # Nothing changes a report, but freezing it would triple the time to create one.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.update_server.model import Group, Machine, Rollout
+from services.update_server.model import Group, MachineRecord, Rollout
 
 TOLERANCE = 2
 """The seconds by which the clocks of replicas may differ."""
@@ -33,7 +33,7 @@ def rewind_rollout(rollout: Rollout, now: float) -> Rollout:
     )
 
 
-def rewind_machine(machine: Machine, now: float) -> Machine:
+def rewind_machine(machine: MachineRecord, now: float) -> MachineRecord:
     """Return a machine without times in the future."""
     return replace(
         machine,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 
-from services.update_server.model import Machine, Report
+from services.update_server.model import MachineRecord, Report
 
 SUSPECTED_FOR = 86400
 """An ID counts as shared for this long after the last sign."""
@@ -16,7 +16,7 @@ _KEPT = 8
 _HOUR = 3600
 
 
-def observe(machine: Machine, report: Report, now: float) -> str:
+def observe(machine: MachineRecord, report: Report, now: float) -> str:
     """Note a request's boot and alias in a machine's record. Return a sign of clones, or ""."""
     boot, alias = report.boot_id or machine.boot_id, report.alias or machine.alias
     if (boot, alias) == (machine.boot_id, machine.alias):

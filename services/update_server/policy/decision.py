@@ -15,7 +15,7 @@ from services.lib.omaha import ErrorCode
 from services.update_server.model import (
     BUSY,
     Group,
-    Machine,
+    MachineRecord,
     Package,
     Participant,
     Reason,
@@ -86,7 +86,7 @@ class Decision(NamedTuple):
     goal: str = ""
 
 
-def decide(state: GroupState, machine: Machine, report: Report, now: float) -> Decision:
+def decide(state: GroupState, machine: MachineRecord, report: Report, now: float) -> Decision:
     """Decide an update check. `state.usage` must not count this machine as busy."""
     ordered = machine.ordered_version is not None
     wanted = machine.ordered_version or report.pin or _rollout_version(state, machine)
@@ -126,7 +126,7 @@ def decide(state: GroupState, machine: Machine, report: Report, now: float) -> D
     return Decision(package if go_on else None, wait, staged, order, wanted)
 
 
-def poll_interval(group: Group, machine: Machine, decision: Decision, now: float) -> int:
+def poll_interval(group: Group, machine: MachineRecord, decision: Decision, now: float) -> int:
     """Return the seconds until a machine's next check, or 0 to leave that to the machine."""
     chosen = machine.interval or group.policy.interval
     seconds: float = chosen or DEFAULT_INTERVAL
@@ -146,7 +146,7 @@ def needs(rollout: Rollout, running: str) -> bool:
     return mine < theirs or (rollout.plan.downgrade and mine > theirs)
 
 
-def futile_order(state: GroupState, machine: Machine, report: Report) -> str:
+def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> str:
     """Return why a machine's order can no longer be carried out, or ""."""
     version, catalog, group = machine.ordered_version or "", state.catalog, state.group
     source = catalog.source(group.channel)
@@ -162,7 +162,7 @@ def futile_order(state: GroupState, machine: Machine, report: Report) -> str:
     return wait.text if wait else ""
 
 
-def _rollout_version(state: GroupState, machine: Machine) -> str | Wait:
+def _rollout_version(state: GroupState, machine: MachineRecord) -> str | Wait:
     group, rollout, running = state.group, state.rollout, machine.version
     if rollout and needs(rollout, running):
         return rollout.version
@@ -196,21 +196,26 @@ def _max_version_wait(group: Group, version: str) -> Wait | None:
     return Wait(Reason.MAX_VERSION, f"{version} is above the group's highest version, {highest}")
 
 
-def _is_staged(machine: Machine, report: Report, version: str) -> bool:
+def _is_staged(machine: MachineRecord, report: Report, version: str) -> bool:
     # A client that names its channel also names what it has staged. Others only send events.
     if report.staged or report.channel:
         return report.staged == version
     return machine.state in _STAGED and machine.target == version
 
 
-def _oem_wait(group: Group, machine: Machine) -> Wait | None:
+def _oem_wait(group: Group, machine: MachineRecord) -> Wait | None:
     if machine.oem not in group.policy.oem_blacklist:
         return None
     return Wait(Reason.OEM, f"the group gives no updates to machines of the OEM {machine.oem}")
 
 
 def _failure_wait(
-    group: Group, machine: Machine, report: Report, version: str, retry_before: float, now: float
+    group: Group,
+    machine: MachineRecord,
+    report: Report,
+    version: str,
+    retry_before: float,
+    now: float,
 ) -> Wait | None:
     recorded = machine.failed_version == version
     if retry_before > (machine.failed_at if recorded else 0):
@@ -249,7 +254,7 @@ def _halt(group: Group, rollout: Rollout | None, since: float | None = None) -> 
 
 
 def _share_wait(
-    state: GroupState, rollout: Rollout, machine: Machine, source: str, step: str
+    state: GroupState, rollout: Rollout, machine: MachineRecord, source: str, step: str
 ) -> Wait | None:
     version, group_percent = rollout.version, state.group.policy.percent
     excluding = []
@@ -270,7 +275,7 @@ def _share_wait(
 
 
 def _files_wait(
-    state: GroupState, machine: Machine, source: str, version: str, *, staged: bool
+    state: GroupState, machine: MachineRecord, source: str, version: str, *, staged: bool
 ) -> Wait | None:
     if state.served is None or not state.catalog.application.signed:
         return None
@@ -282,7 +287,7 @@ def _files_wait(
 
 
 def _pace(
-    state: GroupState, machine: Machine, version: str, now: float, *, staged: bool
+    state: GroupState, machine: MachineRecord, version: str, now: float, *, staged: bool
 ) -> tuple[bool, Wait | None]:
     """Return whether a machine may have the package now, and what it or its reboot waits for."""
     policy, usage = state.group.policy, state.usage

@@ -12,7 +12,7 @@ from services.update_server.model import (
     FAILURES,
     Event,
     EventKind,
-    Machine,
+    MachineRecord,
     Participant,
     Reason,
     Report,
@@ -53,7 +53,7 @@ class Change:
         origin: the group that granted the machine's update, if it is at hand.
     """
 
-    machine: Machine
+    machine: MachineRecord
     now: float
     events: list[Event] = field(default_factory=list)
     alarms: list[Event] = field(default_factory=list)
@@ -95,7 +95,7 @@ class Change:
 
 def handle(
     state: GroupState,
-    known: Machine | None,
+    known: MachineRecord | None,
     report: Report,
     now: float,
     origin: GroupState | None = None,
@@ -132,7 +132,7 @@ def handle(
     return change
 
 
-def may_have_outcome(known: Machine, report: Report) -> bool:
+def may_have_outcome(known: MachineRecord, report: Report) -> bool:
     """Return whether a request can end an update, so that `handle` needs the granting group."""
     rebooted = known.installed_in not in (None, report.boot_id)
     given_up = known.target in report.failed and known.target != known.failed_version
@@ -141,9 +141,9 @@ def may_have_outcome(known: Machine, report: Report) -> bool:
     )
 
 
-def fall_silent(state: GroupState, known: Machine, now: float, silence: float = 0) -> Change:
+def fall_silent(state: GroupState, known: MachineRecord, now: float, silence: float = 0) -> Change:
     """Count a machine that was not heard from during its update as a failure."""
-    change = Change(Machine(*known.values()), now, origin=state)
+    change = Change(MachineRecord(*known.values()), now, origin=state)
     length = format_age(silence or state.group.policy.silence_timeout, prose=True)
     text = f"no contact for {length} in the state {known.state}"
     change.machine.error_code, change.machine.error_text = None, text
@@ -154,14 +154,16 @@ def fall_silent(state: GroupState, known: Machine, now: float, silence: float = 
     return change
 
 
-def _arrive(known: Machine | None, report: Report, now: float) -> Change:
+def _arrive(known: MachineRecord | None, report: Report, now: float) -> Change:
     if known is None:
-        new = Machine(report.app_id, report.machine_id, report.group_id, report.version, now, now)
+        new = MachineRecord(
+            report.app_id, report.machine_id, report.group_id, report.version, now, now
+        )
         new.changed_at = now
         change = Change(new, now)
         change.log(Event(EventKind.REGISTERED))
     else:
-        change = Change(Machine(*known.values()), now)
+        change = Change(MachineRecord(*known.values()), now)
     machine = change.machine
     if machine.group_id != report.group_id:
         # The old group's operators set these, and they have no rights in the new group.
@@ -252,11 +254,11 @@ def _awaits_outcome(change: Change) -> bool:
     return interrupted and not record.succeeded and machine.failed_version != machine.target
 
 
-def _has_rolled_back(machine: Machine, version: str) -> bool:
+def _has_rolled_back(machine: MachineRecord, version: str) -> bool:
     return machine.failed_version == version and machine.error_code == ErrorCode.ROLLBACK
 
 
-def _booted_old_version(change: Change, known: Machine, report: Report) -> bool:
+def _booted_old_version(change: Change, known: MachineRecord, report: Report) -> bool:
     """Return whether a machine that had installed its update has rebooted without it."""
     machine = change.machine
     if machine.installed_in is None or machine.target in (report.staged, machine.version):
@@ -271,7 +273,7 @@ def _booted_old_version(change: Change, known: Machine, report: Report) -> bool:
     return any(event.kind is EventKind.REBOOTED for event in report.events)
 
 
-def _missed_rollback(state: GroupState, machine: Machine, report: Report) -> str | None:
+def _missed_rollback(state: GroupState, machine: MachineRecord, report: Report) -> str | None:
     """Return a version of the rollout that a machine has rolled back, if that is news.
 
     A machine sends the event once, so a restored backup or a deleted record does not have it.
@@ -346,7 +348,7 @@ def _apply_version(state: GroupState, change: Change, version: str) -> None:
         change.explain(None)
 
 
-def _abandoned(state: GroupState, machine: Machine, previous: str) -> str | None:
+def _abandoned(state: GroupState, machine: MachineRecord, previous: str) -> str | None:
     """Return the version that a machine has gone back from, if it was meant to run that one."""
     catalog, rollout = state.catalog, state.rollout
     if not is_version(machine.version) or catalog.runs(machine.version, previous):
@@ -432,7 +434,7 @@ def _grant(state: GroupState, change: Change, decision: Decision, version: str) 
         change.enter(State.HELD)
 
 
-def _waiting_state(state: GroupState, machine: Machine, wait: Wait, *, staged: bool) -> State:
+def _waiting_state(state: GroupState, machine: MachineRecord, wait: Wait, *, staged: bool) -> State:
     if wait.reason in _AFTER_FAILURE:
         return _AFTER_FAILURE[wait.reason]
     version = state.rollout.version if state.rollout else None

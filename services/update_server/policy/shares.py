@@ -11,7 +11,7 @@ import hashlib
 import math
 import re
 
-from services.update_server.model import Machine, Rollout
+from services.update_server.model import MachineRecord, Rollout
 from services.update_server.model.settings import REPORTED_LABELS
 
 PLACES = 1 << 32
@@ -32,14 +32,14 @@ def includes(percent: float, machine_id: str, version: str) -> bool:
     return percent >= 100 or place(machine_id, version) < bound(percent)
 
 
-def reaches(rollout: Rollout, machine: Machine) -> bool:
+def reaches(rollout: Rollout, machine: MachineRecord) -> bool:
     """Return whether a rollout's current share includes a machine."""
     return includes(rollout.percent, machine.id, rollout.version) or any(
         _is_selected(machine, canary) for canary in rollout.plan.canaries
     )
 
 
-def _is_selected(machine: Machine, canary: str) -> bool:
+def _is_selected(machine: MachineRecord, canary: str) -> bool:
     """`store.machines` has the same test in SQL."""
     key, is_label, value = canary.partition("=")
     if not is_label:

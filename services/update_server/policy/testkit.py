@@ -11,7 +11,7 @@ from services.update_server.model import (
     Event,
     EventKind,
     Group,
-    Machine,
+    MachineRecord,
     Offer,
     Package,
     Plan,
@@ -34,7 +34,7 @@ class World:
 
     def __init__(self, plan: Plan | None = None, **policy: Any) -> None:
         self.now = MONDAY_NOON
-        self.machines: dict[str, Machine] = {}
+        self.machines: dict[str, MachineRecord] = {}
         self.events: list[Event] = []
         self.last = Decision()
         catalog = Catalog(

@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.lib.zincati import node_id
-from services.update_server.model import BUSY, Event, Machine, Rollout, State
+from services.update_server.model import BUSY, Event, MachineRecord, Rollout, State
 from services.update_server.model.settings import REPORTED_LABELS
 from services.update_server.policy import shares
 from services.update_server.policy.progress import Count
@@ -21,7 +21,7 @@ from services.update_server.store.database import insert, sha256
 from services.update_server.store.prepared import Prepared, Rows, one_of
 from services.update_server.store.schema import events, groups, machines, tallies
 
-_FIELDS = tuple(field.name for field in dataclasses.fields(Machine))
+_FIELDS = tuple(field.name for field in dataclasses.fields(MachineRecord))
 _CHANGING = tuple(name for name in _FIELDS if name not in ("app_id", "id"))
 _without_time = operator.attrgetter(*(name for name in _FIELDS if name != "last_seen"))
 _EVENT_FIELDS = tuple(field.name for field in dataclasses.fields(Event))
@@ -71,7 +71,9 @@ _STORED_EVENTS = Prepared(
 )
 
 
-async def lock(conn: AsyncConnection, app_id: str, ids: Collection[str]) -> dict[str, Machine]:
+async def lock(
+    conn: AsyncConnection, app_id: str, ids: Collection[str]
+) -> dict[str, MachineRecord]:
     """Lock the machines that exist among `ids`, and return them by ID."""
     found = await _LOCK.rows(conn, app=app_id, ids=list(ids))
     return {machine.id: machine for machine in map(_machine, found)}
@@ -79,7 +81,7 @@ async def lock(conn: AsyncConnection, app_id: str, ids: Collection[str]) -> dict
 
 async def lock_unseen(
     conn: AsyncConnection, group: tuple[str, str], states: Iterable[State], since: float, most: int
-) -> list[Machine]:
+) -> list[MachineRecord]:
     """Lock up to `most` machines of a group that are in one of `states` and unseen since then."""
     query = _SELECT.where(
         machines.c.app_id == group[0],
@@ -91,7 +93,7 @@ async def lock_unseen(
     return list(map(_machine, found))
 
 
-async def lock_ahead(conn: AsyncConnection, after: float, most: int) -> list[Machine]:
+async def lock_ahead(conn: AsyncConnection, after: float, most: int) -> list[MachineRecord]:
     """Lock up to `most` machines whose records have a time that is later than `after`."""
     times = (machines.c[name] for name in ("last_seen", "changed_at", "failed_at", "ordered_at"))
     query = _SELECT.where(sa.or_(*(time > after for time in times)))
@@ -99,7 +101,9 @@ async def lock_ahead(conn: AsyncConnection, after: float, most: int) -> list[Mac
     return list(map(_machine, found))
 
 
-async def save(conn: AsyncConnection, changes: Iterable[tuple[Machine | None, Machine]]) -> None:
+async def save(
+    conn: AsyncConnection, changes: Iterable[tuple[MachineRecord | None, MachineRecord]]
+) -> None:
     """Write machines. A pair is the locked record (None for a new machine) and its successor."""
     added, updated = [], []
     seen: dict[tuple[str, float], list[str]] = {}
@@ -121,7 +125,7 @@ async def save(conn: AsyncConnection, changes: Iterable[tuple[Machine | None, Ma
     await _add_to_tallies(conn, difference)
 
 
-async def delete(conn: AsyncConnection, app_id: str, locked: Sequence[Machine]) -> None:
+async def delete(conn: AsyncConnection, app_id: str, locked: Sequence[MachineRecord]) -> None:
     """Delete machines of one application, with their timelines."""
     for statement in (_DELETE_EVENTS, _DELETE):
         await statement.rows(conn, app=app_id, ids=[machine.id for machine in locked])
@@ -206,13 +210,13 @@ def _lock_id(machine_id: str) -> str:
     return node_id(machine_id) if _MACHINE_ID.fullmatch(machine_id) else machine_id
 
 
-def _machine(row: Sequence[Any]) -> Machine:
-    machine = Machine(*row)
+def _machine(row: Sequence[Any]) -> MachineRecord:
+    machine = MachineRecord(*row)
     machine.state = State(machine.state)
     return machine
 
 
-def _tally(machine: Machine) -> _Tally:
+def _tally(machine: MachineRecord) -> _Tally:
     zone = machine.zone if machine.state in BUSY else ""
     return machine.app_id, machine.group_id, machine.state, machine.version, machine.reason, zone
 

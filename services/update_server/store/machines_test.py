@@ -5,7 +5,15 @@ from dataclasses import replace
 
 import sqlalchemy as sa
 
-from services.update_server.model import Application, Channel, Group, Machine, Plan, Stage, State
+from services.update_server.model import (
+    Application,
+    Channel,
+    Group,
+    MachineRecord,
+    Plan,
+    Stage,
+    State,
+)
 from services.update_server.policy import rollouts, shares
 from services.update_server.store import machines, rows, samples, schema
 from services.update_server.store.database import Database
@@ -22,7 +30,9 @@ async def register(conn, versions):
         (schema.groups, Group("a", "g", "c")),
     ):
         await conn.execute(table.insert().values(rows.dump(record)))
-    fleet = [Machine("a", f"é{n}", "g", version, NOW, NOW) for n, version in enumerate(versions)]
+    fleet = [
+        MachineRecord("a", f"é{n}", "g", version, NOW, NOW) for n, version in enumerate(versions)
+    ]
     await machines.save(conn, ((None, machine) for machine in fleet))
     return fleet
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from sqlalchemy.ext.asyncio import AsyncConnection
 
 from services.update_server.errors import ConflictError, InvalidError, NotFoundError
-from services.update_server.model import Event, EventKind, Machine
+from services.update_server.model import Event, EventKind, MachineRecord
 from services.update_server.model.settings import format_labels, parse_labels, require_interval
 from services.update_server.policy.lifecycle import Change
 from services.update_server.policy.rollouts import require_version
@@ -16,7 +16,7 @@ from services.update_server.store import catalog, groups, machines, participants
 
 async def order(
     conn: AsyncConnection, app_id: str, machine_id: str, version: str | None, now: float, by: str
-) -> Machine:
+) -> MachineRecord:
     """Order an update to a version, or to the group's. It takes effect at the next check."""
     machine = await _lock(conn, app_id, machine_id)
     group = await groups.get(conn, app_id, machine.group_id)
@@ -43,7 +43,7 @@ async def order(
 
 async def cancel(
     conn: AsyncConnection, app_id: str, machine_id: str, now: float, by: str
-) -> Machine:
+) -> MachineRecord:
     """Take back an order. The group's policy decides again from the next check on."""
     machine = await _lock(conn, app_id, machine_id)
     if machine.ordered_version is None:
@@ -60,7 +60,7 @@ async def cancel(
 
 async def set_interval(
     conn: AsyncConnection, app_id: str, machine_id: str, seconds: int | None
-) -> Machine:
+) -> MachineRecord:
     """Set the time between a machine's checks. None returns it to the group's."""
     require_interval(seconds)
     machine = await _lock(conn, app_id, machine_id)
@@ -69,7 +69,7 @@ async def set_interval(
 
 async def set_zone(
     conn: AsyncConnection, app_id: str, machine_id: str, zone: str | None
-) -> Machine:
+) -> MachineRecord:
     """Assign a zone. None returns the machine to the zone that it reports at its next check."""
     machine = await _lock(conn, app_id, machine_id)
     assigned = replace(machine, assigned_zone=zone or None, zone=zone or machine.zone)
@@ -78,7 +78,7 @@ async def set_zone(
 
 async def set_labels(
     conn: AsyncConnection, app_id: str, machine_id: str, changes: dict[str, str | None]
-) -> Machine:
+) -> MachineRecord:
     """Set some of a machine's labels. The value None removes one."""
     machine = await _lock(conn, app_id, machine_id)
     merged = {**parse_labels(machine.labels), **changes}
@@ -92,13 +92,13 @@ async def forget(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
     await participants.forget_unfailed(conn, app_id, machine_id)
 
 
-async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> Machine:
+async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> MachineRecord:
     machine = (await machines.lock(conn, app_id, [machine_id])).get(machine_id)
     if machine is None:
         raise NotFoundError(f"there is no machine {machine_id}")
     return machine
 
 
-async def _save(conn: AsyncConnection, old: Machine, new: Machine) -> Machine:
+async def _save(conn: AsyncConnection, old: MachineRecord, new: MachineRecord) -> MachineRecord:
     await machines.save(conn, [(old, new)])
     return new

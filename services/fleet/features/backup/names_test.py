@@ -2,12 +2,12 @@
 
 from services.fleet.features.dns.catalog import Catalog
 from services.fleet.features.dns.testkit import ONE, TWO
-from services.fleet.model import Assignment, JobState, Machine, UnitState
+from services.fleet.model import Assignment, FleetMachine, JobState, UnitState
 from services.fleet.registry import Item, changes
 
 
 def keep(catalog, machine, *units):
-    puts = [*changes.join(Machine(machine, "192.0.2.1", kept=units), 0).puts]
+    puts = [*changes.join(FleetMachine(machine, "192.0.2.1", kept=units), 0).puts]
     for unit in units:
         puts += changes.report(UnitState(unit, machine, "h", "loaded", "active", "running"), 0).puts
     for key, value in puts:

@@ -23,7 +23,7 @@ from services.fleet.features.ca import (
 )
 from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import MEMBER, State, Status
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry
 from services.lib.transport.http import HttpResponse
 
@@ -82,7 +82,7 @@ async def _list_machines(member: Member, _request: Request) -> HttpResponse:
     return reply({"machines": rows, "servedBy": member.machine_id, "members": state.trust.members})
 
 
-def _describe(state: State, machine_id: str, live: Machine | None, member: Member) -> Json:
+def _describe(state: State, machine_id: str, live: FleetMachine | None, member: Member) -> Json:
     holder = state.machines[machine_id]
     status = state.statuses.get(machine_id) or Status(holder.expires, holder.issuer)
     left, problem = status.expires - time.time(), ""

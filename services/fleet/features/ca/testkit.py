@@ -41,7 +41,7 @@ from services.fleet.features.flannel.subnets import Subnets
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.setup import creation, etcd_settings
 from services.fleet.metrics import Metrics
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.periods import Periods
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
@@ -198,7 +198,7 @@ class SecureCluster:
 
     def register(self, machine_id: str) -> None:
         """Make a machine look alive."""
-        self.run(Registry(self.store).join(Machine(machine_id, LOOPBACK), 0))
+        self.run(Registry(self.store).join(FleetMachine(machine_id, LOOPBACK), 0))
 
     def attempt(self, *argv: str, credentials: Path | None = None) -> tuple[int, str, str]:
         """Run fleetctl, as the administrator by default. Return its status, stdout and stderr."""

@@ -4,7 +4,7 @@ import pytest
 
 from services.fleet.features.dns.catalog import Catalog
 from services.fleet.features.dns.testkit import ONE, TWO, record
-from services.fleet.model import Assignment, Health, JobState, Machine, UnitState
+from services.fleet.model import Assignment, FleetMachine, Health, JobState, UnitState
 from services.fleet.registry import Item, changes
 
 RUNNING = UnitState("web.service", ONE, "h", "loaded", "active", "running")
@@ -16,7 +16,7 @@ def put(catalog, key, value):
 
 
 def join(catalog, **fields):
-    put(catalog, *changes.join(Machine(ONE, "192.0.2.1", **fields), 0).puts[0])
+    put(catalog, *changes.join(FleetMachine(ONE, "192.0.2.1", **fields), 0).puts[0])
 
 
 def report(catalog, **fields):

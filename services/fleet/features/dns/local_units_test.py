@@ -20,7 +20,7 @@ CONTAINER = "[Service]\nExecStart=/usr/bin/docker run nginx\n"
 CHECK = {"Test": ["CMD", "true"], "Retries": 2}
 
 
-class Machine:
+class FakeMachine:
     """Runs one unit. `state` is what fleetd would report."""
 
     def __init__(self, run):
@@ -58,7 +58,7 @@ def run(tmp_path_factory, monkeypatch):
     monkeypatch.chdir(tmp_path_factory.mktemp("run"))
 
     async def on_machine(test):
-        machine = Machine(Path.cwd())
+        machine = FakeMachine(Path.cwd())
         async with machine.processes:
             await test(machine)
 
@@ -66,7 +66,7 @@ def run(tmp_path_factory, monkeypatch):
 
 
 def scenario(test):
-    """Make a test out of a coroutine function that takes a `Machine`."""
+    """Make a test out of a coroutine function that takes a `FakeMachine`."""
 
     def run_test(run):
         run(test)

@@ -12,7 +12,7 @@ from services.fleet.features.dns.mirror import Mirror
 from services.fleet.features.dns.pages import PagedStore
 from services.fleet.features.dns.testkit import ONE, TWO, until
 from services.fleet.features.dns.zone import Zone
-from services.fleet.model import Assignment, Machine, UnitState
+from services.fleet.model import Assignment, FleetMachine, UnitState
 from services.fleet.registry import Change, changes, testkit
 from services.lib.tasks import cancel
 
@@ -45,7 +45,7 @@ class Cluster:
     async def place(self, unit, machine):
         state = UnitState(unit, machine, "h", "loaded", "active", "running")
         puts = (
-            *changes.join(Machine(machine, f"192.0.2.{machine[0]}"), 0).puts,
+            *changes.join(FleetMachine(machine, f"192.0.2.{machine[0]}"), 0).puts,
             (f"placed/{machine}/{unit}", changes.encode_assignment(Assignment(), "")),
             *changes.report(state, 0).puts,
         )

@@ -27,7 +27,7 @@ from services.lib.tasks import cancel
 from tools.testing import ports
 
 
-class Machine:
+class FakeMachine:
     """Stands in for `Local`."""
 
     def __init__(self, number, root):
@@ -77,7 +77,7 @@ class Network:
         await self.store.commit([Change(deletes=keys)])
 
     def start(self, number):
-        machine = Machine(number, self._root).start(self.subnets)
+        machine = FakeMachine(number, self._root).start(self.subnets)
         self._stack.push_async_callback(machine.stop)
         return machine
 

@@ -16,7 +16,7 @@ from services.lib.proc import Completed
 SUBNET = IPv4Network("10.1.5.0/24")
 
 
-class Machine:
+class FakeMachine:
     """A directory tree, and the programs that the engines run."""
 
     def __init__(self, root):
@@ -43,7 +43,7 @@ class Machine:
 
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
-    fake = Machine(tmp_path)
+    fake = FakeMachine(tmp_path)
     monkeypatch.setattr(engines.proc, "run", fake.run)
     return fake
 

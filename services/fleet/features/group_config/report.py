@@ -10,7 +10,7 @@ from services.fleet.features.group_config import groups
 from services.fleet.features.group_config.history import History, Outcome, Revision
 from services.fleet.features.group_config.model import Layer, State
 from services.fleet.features.group_config.snapshot import Node, Snapshot, awaits
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 
 Json = dict[str, Any]
 
@@ -36,7 +36,7 @@ def revision_json(revision: Revision) -> Json:
 
 
 def status_json(
-    snapshot: Snapshot, registered: Iterable[Machine], only: Collection[str] = ()
+    snapshot: Snapshot, registered: Iterable[FleetMachine], only: Collection[str] = ()
 ) -> list[Json]:
     """Describe the groups in `only`, or else all, in the order of their layers."""
     nodes = snapshot.nodes()

@@ -14,7 +14,7 @@ from services.fleet.features.group_config import keys, report, store
 from services.fleet.features.group_config.model import Layer, State, Status, Target, digest_of
 from services.fleet.features.group_config.rollout import Rollout
 from services.fleet.features.group_config.snapshot import Snapshot
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, changes
 from services.fleet.registry.memory import MemoryStore
 from services.lib import tasks
@@ -191,7 +191,7 @@ class World:
     def _connect(self, machine: ModelMachine) -> None:
         machine.lease = self.store.keys.grant()
         self.report(machine)
-        described = Machine(machine.id, machine.status.address, machine.status.metadata)
+        described = FleetMachine(machine.id, machine.status.address, machine.status.metadata)
         self.store.keys.apply(changes.join(described, machine.lease))
         self.store.keys.apply(Change((), ((keys.LIVE + machine.id, b""),), (), machine.lease))
 

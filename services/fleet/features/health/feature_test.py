@@ -9,12 +9,12 @@ from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.features.health import diagnosis
 from services.fleet.features.health.feature import Monitor, Report
 from services.fleet.features.health.survey import EtcdMember, State
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, Registry, testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.lib import problems, tasks
 
-ME = Machine("a" * 32, "10.0.0.1", {"role": "web"})
+ME = FleetMachine("a" * 32, "10.0.0.1", {"role": "web"})
 
 
 def monitor_of(etcd, config, directory):

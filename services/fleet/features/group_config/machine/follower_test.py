@@ -16,7 +16,7 @@ from services.fleet.features.group_config import keys
 from services.fleet.features.group_config.machine import jobs, ranges, templates
 from services.fleet.features.group_config.machine.follower import Follower
 from services.fleet.features.group_config.model import Layer, State, Target, digest_of
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.periods import Periods
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore
@@ -63,7 +63,7 @@ class Fixture:
         self.host = SimpleNamespace(
             machine_id="m",
             settings=lambda: SimpleNamespace(etcd_key_prefix=PREFIX),
-            machine=lambda: Machine("m", "10.0.0.1", self.metadata),
+            machine=lambda: FleetMachine("m", "10.0.0.1", self.metadata),
             etcd=etcd,
             registry=SimpleNamespace(store=self.store),
             identity=None,

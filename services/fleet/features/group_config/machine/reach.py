@@ -22,7 +22,7 @@ from services.fleet.agent.unit_files import STATE_DIR
 from services.fleet.api import journal_relay
 from services.fleet.features.flannel import leases, state
 from services.fleet.features.hosting import FeatureHost
-from services.fleet.model import Machine
+from services.fleet.model import FleetMachine
 from services.fleet.reachability import TIMEOUT_S, can_connect
 from services.lib.identity import API_PORT, CLIENT_PORT, PEER_PORT
 from services.lib.tasks import until_first_error
@@ -44,7 +44,7 @@ async def examine(host: FeatureHost, is_member: bool) -> Results:
     return {name: text for part in await until_first_error(*parts) for name, text in part.items()}
 
 
-async def _ports(host: FeatureHost, others: Sequence[Machine], is_member: bool) -> Results:
+async def _ports(host: FeatureHost, others: Sequence[FleetMachine], is_member: bool) -> Results:
     identity = host.identity
     if identity and not identity.is_member:
         reached = await until_first_error(
@@ -65,9 +65,13 @@ async def _ports(host: FeatureHost, others: Sequence[Machine], is_member: bool) 
 
 
 async def _ask_to_connect(
-    host: FeatureHost, address: str, who: str, machines: Sequence[Machine], ports: Sequence[int]
+    host: FeatureHost,
+    address: str,
+    who: str,
+    machines: Sequence[FleetMachine],
+    ports: Sequence[int],
 ) -> Results:
-    async def ask(machine: Machine) -> list[int]:
+    async def ask(machine: FleetMachine) -> list[int]:
         with suppress(TimeoutError):  # A worker's response needs a member's API too.
             return await journal_relay.open_ports(host.registry.store, machine.id, address, ports)
         return []
@@ -83,7 +87,7 @@ async def _ask_to_connect(
     }
 
 
-async def _containers(host: FeatureHost, others: Sequence[Machine]) -> Results:
+async def _containers(host: FeatureHost, others: Sequence[FleetMachine]) -> Results:
     peers, tests = _peers(others), dict[str, tuple[Path | None, Callable[[], bool], str]]()
     reaches = partial(_reaches_any, peers)
     if peers:
@@ -106,7 +110,7 @@ def _results(texts: Mapping[str, str], passed: Sequence[bool | None]) -> Results
     return {name: "" if works else text for (name, text), works in pairs if works is not None}
 
 
-def _peers(others: Sequence[Machine]) -> list[str]:
+def _peers(others: Sequence[FleetMachine]) -> list[str]:
     """Return addresses that running machines have inside the container network."""
     running, found = {machine.address for machine in others}, []
     with suppress(state.StateError):
