@@ -28,3 +28,6 @@ files(name="data", sources=["packages.toml", "packages.lock", "keys/*.asc"])
 
 # The lock file alone, for tests that build a tools tree outside a build step.
 file(name="lock", source="packages.lock")
+
+# The same set under a second address, for a step that has it both as `tools` and in `debs`.
+debian_packages(name="mkimage-debs", lock="packages.lock", set="mkimage")
