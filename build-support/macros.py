@@ -70,6 +70,9 @@ SBOM_OUTPUTS = (
     "symbols.json",
 )
 
+PARTS = ("cockpit", "docker", "kubernetes", "toolbox")
+"""The package sets that a release offers as downloads of their own."""
+
 PIP_SETTINGS = (
     "PIP_INDEX_URL",
     "PIP_EXTRA_INDEX_URL",
@@ -140,17 +143,41 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         )
 
 
-def release_sbom(tree, kernel, brand, debs, version="release:version"):
-    """Define the target `papers`: the SBOMs, the package list with changelogs, library symbols."""
+def release_sbom(tree, kernel, brand, debs, version="release:version", *, images=(), extensions=()):
+    """Define the targets that describe a release.
+
+    `papers` has the system's SBOMs, the package list with changelogs, library symbols, and the
+    SBOMs of the carried container `images`. `parts-papers` has the SBOMs of the toolbox and of the
+    system extensions, including the brand's own `extensions`.
+    """
     strake_step(  # noqa: F821
         name="papers",
         program="release.sbom.step",
         tools="os/packages:mkimage",
-        debs=["os/packages:cockpit", *debs, "os/packages:grub", "os/packages:source"],
+        debs=sbom_debs(debs),
         dependencies=[tree, kernel, brand, version, "3rdparty/python:locks"],
-        params={"shipped": dict(SHIPPED_WHEELS), "extensions": ["cockpit"]},
-        outputs=[*SBOM_OUTPUTS, "cockpit.spdx.json", "cockpit.cdx.json"],
+        params={"shipped": dict(SHIPPED_WHEELS), "images": list(images)},
+        outputs=[*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in images)],
     )
+    strake_step(  # noqa: F821
+        name="parts-papers",
+        program="release.sbom.parts_step",
+        tools="os/packages:mkimage",
+        debs=[f"os/packages:{name}" for name in PARTS],
+        dependencies=[brand, version, "os/packages:lock", *([":extensions"] if extensions else [])],
+        params={"sets": list(PARTS), "extensions": list(extensions)},
+        outputs=sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
+    )
+
+
+def sbom_debs(debs):
+    """Return the package sets of a system's SBOM. Of two with one package, the later one counts."""
+    return ["os/packages:mkimage", "os/packages:grub", *debs, "os/packages:source"]
+
+
+def sbom_files(names):
+    """Return the file names of the SBOMs with these names, in both formats."""
+    return [f"{name}.{suffix}.json" for name in names for suffix in ("spdx", "cdx")]
 
 
 def manual_step(name, brand, look):
@@ -234,7 +261,7 @@ def brand_image(
             outputs=["config", "symbols.json"],
         )
         kernel_step()
-    inputs, params = image_steps(base, own_kernel, debs, containerfile, images)
+    inputs, params = image_steps(base, own_kernel, debs, containerfile, images, extensions)
     if "metal" in flavors:
         metal_steps(":brand", debs, inputs, params)
     if extensions:
@@ -309,7 +336,7 @@ def container_steps(base, containerfile, images):
     return inputs, {"images": carried} if images else {}
 
 
-def image_steps(base, kernel, debs, containerfile=False, images=()):
+def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=()):
     """Define a brand's steps from the root tree to the image formats and the SBOM.
 
     Return the further inputs and the parameters of its tree step.
@@ -318,7 +345,8 @@ def image_steps(base, kernel, debs, containerfile=False, images=()):
     tree_step("tree", base, ["root.tar", "tree.json", "elf.json"], inputs, params)
     disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=not inputs)
     image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
-    release_sbom(tree=":tree", kernel=kernel, brand=":brand", debs=debs)
+    carried = sorted(params.get("images", ()))
+    release_sbom(":tree", kernel, ":brand", debs, images=carried, extensions=extensions)
     return inputs, params
 
 
@@ -397,7 +425,7 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
         "release.sbom.step",
         [tree, kernel, *release, "3rdparty/python:locks"],
         list(SBOM_OUTPUTS),
-        debs=[*debs, "os/packages:grub", "os/packages:source"],
+        debs=sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),
     )
     templates = "os/image/formats:templates"

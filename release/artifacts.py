@@ -1,8 +1,8 @@
 """The list of release artifacts, and the build targets that produce them.
 
 The artifacts are declared in `release/artifacts.toml`, and the disk image formats in
-`os/image/formats/formats.toml`. A brand adds its own system extensions in brand.toml. The release
-notes are not listed; `release.cut` adds them.
+`os/image/formats/formats.toml`. A brand adds its own system extensions and container images in
+brand.toml, and each has SBOMs. The release notes are not listed; `release.cut` adds them.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ PACKAGES = "python"
 
 They contain the whole source tree, so they are built outside of Pants, into `dist/python`.
 """
+_SBOM_FORMATS = {"spdx": "spdx", "cdx": "cyclonedx"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +117,13 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         address = f"{BRANDS / brand.directory.name}:extension-{name}"
         published = f"{brand.id}_{version}-{name}.raw"
         specs.append(ArtifactSpec(address, f"{name}.raw", published, Kind.SYSEXT))
+    own = [("parts-papers", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
+    own += [("papers", f"container-{each.name}", "container") for each in brand.images]
+    for role, stem, kind in own:
+        for suffix, sbom_format in _SBOM_FORMATS.items():
+            file, address = f"{stem}.{suffix}.json", addresses[role]
+            published = f"{brand.id}_{version}-{file}"
+            specs.append(ArtifactSpec(address, file, published, f"{kind}-{sbom_format}"))
     if brand.directory.name == DEFAULT_BRAND:
         for kind, pattern in packages.items():
             name = names.render(pattern, str(ARTIFACTS_FILE))

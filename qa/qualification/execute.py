@@ -117,7 +117,9 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
         return [*python, "pytest", *options, f"--junitxml={directory / 'junit.xml'}", *row.tests]
     # Another commit may lock other packages, which only its own launcher installs.
     program = [*python, "cli"] if cwd == setting.root else [str(cwd / "strake")]
-    return [*program, *filled(row.command)]
+    # `--brand` takes the directory's name. Without `{release}`, a command tests the work tree.
+    words = filled([word.replace("{brand}", setting.brand.name) for word in row.command])
+    return [*program, *filter(None, words)]
 
 
 def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict[str, str]:

@@ -44,6 +44,7 @@ class Check:
     cpu_minutes: int = 1
     paths: tuple[str, ...] = ()
     short: bool = False
+    optional: bool = False
     source: bool = False
     expects: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
@@ -89,6 +90,7 @@ def _check(row: toml.Table, areas: toml.Table) -> Check:
             *tests,
         ),
         short="short" in row and row.boolean("short"),
+        optional="optional" in row and row.boolean("optional"),
         source="source" in row and row.boolean("source"),
         expects=strings("expects", "panic", "denial"),
         command=tuple(shlex.split(row.string("command", default=""))),
@@ -106,10 +108,11 @@ def required(channel: str, *, long: bool) -> tuple[Check, ...]:
     """Return the checks that a release must pass to enter `channel`.
 
     Alpha requires none. A channel that the table does not know requires all that stable does.
-    Without `long`, only the short list counts.
+    Without `long`, only the short list counts. An optional check is in neither list.
     """
     tiers = {"alpha": (), "beta": (Tier.BETA,)}.get(channel, (Tier.BETA, Tier.STABLE))
-    return tuple(check for check in load() if check.tier in tiers and (long or check.short))
+    listed = (check for check in load() if check.tier in tiers and not check.optional)
+    return tuple(check for check in listed if long or check.short)
 
 
 def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Check, ...]:

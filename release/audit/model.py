@@ -25,7 +25,7 @@ class Status(enum.StrEnum):
     FIXABLE = "fixable"
     """It applies, and Debian has a fixed version."""
     OPEN = "open"
-    """It applies, or may apply, and Debian has no fix."""
+    """It applies, or may apply, and no update of the package is known to fix it."""
     NOT_AFFECTED = "not_affected"
     FIXED = "fixed"
     """The release has the fix."""
@@ -79,8 +79,9 @@ class Binary:
 
     Attributes:
         purl: exactly as in the SBOM.
-        parts: `IMAGE`, `toolbox`, or the names of the extensions that contain it.
+        parts: `IMAGE`, or the names of the extensions and container images that contain it.
         static: the code is linked in (Built-Using), so only a rebuild of this package fixes it.
+        code_purl: the purl of that code, which the SBOM lists as a component of its own.
     """
 
     name: str
@@ -88,19 +89,25 @@ class Binary:
     purl: str
     parts: tuple[str, ...] = (IMAGE,)
     static: bool = False
+    code_purl: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Source:
     """One version of a source package, with the binary packages that have its code.
 
-    `kernel` is set for the kernel that the release boots, which then is the only binary.
+    Either all binaries are `static`, or none is.
+
+    Attributes:
+        kernel: it is the kernel that the release boots.
+        debian: its Debian release, if it is in a container image and not in the system itself.
     """
 
     name: str
     version: str
     binaries: tuple[Binary, ...]
     kernel: bool = False
+    debian: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +128,7 @@ class Contents:
         debian: the number of the Debian release, such as `13`.
         kernel_inputs: None for Debian's own kernel, and if the release has no such evidence.
         gaps: sentences that say what cannot be known about this release.
+        debian_kernel: Debian compiled the kernel.
     """
 
     version: str
@@ -129,6 +137,7 @@ class Contents:
     sources: tuple[Source, ...]
     kernel_inputs: KernelInputs | None = None
     gaps: tuple[str, ...] = ()
+    debian_kernel: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,11 +208,12 @@ def by_product(findings: Iterable[Finding]) -> dict[tuple[str, str], Finding]:
     """Return one finding for each vulnerability ID and purl, as VEX needs it.
 
     A binary can have code of several source packages with the same vulnerability. The most urgent
-    finding then counts.
+    finding then counts. Statically linked code appears under both of its purls.
     """
     order = {status: rank for rank, status in enumerate(Status)}
     found: dict[tuple[str, str], Finding] = {}
     for finding in sorted(findings, key=lambda each: (order[each.status], each.accepted)):
         for binary in finding.binaries:
-            found.setdefault((finding.id, binary.purl), finding)
+            for purl in filter(None, (binary.purl, binary.code_purl)):
+                found.setdefault((finding.id, purl), finding)
     return found

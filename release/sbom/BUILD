@@ -8,11 +8,13 @@ python_tests(
             "dependencies": ["3rdparty/python:default#jsonschema", "3rdparty/python:locks"],
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME", *PIP_SETTINGS],
         },
-        "step_test.py": {"dependencies": ["os/brands/strake:brand", "release:version"]},
+        ("parts_step_test.py", "step_test.py"): {
+            "dependencies": ["os/brands/strake:brand", "release:version"],
+        },
     },
 )
 
-# The SBOM of the default brand. It is rebuilt, in seconds, whenever the root tree changes.
+# The SBOMs of the default brand. `papers` is rebuilt, in seconds, whenever the root tree changes.
 release_sbom(
     tree="os/rootfs:tree",
     kernel="os/kernel:kernel",

@@ -4,11 +4,15 @@
     debs        reads the control file, copyright file and changelog of Debian packages
     copyright   converts a Debian copyright file (DEP-5) to an SPDX licence expression
     collect     builds components from the packages and the root file system
+    images      builds components for a brand's Containerfile and container images
+    carried     lists the packages inside a carried container image
     wheels      builds components from Python lock files
     symbols     lists the exported symbols of shared libraries
     spdx        renders a `Bom` as SPDX 2.3 JSON
     cyclonedx   renders a `Bom` as CycloneDX 1.6 JSON
-    step        the build step that writes the output files
+    documents   puts a `Bom` together, and writes it in both formats
+    step        the build step for the system: the image, its kernel and its boot loaders
+    parts_step  the build step for the system extensions and the toolbox
 
 The image contains no documentation, so licences and changelogs are read from the locked .deb files.
 The renderers are deterministic: document identifiers are derived from the content, so the same

@@ -50,24 +50,53 @@ def packages(
             supplier=metadata.maintainer,
             homepage=metadata.homepage,
             summary=metadata.summary,
-            hashes=(str(entry["sha256"]),),
+            hashes=(str(entry["sha256"]),) if "sha256" in entry else (),
             files=files.get(name, ()),
             depends=tuple(_installed_dependencies(metadata.depends, package_info)),
             source=(metadata.source, metadata.source_version),
+            links=metadata.built_using,
+            copyright=package_info[name].statements,
         )
+
+
+def static_code(linking: Iterable[Component], system: Component | None) -> Iterator[Component]:
+    """Yield a component for each source package whose code is in one of the components.
+
+    Put them first in an SBOM. A reader that looks packages up by name then finds the binary
+    package, if one has the same name.
+    """
+    for name, version in sorted({source for each in linking for source in each.links}):
+        yield Component(
+            name=name,
+            version=version,
+            role=Role.STATIC,
+            purl=_purl(name, version, {"arch": "source"}, system),
+            supplier=system.supplier if system else "",
+            summary="Code of this source package is linked or copied into other packages",
+            source=(name, version),
+        )
+
+
+def licence_texts(package_info: Mapping[str, PackageInfo]) -> dict[str, str]:
+    """Return the text of each LicenseRef that the packages use."""
+    return {k: v for one in package_info.values() for k, v in one.licences.texts.items()}
 
 
 def purl(metadata: DebMetadata, arch: str, system: Component | None) -> str:
     """Return the purl of a Debian package, with the `distro` and `upstream` that scanners use."""
     qualifiers = {"arch": arch}
-    if system is not None:
-        qualifiers["distro"] = f"{system.name}-{system.version}"
     if metadata.source_version != metadata.version:
         qualifiers["upstream"] = f"{metadata.source}@{metadata.source_version}"
     elif metadata.source != metadata.name:
         qualifiers["upstream"] = metadata.source
-    name, version = quote(metadata.name), quote(metadata.version, safe="")
-    return f"pkg:deb/{_DEBIAN}/{name}@{version}?{urlencode(qualifiers, quote_via=quote, safe='')}"
+    return _purl(metadata.name, metadata.version, qualifiers, system)
+
+
+def _purl(name: str, version: str, qualifiers: Mapping[str, str], system: Component | None) -> str:
+    distro = {"distro": f"{system.name}-{system.version}"} if system else {}
+    query = urlencode(sorted({**qualifiers, **distro}.items()), quote_via=quote, safe="")
+    vendor = system.name if system else _DEBIAN
+    return f"pkg:deb/{vendor}/{quote(name)}@{quote(version, safe='')}?{query}"
 
 
 def _installed_dependencies(

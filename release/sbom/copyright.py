@@ -20,6 +20,8 @@ from debian.deb822 import Deb822
 _FORMAT = re.compile(r"\s*Format(-Specification)?:", re.IGNORECASE)
 _VERSIONED = re.compile(r"(A|L)?GPL-v?(\d)(\.\d)?(\.0)?(\+|-or-later|-only)?", re.IGNORECASE)
 _FREE_DOCUMENTATION = re.compile(r"GFDL-NIV-1\.(\d)(\+)?|GFDL-1\.(\d)(\+)?-no-invariants?")
+_STATEMENT = re.compile(r"(?:copyright\b|©|\(c\)).*(?:\b(?:19|20)\d\d\b|©|\(c\) \w)", re.IGNORECASE)
+_YEAR = re.compile(r"\s+(?:\(c\)|©)?\s*(?:19|20)\d\d\b.*[a-z]{3}", re.IGNORECASE)
 _SLUG = re.compile(r"[^A-Za-z0-9.-]+")
 
 _SPDX_IDS = (
@@ -86,6 +88,25 @@ def read(package: str, text: str) -> Licences:
         reference = _reference(package, text)
         return Licences(reference, {reference: text.strip()})
     return Licences(_joined(terms, " AND "), refs)
+
+
+def statements(text: str) -> str:
+    """Return the copyright statements of a copyright file, one on each line and each only once.
+
+    In a file that is not machine-readable, they are the lines that look like one.
+    """
+    lines: list[str] = []
+    if _FORMAT.match(text):
+        for paragraph in Deb822.iter_paragraphs(text.splitlines()):
+            lines += paragraph.get("Copyright", "").splitlines()
+    if not lines:
+        lines = [line for line in text.splitlines() if _STATEMENT.search(line) or _YEAR.match(line)]
+    plain = (" ".join("".join(filter(_is_text, line)).split()) for line in lines)
+    return "\n".join(dict.fromkeys(line for line in plain if line not in ("", ".")))
+
+
+def _is_text(char: str) -> bool:
+    return char.isprintable() or char.isspace()
 
 
 def spdx_id(name: str) -> str:

@@ -88,3 +88,12 @@ def test_names_do_not_collide_when_texts_differ() -> None:
     one, other = of("odd\n a"), of("odd\n b")
     assert one.expression != other.expression
     assert of("odd\n a") == one
+
+
+def test_statements_of_a_file_that_is_not_machine_readable() -> None:
+    text = (
+        "This package was made by somebody in 1999.\n\n"
+        "Copyright (C) 1995-2024 The Authors\n          2003 Another Author\n\n"
+        "The above copyright notice shall be included.\nCopyright (C) 1995-2024  The Authors\n"
+    )
+    assert licences.statements(text) == "Copyright (C) 1995-2024 The Authors\n2003 Another Author"

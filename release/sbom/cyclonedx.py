@@ -10,7 +10,12 @@ from uuid import UUID
 
 from release.sbom.model import Bom, Component, Role
 
+SOURCE_NAME, SOURCE_VERSION = "aquasecurity:trivy:SrcName", "aquasecurity:trivy:SrcVersion"
+LISTS_STATIC = "sbom:static-code"
+"""The document's property which says that it lists statically linked code."""
+
 _TYPES = {
+    Role.STATIC: "library",
     Role.DISTRIBUTION: "operating-system",
     Role.PACKAGE: "library",
     Role.WHEEL: "library",
@@ -29,13 +34,15 @@ def render(bom: Bom) -> str:
     """
     refs = {c: f"{c.role.value}/{c.name}@{c.version}" for c in bom.components}
     named = {name: refs[component] for name, component in bom.named().items()}
+    linked = {source: refs[component] for source, component in bom.linked().items()}
     root = f"release/{bom.id}"
     shipped = [component for component in bom.components if component.role is not Role.TOOL]
-    dependencies = [{"ref": root, "dependsOn": [refs[component] for component in shipped]}]
-    dependencies += [
-        {"ref": refs[component], "dependsOn": sorted(named[name] for name in component.depends)}
-        for component in shipped
-    ]
+    direct = [refs[component] for component in shipped if component.role is not Role.STATIC]
+    dependencies = [{"ref": root, "dependsOn": direct}]
+    for component in shipped:
+        needed = [named[name] for name in component.depends]
+        needed += [linked[source] for source in component.links]
+        dependencies.append({"ref": refs[component], "dependsOn": sorted(needed)})
     when = datetime.datetime.fromtimestamp(bom.created, datetime.UTC)
     document: dict[str, object] = {
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
@@ -52,6 +59,7 @@ def render(bom: Bom) -> str:
                 "description": bom.name,
                 "supplier": {"name": bom.vendor, "url": [bom.home]},
             },
+            "properties": [{"name": LISTS_STATIC, "value": "as the packages declare it"}],
         },
         "components": [_component(component, refs[component]) for component in bom.components],
         "dependencies": dependencies,
@@ -75,6 +83,8 @@ def _component(component: Component, ref: str) -> dict[str, object]:
         found["supplier"] = {"name": component.supplier}
     if component.licence:
         found["licenses"] = [{"expression": component.licence}]
+    if component.copyright:
+        found["copyright"] = component.copyright
     if component.purl:
         found["purl"] = component.purl
     if component.hashes and not component.is_python:
@@ -102,5 +112,4 @@ def _properties(component: Component) -> Iterator[tuple[str, str]]:
     if component.source is not None:
         # Trivy matches vulnerabilities by source package. It reads these properties and ignores the
         # purl's `upstream` qualifier.
-        for name, value in zip(("SrcName", "SrcVersion"), component.source, strict=True):
-            yield f"aquasecurity:trivy:{name}", value
+        yield from zip((SOURCE_NAME, SOURCE_VERSION), component.source, strict=True)

@@ -9,18 +9,23 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from release.sbom.copyright import Licences, read
+from release.sbom.copyright import Licences, read, statements
 from services.lib.debian_changelog import Entry, parse
+from tools.debian import origins
 from tools.debian.deb import Deb
 
 _DOC = "usr/share/doc/"
 _RELATION = re.compile(r"[a-z0-9][a-z0-9+.-]+")
-_SOURCE = re.compile(r"(\S+)(?: \((\S+)\))?")
 
 
 @dataclass(frozen=True, slots=True)
 class DebMetadata:
-    """The raw metadata of a package. Each item of `depends` is a tuple of alternatives."""
+    """The raw metadata of a package.
+
+    Attributes:
+        depends: each item is a tuple of alternatives.
+        built_using: the sources that Built-Using and Static-Built-Using name, with their versions.
+    """
 
     name: str
     version: str
@@ -32,15 +37,17 @@ class DebMetadata:
     depends: tuple[tuple[str, ...], ...]
     copyright: str
     changelog: str
+    built_using: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class PackageInfo:
-    """A package's metadata together with its parsed licences and changelog."""
+    """A package's metadata with its parsed licences, changelog and copyright statements."""
 
     metadata: DebMetadata
     licences: Licences
     changes: tuple[Entry, ...]
+    statements: str = ""
 
 
 def describe(debs: Mapping[str, Path], jobs: int) -> dict[str, PackageInfo]:
@@ -58,8 +65,33 @@ def describe(debs: Mapping[str, Path], jobs: int) -> dict[str, PackageInfo]:
         host = raw.get(doc_package, (metadata, ""))[0]
         text = metadata.copyright or host.copyright
         changes = metadata.changelog or host.changelog
-        found[name] = PackageInfo(metadata, read(metadata.source, text), parse(changes))
+        found[name] = PackageInfo(
+            metadata, read(metadata.source, text), parse(changes), statements(text)
+        )
     return found
+
+
+def metadata_of(control: Mapping[str, str], copyright_file: str, changelog: str) -> DebMetadata:
+    """Return the metadata for a control file, or for an entry of dpkg's database.
+
+    Raises:
+        Deb822Error: a field that names source packages is malformed.
+    """
+    source = origins.source(control)
+    embedded = (each for each in origins.embedded(control) if each != source)
+    return DebMetadata(
+        name=control["package"],
+        version=control["version"],
+        source=source.name,
+        source_version=source.version,
+        maintainer=control.get("maintainer", ""),
+        homepage=control.get("homepage", ""),
+        summary=control.get("description", "").partition("\n")[0],
+        depends=_depends(control),
+        copyright=copyright_file,
+        changelog=changelog,
+        built_using=tuple((each.name, each.version) for each in embedded),
+    )
 
 
 def _read(path: Path) -> tuple[DebMetadata, str]:
@@ -86,21 +118,7 @@ def _read(path: Path) -> tuple[DebMetadata, str]:
                 if kind == "changelog" and "Debian" not in parts[1] and texts[kind]:
                     continue
                 texts[kind] = plain.decode("utf-8", "replace")
-    source = _SOURCE.match(control.get("source", name))
-    assert source is not None
-    metadata = DebMetadata(
-        name=name,
-        version=control["version"],
-        source=source[1],
-        source_version=source[2] or control["version"],
-        maintainer=control.get("maintainer", ""),
-        homepage=control.get("homepage", ""),
-        summary=control.get("description", "").splitlines()[0],
-        depends=_depends(control),
-        copyright=texts["copyright"],
-        changelog=texts["changelog"],
-    )
-    return metadata, doc_package
+    return metadata_of(control, texts["copyright"], texts["changelog"]), doc_package
 
 
 def _link_target_package(link: str, name: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import tarfile
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -32,20 +33,26 @@ def components(
             assert stream is not None
             facts = json.load(stream)
         bases.update(facts["bases"])
-        yield Component(
-            name=f"{brand.id}-containerfile" if is_layer else facts["tag"],
-            version=facts["digest"],
-            role=Role.OWN if is_layer else Role.IMAGE,
-            purl="" if is_layer else _purl(facts["tag"].rpartition(":")[0], facts["digest"]),
-            supplier=brand.vendor,
-            hashes=(facts["digest"].removeprefix("sha256:"),),
-            files=files.get(origin, ()),
-            depends=tuple(facts["bases"]),
-        )
+        if is_layer:
+            own = Component(f"{brand.id}-containerfile", facts["digest"], Role.OWN)
+            own = replace(own, supplier=brand.vendor, hashes=_hashes(facts["digest"]))
+        else:
+            own = carried_image(facts, brand.vendor)
+        yield replace(own, files=files.get(origin, ()), depends=tuple(facts["bases"]))
     for base in sorted(bases):
         repository, _, digest = base.partition("@")
-        hashes = (digest.removeprefix("sha256:"),)
-        yield Component(base, digest, Role.IMAGE, _purl(repository, digest), hashes=hashes)
+        yield Component(base, digest, Role.IMAGE, _purl(repository, digest), hashes=_hashes(digest))
+
+
+def carried_image(facts: Mapping[str, Any], vendor: str) -> Component:
+    """Return the component of a carried image, from its image.json."""
+    tag, digest = facts["tag"], facts["digest"]
+    purl = _purl(tag.rpartition(":")[0], digest)
+    return Component(tag, digest, Role.IMAGE, purl, supplier=vendor, hashes=_hashes(digest))
+
+
+def _hashes(digest: str) -> tuple[str]:
+    return (digest.removeprefix("sha256:"),)
 
 
 def _purl(repository: str, digest: str) -> str:

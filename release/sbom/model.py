@@ -14,6 +14,8 @@ class Role(enum.Enum):
     """The distribution that the packages come from. Scanners look up vulnerabilities by it."""
     PACKAGE = "package"
     """A Debian package whose files are in the image."""
+    STATIC = "static"
+    """A source package whose code is linked or copied into a package (Debian's Built-Using)."""
     WHEEL = "wheel"
     """A Python package whose files, or whose runtime library, are in the image."""
     KERNEL = "kernel"
@@ -45,6 +47,8 @@ class Component:
             several platforms.
         depends: the names of the components that this one depends on.
         source: the source package and its version, by which distributions track vulnerabilities.
+        links: the name and version of each source package whose code this one contains.
+        copyright: the copyright statements, one on each line.
     """
 
     name: str
@@ -59,6 +63,8 @@ class Component:
     files: tuple[File, ...] = ()
     depends: tuple[str, ...] = ()
     source: tuple[str, str] | None = None
+    links: tuple[tuple[str, str], ...] = ()
+    copyright: str = ""
 
     @property
     def is_python(self) -> bool:
@@ -83,5 +89,14 @@ class Bom:
     texts: Mapping[str, str] = field(default_factory=dict)
 
     def named(self) -> Mapping[str, Component]:
-        """Return the components that can be dependencies (all except tools), by name."""
-        return {c.name: c for c in self.components if c.role is not Role.TOOL}
+        """Return the components that can be dependencies, by name."""
+        return {c.name: c for c in self.components if c.role not in (Role.TOOL, Role.STATIC)}
+
+    def linked(self) -> Mapping[tuple[str, str], Component]:
+        """Return the components that `links` can name, by source package and version."""
+        return {
+            c.source: c
+            for role in (Role.KERNEL, Role.STATIC)
+            for c in self.components
+            if c.role is role and c.source
+        }

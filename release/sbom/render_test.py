@@ -45,6 +45,15 @@ BOM = Bom(
             files=(File("usr/bin/bash", "ef" * 32, "01" * 20), File("usr/ä b", SHA, "02" * 20)),
             depends=("libc6",),
             source=("bash", "5.2.37-2"),
+            links=(("libc6", "2.40-1"),),
+            copyright="1987-2020 Free Software Foundation, Inc.\n2021 <ä@example.org>",
+        ),
+        Component(
+            "libc6",
+            "2.40-1",
+            Role.STATIC,
+            "pkg:deb/debian/libc6@2.40-1?arch=source",
+            source=("libc6", "2.40-1"),
         ),
         Component("libc6", "2.41", Role.PACKAGE, licence="LGPL-2.1-or-later", hashes=(SHA,)),
         Component(
@@ -127,6 +136,7 @@ def test_spdx_relationships() -> None:
         ("bash", "CONTAINS", "./usr/bin/bash"),
         ("bash", "CONTAINS", "./usr/ä b"),
         ("bash", "DEPENDS_ON", "libc6"),
+        ("bash", "STATIC_LINK", "libc6"),
         ("click", "DEV_TOOL_OF", "Acme 324.0.0"),
     }
 

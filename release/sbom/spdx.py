@@ -20,6 +20,7 @@ def render(bom: Bom) -> str:
     packages, files, relations = [_root(bom, root)], [], []
     ids = {component: _identifier(component) for component in bom.components}
     named = {name: ids[component] for name, component in bom.named().items()}
+    linked = {source: ids[component] for source, component in bom.linked().items()}
     for component in bom.components:
         own = ids[component]
         packages.append(_package(component, own))
@@ -29,6 +30,8 @@ def render(bom: Bom) -> str:
             relations.append(_relation(root, "CONTAINS", own))
         for name in component.depends:
             relations.append(_relation(own, "DEPENDS_ON", named[name]))
+        for source in component.links:
+            relations.append(_relation(own, "STATIC_LINK", linked[source]))
         for file in component.files:
             identifier = f"SPDXRef-File-{hashlib.sha256(file.path.encode()).hexdigest()[:24]}"
             files.append(
@@ -90,7 +93,7 @@ def _package(component: Component, identifier: str) -> dict[str, object]:
         "supplier": _supplier(component.supplier),
         "downloadLocation": _NOASSERTION,
         "filesAnalyzed": bool(component.files),
-        "copyrightText": _NOASSERTION,
+        "copyrightText": component.copyright or _NOASSERTION,
         "licenseConcluded": _NOASSERTION,
         "licenseDeclared": component.licence or _NOASSERTION,
     }

@@ -1,16 +1,15 @@
 """Build step that writes a release's SBOMs, package list and symbol list.
 
 Inputs: `tree` (root.tar, tree.json), `kernel` (kernel.json, bzImage), `brand`, `version`, and
-`locks` (hashed pip requirements and their licences). Debs: the image's packages and the kernel
-source package. Parameters: `shipped`, the Python packages that are in the image, by lock file, and
-`extensions`, the package sets among the debs that are system extensions.
+`locks` (hashed pip requirements and their licences). Debs: the image's packages, GRUB, the kernel
+source package, and the set `mkimage` for systemd-boot and the UKI's stub. Parameters: `shipped`,
+the Python packages that are in the image, by lock file, and `images`, the carried container images.
 
 Outputs:
 
     sbom.spdx.json       SPDX 2.3
     sbom.cdx.json        CycloneDX 1.6
-    NAME.spdx.json       the packages of each extension, in SPDX
-    NAME.cdx.json        the same in CycloneDX
+    container-NAME.*     the same two for the packages of each carried container image
     packages.json        the version, licence and changelog security fixes of every package,
                          including the kernel as `linux`
     packages.json.xz     a compressed copy, which machines use to show what an update changes
@@ -28,9 +27,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from release.sbom import collect, cyclonedx, debs, images, spdx, wheels
+from release.sbom import carried, collect, debs, documents, images, wheels
 from release.sbom.copyright import Licences
-from release.sbom.model import Bom, Component, File, Role
+from release.sbom.model import Component, File, Role
 from release.sbom.symbols import symbols_of
 from services.lib.files import sha256
 from services.lib.version import Version, load_version
@@ -42,22 +41,16 @@ from tools.sandbox import guest
 _SOURCE = "linux-source-"
 _LICENCE_OF_LINUX = "GPL-2.0-only WITH Linux-syscall-note"
 _WHEEL_SUPPLIER = "Python Package Index"
-_OWN_LICENCE = "Apache-2.0"
-"""The licence of this repository, as in its LICENSE file."""
+_DEBIAN_KERNEL = "linux-image-"
+_TOOLS, _EFI_PROGRAMS = "mkimage", "systemd-boot-efi"
+"""The set of the image's build tools, and the one package among them whose files are shipped."""
 
 
 def build(step: guest.Step) -> None:
     """Write the output files."""
     step = flavor.with_plain_inputs(step)
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
-    extensions = {
-        name: [p for p in step.packages if p["sets"] == [name]]
-        for name in step.params.get("extensions", ())
-    }
-    optional = {p["name"] for packages in extensions.values() for p in packages}
-    locked = [
-        p for p in step.packages if not p["name"].startswith(_SOURCE) and p["name"] not in optional
-    ]
+    locked = [p for p in step.packages if _is_shipped(p)]
     guest.progress(f"read licences and changelogs of {len(locked)} packages")
     package_info = debs.describe({p["name"]: step.debs[p["name"]] for p in locked}, step.jobs)
     guest.progress("hash the files of the image")
@@ -67,30 +60,34 @@ def build(step: guest.Step) -> None:
     files = collect.files_of(tree, archive, (*package_info, *added))
     source = _source(step)
     distribution = collect.distribution(package_info)
-    bom = Bom(
-        id=brand.id,
-        name=brand.pretty_name(version),
-        version=str(version),
-        vendor=brand.vendor,
-        home=brand.urls.home,
-        created=step.epoch,
-        components=(
+    listed = list(collect.packages(package_info, locked, files))
+    linux = kernel(step, _booted(source, listed), brand.vendor, distribution)
+    # Debian's kernel packages name the source `linux`, which the kernel's component stands for.
+    linking = [
+        replace(each, links=tuple(link for link in each.links if link != linux.source))
+        if each.name.startswith(_DEBIAN_KERNEL)
+        else each
+        for each in listed
+    ]
+    bom = documents.bom(
+        brand,
+        version,
+        step.epoch,
+        (
+            *collect.static_code(linking, distribution),
             *own_files(brand, version, files),
             *images.components(brand, added, archive, files),
-            kernel(step, source.metadata, brand.vendor, distribution),
+            linux,
             *([distribution] if distribution else []),
-            *collect.packages(package_info, locked, files),
+            *listed,
             *python_packages(step.inputs["locks"], step.params.get("shipped", {})),
         ),
-        texts={k: v for one in package_info.values() for k, v in one.licences.texts.items()},
+        collect.licence_texts(package_info),
     )
-    (step.out / "sbom.spdx.json").write_text(spdx.render(bom))
-    (step.out / "sbom.cdx.json").write_text(cyclonedx.render(bom))
-    for name, own in extensions.items():
-        described = debs.describe({p["name"]: step.debs[p["name"]] for p in own}, step.jobs)
-        extension = extension_bom(bom, name, described, own, distribution)
-        (step.out / f"{name}.spdx.json").write_text(spdx.render(extension))
-        (step.out / f"{name}.cdx.json").write_text(cyclonedx.render(extension))
+    documents.write(bom, step.out, "sbom")
+    for name in step.params.get("images", ()):
+        guest.progress(f"list the packages of the container image {name}")
+        documents.write(carried.bom(bom, name, archive), step.out, f"container-{name}")
     packages = _packages(package_info, source).encode()
     (step.out / "packages.json").write_bytes(packages)
     (step.out / "packages.json.xz").write_bytes(lzma.compress(packages, preset=9))
@@ -102,29 +99,19 @@ def build(step: guest.Step) -> None:
     (step.out / "symbols.json").write_text(json.dumps(found, indent=0, sort_keys=True) + "\n")
 
 
-def extension_bom(
-    image: Bom,
-    name: str,
-    package_info: Mapping[str, debs.PackageInfo],
-    locked: Sequence[Mapping[str, Any]],
-    distribution: Component | None,
-) -> Bom:
-    """Return the SBOM of a system extension: its packages, and one component for its own files."""
-    identifier = f"{image.id}-{name}"
-    own = Component(
-        identifier, image.version, Role.OWN, licence=_OWN_LICENCE, supplier=image.vendor
-    )
-    return replace(
-        image,
-        id=identifier,
-        name=f"{image.name}, extension {name}",
-        components=(
-            own,
-            *([distribution] if distribution else []),
-            *collect.packages(package_info, locked, {}, distribution),
-        ),
-        texts={k: v for one in package_info.values() for k, v in one.licences.texts.items()},
-    )
+def _is_shipped(package: Mapping[str, Any]) -> bool:
+    if package["sets"] == [_TOOLS]:
+        return bool(package["name"] == _EFI_PROGRAMS)
+    return not package["name"].startswith(_SOURCE)
+
+
+def _booted(source: debs.PackageInfo, listed: Sequence[Component]) -> debs.PackageInfo:
+    """Return the kernel's source package, at the version that Debian's kernel was built from."""
+    for package in (each for each in listed if each.name.startswith(_DEBIAN_KERNEL)):
+        if version := dict(package.links).get(source.metadata.source):
+            metadata = replace(source.metadata, version=version, source_version=version)
+            return replace(source, metadata=metadata)
+    return source
 
 
 def own_files(
@@ -132,7 +119,7 @@ def own_files(
 ) -> Iterator[Component]:
     """Yield the components for unpackaged files: one for the base and one for the brand."""
     for name, origin, licence in (
-        (f"{brand.id}-image", collect.OWN, _OWN_LICENCE),
+        (f"{brand.id}-image", collect.OWN, documents.OWN_LICENCE),
         (f"{brand.id}-brand", collect.BRAND, brand.licence),
     ):
         yield Component(
@@ -146,12 +133,13 @@ def own_files(
 
 
 def kernel(
-    step: guest.Step, metadata: debs.DebMetadata, vendor: str, distribution: Component | None
+    step: guest.Step, source: debs.PackageInfo, vendor: str, distribution: Component | None
 ) -> Component:
-    """Return the kernel's component. `metadata` describes the kernel source package.
+    """Return the kernel's component. `source` is the kernel source package.
 
     The component has the source package's version, because vulnerabilities are tracked by it.
     """
+    metadata = source.metadata
     facts = json.loads((step.inputs["kernel"] / "kernel.json").read_text())
     origin = "as Debian compiled it" if facts.get("prebuilt") else "compiled from Debian's source"
     return Component(
@@ -164,6 +152,7 @@ def kernel(
         summary=f"Kernel {facts['version']}, {origin}",
         hashes=(sha256(step.inputs["kernel"] / "bzImage"),),
         source=(metadata.source, metadata.source_version),
+        copyright=source.statements,
     )
 
 

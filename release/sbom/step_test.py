@@ -17,14 +17,15 @@ from tools.sandbox.guest import Step
 
 ROOT = Path(__file__).resolve().parents[2]
 _SHA = "ab" * 32
-_COPYRIGHT = b"Format: x/1.0/\n\nFiles: *\nLicense: ISC\n"
+_COPYRIGHT = b"Format: x/1.0/\n\nFiles: *\nCopyright: 2020 A\n 2021 B\nLicense: ISC\n"
 
 
 def _package(
-    directory: Path, name: str, version: str, source: str, into: str = "image"
+    directory: Path, name: str, version: str, source: str, into: str = "image", **more: str
 ) -> dict[str, Any]:
     text = f"{source} ({version}) stable; urgency=low\n\n  * CVE-2026-0001\n\n -- A <a@b.c>  Mon\n"
     control = {"Package": name, "Version": version, "Source": source, "Description": "A thing"}
+    control |= {key.replace("_", "-"): value for key, value in more.items()}
     members = (
         Member(f"./usr/share/doc/{name}/copyright", _COPYRIGHT),
         Member(f"./usr/share/doc/{name}/changelog.Debian.gz", gzip.compress(text.encode())),
@@ -51,14 +52,23 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
     packages = (
         _package(tmp_path / "debs", "bash", "5.2-1", "bash"),
         _package(tmp_path / "debs", "linux-source-6.12", "6.12.117-1", "linux"),
-        _package(tmp_path / "debs", "cockpit-ws", "337-1", "cockpit", "cockpit"),
+        _package(tmp_path / "debs", "systemd-boot-efi", "257-1", "systemd", "mkimage"),
+        _package(tmp_path / "debs", "mtools", "4-1", "mtools", "mkimage"),
+        _package(
+            tmp_path / "debs",
+            "podman",
+            "5-1+b2",
+            "podman (5-1)",
+            Built_Using="runc (= 1.1-1), bash (= 5.1-1)",
+            Static_Built_Using="golang-1.24 (= 1.24.4-1), runc (= 1.1-1)",
+        ),
     )
     inputs = {name: tmp_path / name for name in ("tree", "kernel", "locks")}
     inputs["brand"] = ROOT / "os/brands/strake"
     inputs["version"] = ROOT / "release/version.toml"
     debs = {each["name"]: tmp_path / f"debs/{each['name']}.deb" for each in packages}
     folders = (tmp_path / "out", tmp_path / "build")
-    params = {"shipped": {"compiler.lock": ["mypy"]}, "extensions": ["cockpit"]}
+    params = {"shipped": {"compiler.lock": ["mypy"]}}
     build(Step("t", params, inputs, debs, packages, *folders, 1, 1))
     unpack = {".xz": lzma.decompress}
     return {
@@ -70,7 +80,7 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
 def test_kernel_is_listed_with_its_security_fixes(outputs: dict[str, Any]) -> None:
     assert outputs["packages.json"] == outputs["packages.json.xz"]
     rows = outputs["packages.json"]["packages"]
-    assert rows.keys() == {"bash", "linux"}
+    assert rows.keys() == {"bash", "linux", "podman", "systemd-boot-efi"}
     assert rows["linux"] == {
         "version": "6.12.117-1",
         "source": "linux",
@@ -80,17 +90,37 @@ def test_kernel_is_listed_with_its_security_fixes(outputs: dict[str, Any]) -> No
     }
     for file_name, field in (("sbom.spdx.json", "packages"), ("sbom.cdx.json", "components")):
         names = [each["name"] for each in outputs[file_name][field]]
-        assert names.count("linux") == names.count("bash") == 1
+        assert names.count("linux") == names.count("podman") == 1
 
 
-def test_an_extension_has_its_own_sboms(outputs: dict[str, Any]) -> None:
-    for suffix, field in (("spdx", "packages"), ("cdx", "components")):
-        image, extension = (
-            {each["name"] for each in outputs[f"{name}.{suffix}.json"][field]}
-            for name in ("sbom", "cockpit")
-        )
-        assert "cockpit-ws" in extension - image
-        assert {"bash", "linux"} <= image - extension
+def test_of_the_tools_only_the_boot_loader_is_listed(outputs: dict[str, Any]) -> None:
+    names = {each["name"] for each in outputs["sbom.cdx.json"]["components"]}
+    assert "systemd-boot-efi" in names
+    assert "mtools" not in names
+
+
+def test_statically_linked_code_is_listed_with_its_package(outputs: dict[str, Any]) -> None:
+    links = {each["ref"]: each["dependsOn"] for each in outputs["sbom.cdx.json"]["dependencies"]}
+    assert links["package/podman@5-1+b2"] == [
+        "static/bash@5.1-1",
+        "static/golang-1.24@1.24.4-1",
+        "static/runc@1.1-1",
+    ]
+    spdx = outputs["sbom.spdx.json"]
+    names = {each["SPDXID"]: f"{each['name']} {each['versionInfo']}" for each in spdx["packages"]}
+    assert {
+        (names[each["spdxElementId"]], names[each["relatedSpdxElement"]])
+        for each in spdx["relationships"]
+        if each["relationshipType"] == "STATIC_LINK"
+    } == {("podman 5-1+b2", code) for code in ("bash 5.1-1", "golang-1.24 1.24.4-1", "runc 1.1-1")}
+    assert {each["name"]: each["versionInfo"] for each in spdx["packages"]}["bash"] == "5.2-1"
+
+
+def test_packages_have_their_copyright(outputs: dict[str, Any]) -> None:
+    spdx = {each["name"]: each["copyrightText"] for each in outputs["sbom.spdx.json"]["packages"]}
+    listed = {each["name"]: each for each in outputs["sbom.cdx.json"]["components"]}
+    for name in ("bash", "linux"):
+        assert spdx[name] == listed[name]["copyright"] == "2020 A\n2021 B"
 
 
 def test_wheels_are_listed_with_licence_and_digest(outputs: dict[str, Any]) -> None:
@@ -115,7 +145,8 @@ def test_image_components_have_a_licence(outputs: dict[str, Any]) -> None:
     assert declared["strake-image"] == declared["strake-brand"] == "Apache-2.0"
     listed = {each["name"]: each for each in outputs["sbom.cdx.json"]["components"]}
     assert listed["strake-image"]["licenses"] == [{"expression": "Apache-2.0"}]
-    (whole,) = (name for name, licence in declared.items() if licence == "NOASSERTION")
+    unknown = {name for name, licence in declared.items() if licence == "NOASSERTION"}
+    (whole,) = unknown - {"runc", "golang-1.24"}
     assert whole.startswith("Strake ")
 
 

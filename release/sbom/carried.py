@@ -1,0 +1,115 @@
+"""The SBOM of a container image that a release carries, from the image's package database.
+
+It reads those of dpkg, including the directory that distroless images have, and of apk. Each image
+has an SBOM of its own, because scanners expect one distribution in a document.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+import tarfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from urllib.parse import quote
+
+from release.sbom import collect, debs, documents, images
+from release.sbom.copyright import Licences, read, spdx_id, statements
+from release.sbom.model import Bom, Component, Role
+from tools.debian import deb822
+from tools.image.rootfs.additions import FACTS, IMAGES
+from tools.image.tree import layers
+from tools.image.tree.nodes import Blob, real_path
+
+_DPKG, _DISTROLESS, _APK = "var/lib/dpkg/status", "var/lib/dpkg/status.d/", "lib/apk/db/installed"
+_ABSENT = ("not-installed", "config-files")
+_OS_RELEASE = re.compile(r"""^(ID|VERSION_ID)=["']?([\w.-]+)""", re.MULTILINE | re.ASCII)
+
+
+def bom(whole: Bom, name: str, archive: Path) -> Bom:
+    """Return the SBOM of the image `name` in the root file system `archive`."""
+    with tarfile.open(archive) as tar:
+        stream = tar.extractfile(f"{IMAGES}/{name}/{FACTS}")
+        assert stream is not None
+        facts, tree = json.load(stream), _unpacked(tar, f"{IMAGES}/{name}", archive)
+    fields = dict(_OS_RELEASE.findall(_text(tree, "etc/os-release", "usr/lib/os-release")))
+    system = None
+    if "ID" in fields:
+        version = fields.get("VERSION_ID", "unknown")
+        system = Component(fields["ID"], version, Role.DISTRIBUTION, supplier=fields["ID"].title())
+    package_info, entries, unreadable = _dpkg_database(tree)
+    listed = [*collect.packages(package_info, entries, {}, system), *_apk_packages(tree, system)]
+    summary = "It has no package database of dpkg or apk" if not listed else ""
+    if unreadable:
+        summary = f"Its dpkg database has {unreadable} unreadable entries, which are left out"
+    components = (
+        *collect.static_code(listed, system),
+        replace(images.carried_image(facts, whole.vendor), summary=summary),
+        *([system] if system else []),
+        *listed,
+    )
+    part = documents.of_part(whole, f"container-{name}", f"container image {facts['tag']}")
+    return replace(part, components=components, texts=collect.licence_texts(package_info))
+
+
+def _unpacked(tar: tarfile.TarFile, folder: str, archive: Path) -> layers.Tree:
+    tree, members = layers.empty(), {member.name: member for member in tar}
+    for number in itertools.count(1):
+        if (member := members.get(f"{folder}/layer-{number}.tar")) is None:
+            break
+        member = members[member.linkname] if member.islnk() else member
+        layer = Blob(member.size, "", path=archive, offset=member.offset_data)
+        layers.apply(tree, layers.read(layer))
+    return tree
+
+
+def _text(tree: layers.Tree, *paths: str) -> str:
+    """Return the content of the first of the files that exists."""
+    for path in paths:
+        node = tree.get(real_path(tree, path) or "")
+        if node is not None and node.blob is not None:
+            return node.blob.read().decode("utf-8", "replace")
+    return ""
+
+
+def _dpkg_database(
+    tree: layers.Tree,
+) -> tuple[dict[str, debs.PackageInfo], list[dict[str, str]], int]:
+    """Return the installed packages, their names with architectures, and the count of bad ones."""
+    parts = (path for path in tree if path.startswith(_DISTROLESS) and ".md5sums" not in path)
+    found, entries, unreadable = {}, {}, 0
+    for block in deb822.blocks("\n\n".join(_text(tree, path) for path in (_DPKG, *sorted(parts)))):
+        try:
+            control = deb822.parse(block)
+            if control.get("status", "").endswith(_ABSENT):
+                continue
+            name = control["package"]
+            text = _text(tree, f"usr/share/doc/{name}/copyright")
+            metadata = debs.metadata_of(control, text, "")
+        except (deb822.Deb822Error, KeyError):
+            unreadable += 1
+            continue
+        licences = read(metadata.source, text) if text.strip() else Licences("", {})
+        found[name] = debs.PackageInfo(metadata, licences, (), statements(text))
+        entries[name] = {"name": name, "arch": control.get("architecture", "all")}
+    return found, [entries[name] for name in sorted(entries)], unreadable
+
+
+def _apk_packages(tree: layers.Tree, system: Component | None) -> Iterator[Component]:
+    vendor, distro = (system.name, f"&distro={system.version}") if system else ("alpine", "")
+    for block in _text(tree, _APK, f"usr/{_APK}").split("\n\n"):
+        row = {line[0]: line[2:] for line in block.splitlines() if line[1:2] == ":"}
+        if "P" in row and "V" in row:
+            place = f"{quote(row['P'])}@{quote(row['V'], safe='')}"
+            yield Component(
+                name=row["P"],
+                version=row["V"],
+                role=Role.PACKAGE,
+                purl=f"pkg:apk/{vendor}/{place}?arch={quote(row.get('A', 'noarch'))}{distro}",
+                licence=spdx_id(row.get("L", "")),
+                supplier=row.get("m", ""),
+                summary=row.get("T", ""),
+                source=(row.get("o", row["P"]), row["V"]),
+            )

@@ -1,0 +1,67 @@
+"""Build step that writes the SBOMs of the system extensions and of the toolbox.
+
+Inputs: `brand`, `version`, `lock` (which says what is in each set), and `extensions` if the brand
+has its own. Debs: the packages of the sets. Parameters: `sets`, and the brand's `extensions`.
+
+Outputs: SET.spdx.json and SET.cdx.json, and the same two for each extension-NAME.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from release.sbom import collect, debs, documents
+from release.sbom.model import Component, File, Role
+from services.lib.version import load_version
+from tools.brand import load_brand
+from tools.image.tree.nodes import from_directory
+from tools.sandbox import guest
+
+_TOOLBOX = "toolbox"
+
+
+def build(step: guest.Step) -> None:
+    """Write the output files."""
+    brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
+    whole = documents.bom(brand, version, step.epoch, (), {})
+    guest.progress(f"read the licences of {len(step.debs)} packages")
+    described = debs.describe(step.debs, step.jobs)
+    distribution = collect.distribution(described)
+    locked = json.loads(step.inputs["lock"].read_text("utf-8"))["packages"]
+
+    def own(name: str, licence: str) -> Component:
+        return Component(f"{brand.id}-{name}", whole.version, Role.OWN, "", licence, brand.vendor)
+
+    for name in step.params["sets"]:
+        members = [each for each in locked if name in each["sets"]]
+        package_info = {each["name"]: described[each["name"]] for each in members}
+        listed = list(collect.packages(package_info, members, {}, distribution))
+        components = (
+            *collect.static_code(listed, distribution),
+            own(name, documents.OWN_LICENCE),
+            *([distribution] if distribution else []),
+            *listed,
+        )
+        part = documents.of_part(whole, name, name if name == _TOOLBOX else f"extension {name}")
+        texts = collect.licence_texts(package_info)
+        documents.write(replace(part, components=components, texts=texts), step.out, name)
+    for name in step.params.get("extensions", ()):
+        files = tuple(sorted(_files(step.inputs["extensions"] / name / "overlay")))
+        part = documents.of_part(whole, name, f"extension {name}")
+        part = replace(part, components=(replace(own(name, brand.licence), files=files),))
+        documents.write(part, step.out, f"extension-{name}")
+
+
+def _files(overlay: Path) -> Iterator[File]:
+    for node in from_directory(overlay, collect.BRAND):
+        if node.blob is not None:
+            sha1 = hashlib.sha1(node.blob.read(), usedforsecurity=False).hexdigest()
+            yield File(node.path, node.blob.sha256, sha1)
+
+
+if __name__ == "__main__":
+    guest.main(build)
