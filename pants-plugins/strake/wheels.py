@@ -30,6 +30,8 @@ from pants.engine.unions import UnionRule
 from pants.util.logging import LogLevel
 
 _PEX = "wheels.pex"
+_SHIPPED = ("**/*.py", "**/*.abi3.so", "*.dist-info/**")
+"""The files of a payload wheel: its modules, and its metadata for the notices."""
 _DEPTH = 3
 """The number of path components of a wheel's directory: wheels.pex/.deps/NAME.whl."""
 
@@ -99,9 +101,7 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
             description=f"Unpack {', '.join(request.names)}",
         ),
     )
-    return WheelSources(
-        await Get(Digest, MergeWheels(unpacked.digest, ("**/*.py", "**/*.abi3.so")))
-    )
+    return WheelSources(await Get(Digest, MergeWheels(unpacked.digest, _SHIPPED)))
 
 
 @rule(desc="Install Python packages for a step", level=LogLevel.DEBUG)
