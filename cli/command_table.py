@@ -56,6 +56,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("verify", "verify", "Verify a release repository against a trusted root."),
                 ("log", "log", "Show the releases of each channel with their notes."),
                 ("diff", "diff", "Show the changes between two releases."),
+                ("audit", "audit", "List the known vulnerabilities of releases."),
                 ("reproduce", "reproduce", "Check that a target or a release is reproducible."),
             ),
             "Development": (

@@ -112,5 +112,6 @@ python_tests(
         "os/image:metal-pxe",
         "os/image:toolbox",
         "release/sbom:papers",
+        "release/sbom:parts-papers",
     ],
 )
