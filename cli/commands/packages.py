@@ -6,23 +6,19 @@ import dataclasses
 import json
 import os
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import click
-from rich.console import Console
-from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn
-from rich.progress import Progress as Bar
 
 from cli.commands.brand import lock_brand
 from cli.completers import brand_names
+from cli.download_bar import download_bar
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, assembled_product
 from cli.release_options import brand_dir
 from release.brand.packages import load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
-from tools.debian import commands, fetch
+from tools.debian import commands, source_lock
 from tools.debian.sync import sync as sync_packages
 from tools.workspace import repo_root, store_dir
 
@@ -45,6 +41,9 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
     ./strake lock trixie     only 3rdparty/debian/trixie.toml (programs for tests)
     ./strake lock --check    exit 1 if the mirror dropped a package or a list was edited
 
+    Beside packages.lock, it also writes sources.lock and notices.json, for the source packages.
+    To update, build, check and commit in one step, use ./strake bump.
+
     A package index must be signed by a key in the `keys` directory next to the list.
     docs/reference/build.md explains how the mirror is chosen.
 
@@ -65,17 +64,22 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
 
 
 def _lock(names: tuple[str, ...], as_json: bool) -> None:
-    packages, changes = 0, []
+    packages, changes, warnings = 0, [], []
     for package_list in commands.package_list_paths(repo_root(), names):
-        with _bar("lock") as (note, progress):
+        with download_bar("lock") as (note, progress):
             done = commands.lock(
                 repo_root(), store_dir(), note, progress, package_list=package_list
             )
+            if package_list == commands.package_list_path(repo_root()):
+                gaps = source_lock.update(package_list.parent, done.lock.packages, done.catalogue)
+                warnings += gaps.lines()
         packages += len(done.lock.packages)
         changes += [str(change) for change in done.changes]
         if not as_json:
             for change in done.changes:
                 click.echo(f"{package_list.stem}: {change}")
+    for line in warnings:
+        click.echo(f"warning: {line}", err=True)
     if as_json:
         click.echo(json.dumps({"packages": packages, "changes": changes}, indent=2))
     else:
@@ -83,7 +87,7 @@ def _lock(names: tuple[str, ...], as_json: bool) -> None:
 
 
 def _check(names: tuple[str, ...], as_json: bool) -> None:
-    with _bar("check") as (_, progress):
+    with download_bar("check") as (_, progress):
         found = commands.check(repo_root(), store_dir(), progress, names=names)
     edited = (each.id for each in _brands_with_packages() if lock_is_stale(repo_root(), each))
     found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
@@ -136,7 +140,7 @@ def sync(directory: Path, as_json: bool) -> None:
 
     It is safe to run this again at any time.
     """
-    with _bar("sync") as (_, progress):
+    with download_bar("sync") as (_, progress):
         done = commands.sync(repo_root(), store_dir(), directory, progress)
         for brand in _brands_with_packages():
             done += sync_packages(load_brand_lock(brand).packages, directory, store_dir(), progress)
@@ -144,28 +148,3 @@ def sync(directory: Path, as_json: bool) -> None:
         click.echo(json.dumps(dataclasses.asdict(done), indent=2))
         return
     click.echo(str(done))
-
-
-StatusCallback = Callable[[str], None]
-
-
-@contextmanager
-def _bar(title: str) -> Iterator[tuple[StatusCallback, fetch.ProgressCallback]]:
-    """Yield status and progress callbacks. Without a terminal, only status lines are printed."""
-    console = Console(stderr=True)
-    columns = (TextColumn("{task.description}"), BarColumn(), DownloadColumn())
-    with Bar(*columns, TimeRemainingColumn(), console=console, transient=True) as bar:
-        task = bar.add_task(title, total=None)
-
-        def note(text: str) -> None:
-            bar.update(task, description=text)
-            if not console.is_terminal:
-                click.echo(text, err=True)
-
-        def progress(state: fetch.Progress) -> None:
-            if state.bytes:
-                bar.update(task, completed=state.bytes_done, total=state.bytes)
-            else:
-                bar.update(task, completed=state.files_done, total=state.files)
-
-        yield note, progress

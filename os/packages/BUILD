@@ -23,8 +23,9 @@ for name in (
     debian_packages(name=name, lock="packages.lock", set=name)
 
 file(name="packages.toml", source="packages.toml")
+file(name="notices.json", source="notices.json")
 
-files(name="data", sources=["packages.toml", "packages.lock", "keys/*.asc"])
+files(name="data", sources=["packages.toml", "packages.lock", "sources.lock", "keys/*.asc"])
 
 # The lock file alone, for tests that build a tools tree outside a build step.
 file(name="lock", source="packages.lock")

@@ -7,6 +7,7 @@ The layers, from top to bottom:
 
     __main__, status       `strakectl health`, with the login message; `strakectl status`
     metrics, bundle        `strakectl metrics`, with its socket; `strakectl support-bundle`
+    licences               `strakectl licences`
     report                 the list, and its formats
     storage, system, certificates   the checks
     secrets                removes secrets from text

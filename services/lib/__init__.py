@@ -15,6 +15,7 @@ The layers, from top to bottom:
     disk                               GUID partition tables, dm-verity, LUKS and PE files
     cli, web, colours, metrics         flags, help, tables, durations; the style sheet; Prometheus
     problems                           how a service adds to the machine's list of problems
+    notices                            the archives of copyright notices
     version, flavors, debian_changelog, debian_version   releases, and what an update changes
     proc, tasks, retry, locks          child processes, owned asyncio tasks, backoff, file locks
     deferred                           puts off loading modules, for short-lived commands

@@ -5,6 +5,9 @@
 - `wanted`, `lock`: the package list (packages.toml) and its lock file (packages.lock).
 - `archive`, `signature`, `release`: download indices and verify them against pinned keys.
 - `resolve`, `closure`: dependency resolution with apt in an isolated root directory.
+- `catalogue`, `hold`: lookups in the verified indices, and updates of only some packages.
+- `sources`, `source_lock`, `copyrights`: the lock of the source packages (sources.lock), and the
+  notices of statically linked code (notices.json).
 - `mirrors`, `settings`, `aptsources`, `transport`: mirror selection and access. The lock file never
   names a mirror.
 - `fetch`, `store`, `sync`: verified downloads into a content-addressed store or mirror.

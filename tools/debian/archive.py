@@ -78,6 +78,20 @@ def fetch_suite(
     return SuiteIndex(suite, locked, text, "\n\n".join(filter(None, parts)))
 
 
+def fetch_sources(
+    index: SuiteIndex, mirror: DebianMirror, transport: Transport, store: Path
+) -> str:
+    """Fetch and verify the Sources indices of a verified suite. Raises like `fetch_suite`."""
+    suite, verified = index.suite, release.parse(index.release_text)
+    base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
+    listed = (verified.files.get(f"{each}/source/Sources.xz") for each in suite.components)
+    return "\n\n".join(
+        _index(base, file, verified.by_hash, transport, store, suite.name)
+        for file in listed
+        if file is not None
+    )
+
+
 def _index(
     base: str,
     file: release.IndexFile,

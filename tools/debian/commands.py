@@ -13,15 +13,16 @@ import shutil
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from services.lib import files
-from tools.debian import archive, fetch, mirrors, resolve, settings, toolstree
+from tools.debian import archive, fetch, hold, mirrors, resolve, settings, toolstree
 from tools.debian import lock as locks
 from tools.debian import sync as syncing
 from tools.debian import wanted as package_lists
+from tools.debian.catalogue import Catalogue
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError
 from tools.debian.lock import Change, Lock, LockedPackage
 from tools.debian.store import as_store_error
@@ -75,10 +76,11 @@ def _lock_file_of(wanted: Path) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class LockResult:
-    """The result of `lock`: the new lock and its changes."""
+    """The result of `lock`: the new lock, its changes, and the indices that it is from."""
 
     lock: Lock
     changes: tuple[Change, ...]
+    catalogue: Catalogue
 
 
 def lock(
@@ -105,6 +107,27 @@ def lock(
     """
     source = package_list or package_list_path(root)
     wanted = package_lists.load(source)
+    catalogue = open_catalogue(root, store, note, progress, package_list=source, env=env, now=now)
+    before = _load_if_valid(_lock_file_of(source))
+    after = resolve_lock(wanted, catalogue).with_set_dates(before)
+    _write(_lock_file_of(source), locks.dump(after))
+    empty = Lock(0, (), (), {})
+    return LockResult(after, locks.changes(before or empty, after), catalogue)
+
+
+def open_catalogue(
+    root: Path,
+    store: Path,
+    note: StatusCallback = lambda _: None,
+    progress: fetch.ProgressCallback | None = None,
+    *,
+    package_list: Path | None = None,
+    env: Mapping[str, str] = os.environ,
+    now: datetime | None = None,
+) -> Catalogue:
+    """Fetch and verify the mirror's current indices for a package list. Raises like `lock`."""
+    source = package_list or package_list_path(root)
+    wanted = package_lists.load(source)
     choice = mirrors.choose_debian(store, env)
     mirror = choice.debian
     if mirror is None:
@@ -113,7 +136,7 @@ def lock(
     programs = _programs(_load_if_valid(lock_path(root)), store, progress, env)
     transport = Transport(settings.network(store, env))
     moment = now or datetime.now(UTC)
-    indices = [
+    indices = tuple(
         archive.fetch_suite(
             suite,
             mirror,
@@ -125,22 +148,35 @@ def lock(
             note=note,
         )
         for suite in wanted.suites
-    ]
+    )
+    downloads = mirrors.choose_with_debian(store, env)
+    return Catalogue(
+        indices, mirror, downloads, transport, store, programs["apt-get"], note, progress
+    )
+
+
+def resolve_lock(
+    wanted: package_lists.PackageList, catalogue: Catalogue, held: Iterable[LockedPackage] = ()
+) -> Lock:
+    """Resolve a package list. The `held` packages keep their versions, if they are still needed.
+
+    Raises:
+        ResolveError: the requested packages cannot be installed.
+        PackageError: a held package is neither in an index nor available.
+    """
+    controls = catalogue.controls(held)
+    indices = hold.indices_holding(catalogue.indices, controls) if controls else catalogue.indices
     with tempfile.TemporaryDirectory(prefix="strake-apt-") as name:
         packages = resolve.resolve(
-            wanted, indices, Path(name), apt_get=programs["apt-get"], note=note
+            wanted, indices, Path(name), apt_get=catalogue.apt_get, note=catalogue.note
         )
-    after = Lock(
+    entries = {package.name: package for package in controls}
+    return Lock(
         epoch=max(index.locked.date for index in indices),
         suites=tuple(index.locked for index in indices),
-        packages=packages,
+        packages=tuple(replace(entries.get(each.name, each), sets=each.sets) for each in packages),
         wanted={item.name: item.digest for item in wanted.sets},
     )
-    before = _load_if_valid(_lock_file_of(source))
-    after = after.with_set_dates(before)
-    _write(_lock_file_of(source), locks.dump(after))
-    empty = Lock(0, (), (), {})
-    return LockResult(after, locks.changes(before or empty, after))
 
 
 @dataclass(frozen=True, slots=True)

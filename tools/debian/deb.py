@@ -54,6 +54,17 @@ class Deb:
                         return deb822.parse(content.read().decode("utf-8"))
         raise DebError(f"{self.path.name} has no control file")
 
+    def scripts(self) -> dict[str, str]:
+        """Return the maintainer scripts that run at installation, by name. Raises DebError."""
+        found = {}
+        with self._tar("control.tar") as tar:
+            for member in tar:
+                name = member.name.removeprefix("./")
+                if name in ("preinst", "postinst") and member.isfile():
+                    content = tar.extractfile(member)
+                    found[name] = content.read().decode("utf-8", "replace") if content else ""
+        return found
+
     @contextmanager
     def data(self) -> Iterator[tarfile.TarFile]:
         """Open the data tar as a stream. Each member is readable only until the next is reached.

@@ -82,29 +82,71 @@ def fetch_all(
     progress: ProgressCallback | None = None,
 ) -> None:
     """Download packages to `targets`, largest first. Raises the same errors as `ensure`."""
+    _download_all(missing, lambda each: targets[each.name], choice, transport, progress, None)
+
+
+def fetch_available(
+    packages: Iterable[LockedPackage],
+    target: Callable[[LockedPackage], Path],
+    connect: Callable[[], tuple[mirrors.MirrorSelection, Transport]],
+    progress: ProgressCallback | None = None,
+) -> dict[str, str]:
+    """Download the files that are not at their `target` yet, as far as the mirrors have them.
+
+    Return the reason for each file that is unavailable, by its hash. `connect` is called only if
+    there is something to download. Raises MirrorError and StoreError like `ensure`.
+    """
+    unique = list({package.sha256: package for package in packages}.values())
+    with ThreadPoolExecutor(WORKERS, "verify") as pool:
+        valid = list(pool.map(lambda each: stores.has_package(target(each), each), unique))
+    absent: dict[str, str] = {}
+    if missing := [each for each, good in zip(unique, valid, strict=True) if not good]:
+        _download_all(missing, target, *connect(), progress, absent)
+    return absent
+
+
+def _download_all(
+    missing: Sequence[LockedPackage],
+    target: Callable[[LockedPackage], Path],
+    choice: mirrors.MirrorSelection,
+    transport: Transport,
+    progress: ProgressCallback | None,
+    absent: dict[str, str] | None,
+) -> None:
+    """Download in parallel. Unavailable files are recorded in `absent`, if it is given."""
     counter = _ProgressCounter(missing, progress)
     stop = threading.Event()
     ordered = sorted(missing, key=lambda package: (-package.size, package.name))
     with ThreadPoolExecutor(WORKERS, "fetch") as pool:
         jobs = {
-            pool.submit(
-                _Download(package, targets[package.name], transport, counter, stop).run,
-                choice,
-            )
-            for package in ordered
+            pool.submit(_Download(each, target(each), transport, counter, stop).run, choice): each
+            for each in ordered
         }
         try:
             for job in as_completed(jobs):
-                job.result()
+                error = job.exception()
+                if absent is not None and isinstance(error, PackageError):
+                    wrong = "the mirror has another file under this name"
+                    gone = isinstance(error, _PackageGone)
+                    absent[jobs[job].sha256] = "the mirror does not have it" if gone else wrong
+                else:
+                    job.result()
         except BaseException:
             stop.set()
             pool.shutdown(cancel_futures=True)
             raise
 
 
-def _package_error(message: str) -> PackageError:
-    return PackageError(
-        message, "lock the versions that the mirror has now", command="./strake lock"
+class _PackageGone(PackageError):
+    """The mirror does not have the package."""
+
+
+def _package_error(message: str, kind: type[PackageError] = PackageError) -> PackageError:
+    return kind(
+        message,
+        "set STRAKE_MIRROR to .packages in a release repository, or lock the versions that the"
+        " mirror has now",
+        command="./strake lock",
     )
 
 
@@ -183,7 +225,8 @@ class _Download:
             except MissingError:
                 return _package_error(
                     f"{self._label}: the mirror no longer has it, expected sha256"
-                    f" {self._package.sha256}, found nothing at {url}"
+                    f" {self._package.sha256}, found nothing at {url}",
+                    _PackageGone,
                 )
             except MirrorError as failure:
                 error = MirrorError(

@@ -18,7 +18,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from tools.debian import aptsources, settings
@@ -112,6 +113,15 @@ def choose_debian(
     if (host := from_sources(aptsources.read(etc_apt))) is not None:
         return MirrorSelection((host,), "the host's apt sources")
     raise _NO_MIRROR
+
+
+def choose_with_debian(store: Path, env: Mapping[str, str] = os.environ) -> MirrorSelection:
+    """Like `choose`, but add a Debian mirror, for files that no content-addressed one has yet."""
+    chosen = choose(store, env)
+    if chosen.debian is None:
+        with suppress(MirrorError):
+            return replace(chosen, mirrors=(*chosen.mirrors, *choose_debian(store, env).mirrors))
+    return chosen
 
 
 def parse_debian(value: str) -> DebianMirror:

@@ -1,6 +1,7 @@
 """Build step that creates base.tar, the part of the root tree that depends only on packages.
 
-Inputs: `packages.toml` (for the files to omit) and the image's Debian packages.
+Inputs: `packages.toml` (for the files to omit) and the image's Debian packages. The optional input
+`notices.json` has the notices of statically linked code.
 
 Outputs: base.tar and its index base.json (see `tarball`).
 
@@ -13,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from services.lib import textfile
-from tools.image.rootfs import bytecode, config
+from tools.image.rootfs import bytecode, config, licences
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Node, add_node, directory
 from tools.sandbox import guest
@@ -31,7 +32,10 @@ def build(
     packages = debs.read_all(step.debs, versions, step.build / "debs", step.jobs)
     tree = merge.merge(packages, rules.conflicts)
     tree.setdefault("", directory("", "base-files"))
+    locked = step.inputs.get(licences.LOCKED)
+    notices = [*licences.of_packages(tree, step.debs, locked), *licences.of_boot_code(locked)]
     merge.drop(tree, rules.drop)
+    add_node(tree, licences.archive("packages", notices))
     if customize is not None:
         customize(tree, step)
     if (python := versions.get("python3.13-minimal")) is not None:

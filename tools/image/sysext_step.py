@@ -3,7 +3,7 @@
 Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `base` (to check that
 no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
 `tree.toml` for the extension. For a brand's own extension, that directory is in the input
-`extensions`.
+`extensions`. The optional input `notices.json` has the notices of statically linked code.
 
 Parameter: `name`.
 
@@ -31,7 +31,7 @@ from tools.elf.policy import Policy
 from tools.image.disk import derive, layout
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
-from tools.image.rootfs import apply, config, ordering, tree_checks
+from tools.image.rootfs import apply, config, licences, ordering, tree_checks
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Kind, Node, directory, file, from_directory
@@ -81,7 +81,13 @@ def compose(
     rules = config.parse_package_rules(textfile.read(step.inputs["packages.toml"]), "packages.toml")
     versions = {package["name"]: package["version"] for package in step.packages}
     tree = merge.merge(debs.read_all(step.debs, versions, spool, step.jobs), {})
+    base = step.inputs["base"]
+    present = tarball.load_index(base / "base.json", base / "base.tar").members
+    image_notices = licences.in_tree({path: entry.node for path, entry in present.items()})
+    own = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED), image_notices)
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
+    if own:
+        apply.overlay(tree, [licences.archive(f"extension-{name}", own)])
     source = (
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
     )
@@ -98,8 +104,6 @@ def compose(
         customize(tree, step)
     brand = load_brand(step.inputs["brand"])
     apply.overlay(tree, [release_file(name, brand.id, load_version(step.inputs["version"]).build)])
-    base = step.inputs["base"]
-    present = tarball.load_index(base / "base.json", base / "base.tar").members
     # A brand may have added one of the extension's packages to its image.
     duplicates = sorted(
         path

@@ -18,7 +18,7 @@ from pathlib import Path
 from services.lib import textfile
 from services.lib.files import sha256
 from tools.image.errors import TreeError
-from tools.image.rootfs import apply, config
+from tools.image.rootfs import apply, config, licences
 from tools.image.tree import debs, merge, oci, tarball
 from tools.image.tree.nodes import Blob, Node, directory, file, symlink
 from tools.sandbox import guest
@@ -52,7 +52,13 @@ def build(step: guest.Step) -> None:
     rules = config.parse_package_rules(textfile.read(step.inputs["packages.toml"]), "packages.toml")
     versions = {package["name"]: package["version"] for package in step.packages}
     tree = merge.merge(debs.read_all(step.debs, versions, step.build / "debs", step.jobs), {})
+    notices = licences.of_packages(tree, step.debs, step.inputs.get(licences.LOCKED))
     merge.drop(tree, [*rules.drop, "var/*"])
+    # The toolbox has no program that prints an archive of notices, so they stay plain files.
+    for each in notices:
+        path = f"usr/share/doc/{each.name}/copyright"
+        if each.text and path not in tree:
+            apply.overlay(tree, [file(path, each.text.encode(), "licences")])
     apply.overlay(tree, _EXTRA_FILES)
     _check_tools(tree)
     guest.progress(f"compress {len(tree)} paths")

@@ -22,6 +22,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from services.lib import textfile
+from services.lib.notices import COMMON, Notice
 from services.lib.version import load_version
 from tools.brand import Brand, load_brand, rebrand, render_files
 from tools.elf.policy import Policy, parse_policy
@@ -34,6 +35,7 @@ from tools.image.rootfs import (
     certificates,
     config,
     etc_snapshot,
+    licences,
     linker_cache,
     sysusers,
     tree_checks,
@@ -51,6 +53,10 @@ COMPILED = f"{PAYLOAD}/services/etcd/native"
 _EXCLUDED_SUFFIXES = ("_test.py", "_pb2_grpc.py", ".pyi")
 """Suffixes of files that no program imports. Generated code brings some of them along."""
 _SYSUSERS = "usr/lib/sysusers.d/"
+_OWN_NOTICE = f"""\
+The programs and configuration of the base system that belong to no other component are licensed
+under the Apache License, Version 2.0. Its text is in /{COMMON}/Apache-2.0.
+"""
 
 
 def build(step: guest.Step) -> None:
@@ -71,6 +77,7 @@ def build(step: guest.Step) -> None:
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)
+    _add_notices(tree, step, brand)
     _add_images(tree, step, brand)
     layer = additions.Layer(path) if (path := step.inputs.get("containerfile")) else None
     if layer:
@@ -154,6 +161,7 @@ def _add_payload(tree: dict[str, Node], step: guest.Step) -> None:
         replace(node, path=f"{PAYLOAD}/{node.path}")
         for node in from_directory(source, "services")
         if not node.path.endswith(_EXCLUDED_SUFFIXES)
+        and not node.path.partition("/")[0].endswith(".dist-info")
     ]
     apply.overlay(tree, [directory(PAYLOAD, "services"), *parts])
     apply.overlay(tree, list(bytecode.nodes(tree, (PAYLOAD,), strict_below=PAYLOAD)))
@@ -168,6 +176,21 @@ def _add_compiled(tree: dict[str, Node], step: guest.Step) -> None:
         for path in sorted(source.iterdir())
     ]
     apply.overlay(tree, [directory(COMPILED, "services"), *parts])
+
+
+def _add_notices(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
+    """Add the notices of what does not come from Debian, and of code in the brand's packages."""
+    text = _OWN_NOTICE
+    if brand.licence:
+        text += f"The files that {brand.vendor} added are licensed under {brand.licence}.\n"
+    found = [Notice(brand.id, "", text)]
+    if "python" in step.inputs:
+        found += licences.of_wheels(step.inputs["python"])
+    if (runtime := f"{COMPILED}/LICENSE.mypyc") in tree:
+        found.append(Notice("mypyc", "", content(tree, runtime).decode()))
+    if (locked := brand.directory / licences.LOCKED).exists():
+        found += licences.completed(licences.in_tree(tree), locked)
+    apply.overlay(tree, [licences.archive("system", found)])
 
 
 def _add_policy(tree: dict[str, Node], step: guest.Step) -> None:

@@ -43,7 +43,7 @@ def read(name: str, deb: Deb, versions: Mapping[str, str], spool: Path) -> Packa
         for path, member, tar in members(deb):
             nodes.append(_node(name, path, member, _spool_content(member, tar, out, spool)))
     return Package(
-        name, tuple(nodes), replaced_packages(deb.control().get("Replaces", ""), versions)
+        name, tuple(nodes), replaced_packages(deb.control().get("replaces", ""), versions)
     )
 
 

@@ -84,3 +84,9 @@ def test_devices_are_refused(tmp_path: Path) -> None:
 )
 def test_replaces(field: str, replaced: set[str]) -> None:
     assert debs.replaced_packages(field, {"a": "1.5-1", "b": "3"}) == replaced
+
+
+def test_replaces_is_read_from_the_control_file(tmp_path: Path) -> None:
+    file = deb(tmp_path / "p.deb", control="Package: p\nReplaces: old (<< 2), newer (<< 2)\n")
+    package = debs.read("p", file, {"old": "1", "newer": "2"}, tmp_path / "spool")
+    assert package.replaces == {"old"}

@@ -1,0 +1,87 @@
+"""A mirror's verified indices at one moment, and the lookups and downloads that go with them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from tools.debian import deb822, fetch
+from tools.debian.archive import SuiteIndex
+from tools.debian.deb import Deb
+from tools.debian.errors import PackageError
+from tools.debian.lock import LockedPackage
+from tools.debian.mirrors import DebianMirror, MirrorSelection
+from tools.debian.resolve import Candidates
+from tools.debian.store import blob_path
+from tools.debian.transport import Transport
+
+
+@dataclass(frozen=True)
+class Catalogue:
+    """The indices of a package list's suites. `commands.open_catalogue` creates one.
+
+    Attributes:
+        mirror: the mirror that the indices came from.
+        downloads: the mirrors to try for files, which include `mirror`.
+        apt_get: the command that runs apt-get.
+    """
+
+    indices: tuple[SuiteIndex, ...]
+    mirror: DebianMirror
+    downloads: MirrorSelection
+    transport: Transport
+    store: Path
+    apt_get: Sequence[str]
+    note: Callable[[str], None]
+    progress: fetch.ProgressCallback | None
+
+    @cached_property
+    def candidates(self) -> Candidates:
+        """All versions of all packages in the indices."""
+        return Candidates(self.indices)
+
+    def fetch_available(self, packages: Iterable[LockedPackage]) -> Mapping[str, str]:
+        """Download files into the store. Return why a file is unavailable, by its hash."""
+        return fetch.fetch_available(
+            packages,
+            lambda each: blob_path(self.store, each.sha256),
+            lambda: (self.downloads, self.transport),
+            self.progress,
+        )
+
+    def newest(self, name: str) -> deb822.Stanza | None:
+        """Return the fields of a package's newest version, or None if no index lists it."""
+        return next((each.fields for each in self.candidates.versions_of(name)), None)
+
+    def controls(self, packages: Iterable[LockedPackage]) -> dict[LockedPackage, deb822.Stanza]:
+        """Return the control fields of packages, from an index or else from the package itself.
+
+        Raises:
+            PackageError: a package is in no index, and its file is unavailable.
+        """
+        wanted = list(packages)
+        found = self.available_controls(wanted)
+        if gone := [f"{each.name} {each.version}" for each in wanted if each not in found]:
+            raise PackageError(
+                f"neither the mirror nor the cache has {', '.join(gone)}",
+                "set STRAKE_MIRROR to .packages in a release repository, or update these too",
+            )
+        return found
+
+    def available_controls(
+        self, packages: Iterable[LockedPackage]
+    ) -> dict[LockedPackage, deb822.Stanza]:
+        """Like `controls`, but omit the packages that are unavailable."""
+        found = {package: self._listed(package) for package in packages}
+        absent = self.fetch_available(each for each, fields in found.items() if fields is None)
+        return {
+            package: fields or Deb(blob_path(self.store, package.sha256)).control()
+            for package, fields in found.items()
+            if package.sha256 not in absent
+        }
+
+    def _listed(self, package: LockedPackage) -> deb822.Stanza | None:
+        listed = (each.fields for each in self.candidates.versions_of(package.name))
+        return next((fields for fields in listed if fields.get("sha256") == package.sha256), None)

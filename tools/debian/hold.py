@@ -1,0 +1,146 @@
+"""Update some packages of a lock, and hold all others at their locked versions.
+
+apt is shown only the locked version of a held package, even if Debian has since removed it. Before
+that, `with_required` works out which other packages must move too, because apt's solver would only
+report that it cannot install the set.
+"""
+
+from __future__ import annotations
+
+import operator
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from services.lib.debian_version import compare
+from tools.debian import deb822, origins
+from tools.debian.archive import SuiteIndex
+from tools.debian.deb822 import Stanza
+from tools.debian.lock import LockedPackage
+
+KERNEL = frozenset({"linux", "linux-signed-amd64"})
+"""The sources of the kernel. Debian signs its own build in a source package of its own."""
+
+Newest = Callable[[str], Stanza | None]
+"""Returns the newest version of a binary package that the indices have."""
+
+_RELATION = re.compile(
+    r"\s*([a-z0-9][a-z0-9.+-]*)(?::\w+)?\s*(?:\(\s*(<<|<=|=|>=|>>)\s*([^)\s]+)\s*\))?"
+)
+_OPERATORS = {
+    "<<": operator.lt,
+    "<=": operator.le,
+    "=": operator.eq,
+    ">=": operator.ge,
+    ">>": operator.gt,
+}
+
+
+def selected(name: str, locked: Mapping[str, Stanza], newest: Newest) -> set[str] | None:
+    """Return the locked packages that a source or binary name means, or None if it is unknown.
+
+    These are all packages from the same source, and the packages that Debian has rebuilt with
+    another version of that source linked in.
+    """
+    family = KERNEL if name == "kernel" else _family(name)
+    if name in locked:
+        family |= _family(origins.source(locked[name]).name)
+    found = {each for each, fields in locked.items() if origins.source(fields).name in family}
+    linked = {each: was for each, fields in locked.items() if (was := _linked(fields, family))}
+    if not found and not linked:
+        return None
+    return found | {
+        each for each, was in linked.items() if _linked(newest(each) or locked[each], family) != was
+    }
+
+
+def with_required(
+    names: Collection[str], locked: Mapping[str, Stanza], newest: Newest
+) -> dict[str, str]:
+    """Return the other locked packages that must be updated with `names`, each with the reason."""
+    reasons = dict.fromkeys(names, "")
+    while True:
+        state = _after_update(reasons, locked, newest)
+        held = {name for name in locked if name not in reasons and newest(name)}
+        forced = {
+            name: f"{fields['package']} {fields['version']} {text}"
+            for fields in state.values()
+            for other, text in _unmet(fields, state)
+            for name in [other if other in held else fields["package"]]
+            if name in held and not held.issuperset((other, fields["package"]))
+        }
+        if not forced:
+            return {name: reason for name, reason in reasons.items() if name not in names}
+        for name, reason in sorted(forced.items()):
+            family = _family(origins.source(locked[name]).name)
+            for each, fields in locked.items():
+                if origins.source(fields).name in family:
+                    reasons.setdefault(each, reason)
+
+
+def indices_holding(
+    indices: Sequence[SuiteIndex], held: Mapping[LockedPackage, Stanza]
+) -> list[SuiteIndex]:
+    """Return indices in which each held package has only its locked version."""
+    first_lines = {f"Package: {package.name}" for package in held}
+    kept = [
+        [b for b in deb822.blocks(index.packages) if b.partition("\n")[0] not in first_lines]
+        for index in indices
+    ]
+    for package, control in held.items():
+        file = {"filename": package.pool, "size": str(package.size), "sha256": package.sha256}
+        fields = {"package": package.name, **control, **file}
+        kept[0].append(deb822.dump({key.title(): text for key, text in fields.items()}).strip())
+    return [
+        replace(index, packages="\n\n".join(blocks))
+        for index, blocks in zip(indices, kept, strict=True)
+    ]
+
+
+def _family(source: str) -> frozenset[str]:
+    return KERNEL if source in KERNEL else frozenset({source})
+
+
+def _linked(fields: Stanza, names: Collection[str]) -> list[origins.Source]:
+    return [each for each in origins.embedded(fields) if each.name in names]
+
+
+def _after_update(
+    names: Collection[str], locked: Mapping[str, Stanza], newest: Newest
+) -> dict[str, Stanza]:
+    """Return the packages after `names` are updated, with the dependencies that they gain."""
+    state = dict(locked)
+    queue = [fields for name in names if name in locked and (fields := newest(name))]
+    state |= {fields["package"]: fields for fields in queue}
+    provided = {
+        options[0][1] for fields in state.values() for options in _relations(fields, "provides")
+    }
+    while queue:
+        for options in _relations(queue.pop(), "pre-depends", "depends"):
+            is_met = any(option[1] in state or option[1] in provided for option in options)
+            if not is_met and (added := newest(options[0][1])):
+                state[added["package"]] = added
+                queue.append(added)
+    return state
+
+
+def _unmet(fields: Stanza, state: Mapping[str, Stanza]) -> Iterator[tuple[str, str]]:
+    """Yield each package whose version is wrong for this one, with the relation that says so."""
+    for options in _relations(fields, "pre-depends", "depends"):
+        present = [option for option in options if option[1] in state]
+        if present and not any(_matches(option, state) for option in present):
+            yield present[0][1], f"needs {present[0][0].strip()}"
+    for option, *_ in _relations(fields, "breaks", "conflicts"):
+        if option[2] and option[1] in state and _matches(option, state):
+            yield option[1], f"breaks {option[0].strip()}"
+
+
+def _relations(fields: Stanza, *names: str) -> Iterator[list[re.Match[str]]]:
+    for relation in ",".join(fields.get(name, "") for name in names).split(","):
+        if options := [found for text in relation.split("|") if (found := _RELATION.match(text))]:
+            yield options
+
+
+def _matches(option: re.Match[str], state: Mapping[str, Stanza]) -> bool:
+    name, relation, bound = option.groups()
+    return not relation or bool(_OPERATORS[relation](compare(state[name]["version"], bound), 0))
