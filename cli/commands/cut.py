@@ -14,6 +14,7 @@ import click
 from cli.byte_progress import DelayedProgressBar
 from cli.commands.build import run_build
 from cli.commands.package import make_packages
+from cli.download_bar import download_bar
 from cli.gate import open_gate, print_admission, staged_qualifier, waiver_options
 from cli.hints import suggest
 from cli.paths import CallerPath
@@ -38,9 +39,10 @@ from release.manifest import Policy
 from release.repository import Repository
 from release.reproduce import Store, Tally
 from release.signing import ArtifactSigner, KeySigner, find_token, keyless_signer
+from release.sources import archive
 from services.lib.version import parse_version
-from tools.brand import load_brand
-from tools.workspace import repo_root
+from tools.brand import Brand, load_brand
+from tools.workspace import repo_root, store_dir
 
 
 @click.command()
@@ -83,6 +85,8 @@ def cut(
     provenance, signs the release, and adds it to the repository directory. Any static web server
     can serve that directory. If a step fails, nothing is published.
 
+    The Debian packages that the build used are archived in .packages in the repository.
+
     A cut into beta or stable also qualifies its staged files, as ./strake qualify would.
 
     \b
@@ -115,6 +119,7 @@ def cut(
             progress=bar.advance,
             on_total=bar.set_total,
             generate_delta=generate_delta,
+            archive=lambda: _archive(root, selected, repo),
         )
         if gate:
             qualify = staged_qualifier(
@@ -135,6 +140,7 @@ def cut(
         err=True,
     )
     suggest("verify it", command="./strake verify", err=True)
+    suggest("collect its sources", command=f"./strake sources {result.version} DIR", err=True)
     if not any(tally.count(each.name) for each in result.manifest.artifacts):
         suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
 
@@ -178,6 +184,18 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
         },
         "qualification": result.qualification.as_json() if result.qualification else None,
     }
+
+
+def _archive(root: Path, brand: Brand, repository: Repository) -> None:
+    log(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
+    with download_bar("archive") as (_, progress):
+        missing = archive.save(root, brand, repository.store, store_dir(), progress)
+    if missing:
+        names = ", ".join(f"{each.name} {each.version}" for each in missing)
+        log(
+            "warning: this release cannot be rebuilt from the archive, because neither the cache "
+            f"nor a mirror supplied {names}"
+        )
 
 
 def _build(targets: Sequence[str]) -> None:

@@ -30,9 +30,11 @@ from release.reproduce import (
 from release.reproduce.published import PublishedRelease, find
 from release.signing import BundleError, KeySigner, Verifier, parse_bundle, parse_statement
 from release.signing.bundle import Envelope
+from release.sources import archive
+from services.lib.plural import counted
 from services.lib.version import Version
 from tools.brand import load_brand
-from tools.workspace import cache_dir, repo_root
+from tools.workspace import cache_dir, repo_root, store_dir
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +67,7 @@ def reproduce_release(version: Version, options: Options) -> None:
         click.echo(f"added: {path}", err=True)
     outcomes: tuple[Outcome, ...] = ()
     if not (options.status or options.add):
+        _restore_packages(published, repo.store.directory)
         outcomes = _rebuild(published, options, store)
     _show(published, outcomes, store, trusted_verifier, options)
     if any(not each.reproduced for each in outcomes):
@@ -108,6 +111,14 @@ def _read_statement(path: Path, published: PublishedRelease) -> bytes:
     if rebuild_report.release != published.manifest.digest:
         raise BundleError(f"{path} is not about release {published.manifest.version}")
     return data
+
+
+def _restore_packages(published: PublishedRelease, repository: Path) -> None:
+    """Fill the store from the repository's archive, since Debian may have deleted the packages."""
+    tree = WorkTree(repo_root())
+    packages = archive.locked_at(tree, published.commit, published.brand)
+    if count := archive.restore(packages, repository, store_dir()):
+        click.echo(f"took {counted(count, 'package')} from the repository's archive", err=True)
 
 
 def _rebuild(published: PublishedRelease, options: Options, store: Store) -> tuple[Outcome, ...]:

@@ -88,6 +88,7 @@ class SideEffects:
         on_total: receives the total number of bytes to publish.
         generate_delta: generates the delta between two releases. If None, no deltas are published.
         qualify: runs the gate's checks on the staged files, and returns the signed results.
+        archive: saves the Debian packages that the build used.
     """
 
     build: Callable[[Sequence[str]], None]
@@ -99,6 +100,7 @@ class SideEffects:
     on_total: Callable[[int], None] = lambda _: None
     generate_delta: GenerateDelta | None = None
     qualify: Callable[[Path, Manifest], Sequence[bytes]] = lambda *_: ()
+    archive: Callable[[], None] = lambda: None
 
 
 def cut(request: Request, effects: SideEffects) -> Result:
@@ -158,6 +160,7 @@ def _build_and_publish(
             _require_same_head(tree, commit)  # The manifest and provenance were derived from HEAD.
             with request.signing() as signer:
                 sign_release(manifest, {PROVENANCE: statement}, signer, stage.statements)
+            effects.archive()
         effects.log(f"publish in {request.channel}")
         release = Release(version, stage.files, stage.statements, True, manifest.digest)
         moment = effects.clock()

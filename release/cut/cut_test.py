@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import hashlib
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from release.brand.secureboot import generate_key_pair
 from release.cut import CutError, cut, published_versions
 from release.cut.secureboot import WrongCertificateError, load_certificate
-from release.cut.testkit import FIRST, NOW, FakeTree, assert_nothing_published
+from release.cut.testkit import DEB, FIRST, NOW, FakeTree, assert_nothing_published
 from release.errors import ManifestError, ReleaseError
 from release.git import GitError, WorkTree
 from release.keys import KeyDirectory, ThresholdError
@@ -126,7 +127,9 @@ def test_provenance_describes_the_build(tree: FakeTree) -> None:
     dependencies = {each.get("name", each["uri"]): each for each in build["resolvedDependencies"]}
     assert dependencies["source"]["digest"] == {"gitCommit": result.commit}
     assert "3rdparty/python/default.lock" in dependencies
-    assert dependencies["pkg:deb/debian/bash@5.2?arch=amd64"]["digest"] == {"sha256": "ab" * 32}
+    assert dependencies["pkg:deb/debian/bash@5.2?arch=amd64"]["digest"] == {
+        "sha256": hashlib.sha256(DEB).hexdigest()
+    }
     run = statement["predicate"]["runDetails"]
     assert run["metadata"]["startedOn"] == "2026-11-21T12:00:00Z"
     assert run["builder"]["version"]["pants"] == "2.17.1"

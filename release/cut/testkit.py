@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import hashlib
 import io
 import json
 import os
@@ -32,7 +33,10 @@ from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.version import Version
 from tools.brand import PINNED_ROOT, Brand, load_brand
+from tools.debian.store import blob_path
+from tools.debian.testkit import deb
 from tools.image.boot import signatures
+from tools.workspace import store_dir
 
 ROOT = Path(__file__).resolve().parents[2]
 NOW = datetime.datetime(2026, 11, 21, 12, tzinfo=datetime.UTC)
@@ -47,14 +51,16 @@ about = "QEMU"
 use = "boot it"
 files = { "disk.qcow2" = "@id@_@version@.qcow2" }
 """
+DEB = deb({"Package": "bash", "Version": "5.2", "Architecture": "amd64"}, ())
+"""The only locked package."""
 _PACKAGE = {
     "name": "bash",
     "version": "5.2",
     "arch": "amd64",
     "suite": "trixie",
     "pool": "debian/pool/main/b/bash/bash_5.2_amd64.deb",
-    "sha256": "ab" * 32,
-    "size": 1,
+    "sha256": hashlib.sha256(DEB).hexdigest(),
+    "size": len(DEB),
     "sets": ["image"],
 }
 _SHA = "cd" * 32
@@ -82,6 +88,11 @@ class FakeTree:
         """The brand to build."""
         return load_brand(self.root / "os/brands" / self.name)
 
+    @property
+    def store(self) -> Path:
+        """The store, for XDG_CACHE_HOME in the directory `cache` beside the tree."""
+        return store_dir({"XDG_CACHE_HOME": str(self.root.parent / "cache")})
+
     def git(self, *args: str) -> str:
         """Run git in the tree and return its output."""
         env = {"HOME": str(self.root.parent), "GIT_CONFIG_NOSYSTEM": "1"}
@@ -104,6 +115,9 @@ class FakeTree:
     def build(self, targets: Sequence[str]) -> None:
         """Write small but mutually consistent outputs for all release targets."""
         self.built.append(targets)
+        if not (blob := blob_path(self.store, str(_PACKAGE["sha256"]))).exists():
+            blob.parent.mkdir(parents=True, exist_ok=True)
+            blob.write_bytes(DEB)
         version = load(self.root).version
         specs = artifact_set(self.root, self.brand, version).specs
         files = self._files(str(version))

@@ -1,0 +1,152 @@
+"""The archive of the binary packages that cuts have used, which outlives Debian's copies.
+
+It is the directory `.packages` of a repository. It has the layout of a content-addressed mirror,
+so STRAKE_MIRROR can name it. It needs no index and no signature, because the locks in a release's
+commit list the packages with their hashes. Nothing is ever removed from it.
+
+To work on an old release, pass `locked_at` its commit to `restore`. Builds then find the packages
+in the store.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from release.artifacts import BRANDS
+from release.git import WorkTree
+from release.repository import Store
+from services.lib import files, flavors
+from tools.brand import Brand
+from tools.debian import fetch, lock, mirrors, settings
+from tools.debian import store as stores
+from tools.debian.errors import MirrorError
+from tools.debian.lock import LockedPackage
+from tools.debian.transport import Transport
+
+DIRECTORY = ".packages"
+
+_LOCKS = (
+    "os/packages/packages.lock",
+    "3rdparty/debian/bookworm.lock",
+    "3rdparty/debian/bullseye.lock",
+)
+_TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm"})
+
+
+def locked_at(tree: WorkTree, commit: str, brand: str) -> list[LockedPackage]:
+    """Return the packages in a commit's locks. Raises GitError and LockError."""
+    paths = (path for path in _lock_paths(brand) if tree.has_path(commit, path))
+    return [
+        each for path in paths for each in lock.parse(tree.read(commit, path), str(path)).packages
+    ]
+
+
+def save(
+    root: Path,
+    brand: Brand,
+    repository: Store,
+    store: Path,
+    progress: fetch.ProgressCallback | None = None,
+    env: Mapping[str, str] = os.environ,
+) -> tuple[LockedPackage, ...]:
+    """Archive the locked packages. Return those that a rebuild needs, but that were unavailable.
+
+    Packages that the store lacks, as after a remote build, are downloaded if a rebuild needs them.
+    The others, such as the tools for tests and the interpreters for hosts without Python, are
+    archived only if the store has them.
+
+    Raises:
+        StoreError: the archive cannot be written.
+    """
+    paths = (root / path for path in _lock_paths(brand.directory.name))
+    locks = {path: lock.load(path).packages for path in paths if path.exists()}
+    packages = {each.sha256: each for listed in locks.values() for each in listed}
+    unused = set(_TEST_SETS)
+    if flavors.METAL not in brand.flavors:
+        unused.add("metal")
+    if not brand.images and not (brand.directory / "Containerfile").exists():
+        unused.add("buildkit")
+    needed = [
+        each
+        for path, listed in locks.items()
+        for each in listed
+        if path.name == "packages.lock" and not unused.issuperset(each.sets)
+    ]
+
+    def target(package: LockedPackage) -> Path:
+        return _path(repository.directory, package)
+
+    def connect() -> tuple[mirrors.MirrorSelection, Transport]:
+        return mirrors.choose(store, env), Transport(settings.network(store, env))
+
+    def keep(package: LockedPackage) -> bool:
+        return stores.has_package(target(package), package) or _share(
+            package, stores.blob_path(store, package.sha256), target(package)
+        )
+
+    with stores.as_store_error(repository.directory / DIRECTORY):
+        for package in packages.values():
+            repository.make_directory(target(package).parent)
+    with ThreadPoolExecutor(fetch.WORKERS, "archive") as pool:
+        is_kept = dict(zip(packages, pool.map(keep, packages.values()), strict=True))
+    lacking = [each for each in needed if not is_kept[each.sha256]]
+    with suppress(MirrorError):
+        fetch.fetch_available(lacking, target, connect, progress)
+    return tuple(each for each in lacking if not stores.has_package(target(each), each))
+
+
+def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) -> int:
+    """Put the archived packages that the store lacks into it, and return their number.
+
+    Raises:
+        StoreError: the store cannot be written.
+    """
+
+    def take(package: LockedPackage) -> bool:
+        source, target = _path(repository, package), stores.blob_path(store, package.sha256)
+        if not source.exists() or (target.exists() and target.samefile(source)):
+            return False
+        return not stores.has_package(target, package) and _share(package, source, target)
+
+    with ThreadPoolExecutor(fetch.WORKERS, "restore") as pool:
+        return sum(pool.map(take, {each.sha256: each for each in packages}.values()))
+
+
+def _lock_paths(brand: str) -> list[Path]:
+    return [*map(Path, _LOCKS), BRANDS / brand / "packages.lock"]
+
+
+def _path(repository: Path, package: LockedPackage) -> Path:
+    return repository / DIRECTORY / stores.content_path(package.sha256)
+
+
+def _share(package: LockedPackage, source: Path, target: Path) -> bool:
+    """Hard-link or else copy a package. Return False if `source` is missing or damaged."""
+    if not stores.has_package(source, package):
+        return False
+    with stores.partial(target, package.sha256) as file, stores.as_store_error(target):
+        link = target.with_name(f".link-{package.sha256}")
+        link.unlink(missing_ok=True)
+        if files.link(source, link):
+            link.replace(target)
+            link.unlink(missing_ok=True)  # A rename does nothing if both names are one file.
+            stores.discard(file)
+            return True
+        file.truncate(0)
+        _copy(source, Path(file.name), package.size)
+        stores.publish(file, target)
+    return True
+
+
+def _copy(source: Path, target: Path, size: int) -> None:
+    """Copy a file. File systems with reflinks share its blocks instead."""
+    with source.open("rb") as reader, target.open("r+b") as writer:
+        with suppress(OSError):  # The kernel refuses this between most file systems.
+            while os.copy_file_range(reader.fileno(), writer.fileno(), size):
+                pass
+        shutil.copyfileobj(reader, writer, stores.CHUNK)
