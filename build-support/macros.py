@@ -172,7 +172,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
 
 def sbom_debs(debs):
     """Return the package sets of a system's SBOM. Of two with one package, the later one counts."""
-    return ["os/packages:mkimage", "os/packages:grub", *debs, "os/packages:source"]
+    return ["os/packages:mkimage-debs", "os/packages:grub", *debs, "os/packages:source"]
 
 
 def sbom_files(names):

@@ -3,6 +3,9 @@ python_sources()
 python_tests(
     name="tests",
     overrides={
+        "audit_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+        },
         ("cluster_test.py", "config_test.py"): {
             "dependencies": [
                 "//:build-tool",
