@@ -115,3 +115,11 @@ python_tests(
         "release/sbom:parts-papers",
     ],
 )
+
+python_tests(
+    name="debsecan",
+    sources=["debsecan_test.py"],
+    tags=["slow"],
+    dependencies=["3rdparty/debian:locks"],
+    extra_env_vars=["HOME", "XDG_CACHE_HOME", "STRAKE_MIRROR", "STRAKE_DEBIAN_MIRROR"],
+)

@@ -16,7 +16,18 @@ def test_both_sboms_list_the_kernel_and_the_packages_of_the_flavor(target, packa
     directory = built(target, "sbom.spdx.json")
     for file, key in (("sbom.spdx.json", "packages"), ("sbom.cdx.json", "components")):
         names = {each["name"] for each in json.loads((directory / file).read_bytes())[key]}
-        assert {"linux", "systemd", package} <= names
+        assert {"linux", "systemd", "systemd-boot-efi", "grub-pc-bin", package} <= names
+
+
+@pytest.mark.parametrize(
+    ("part", "package"),
+    [("docker", "runc"), ("kubernetes", "runc"), ("cockpit", "cockpit-ws"), ("toolbox", "gdb")],
+)
+def test_each_further_download_has_its_sboms(part, package):
+    directory = built("release/sbom:parts-papers", f"{part}.spdx.json")
+    for suffix, key in (("spdx", "packages"), ("cdx", "components")):
+        listed = json.loads((directory / f"{part}.{suffix}.json").read_bytes())[key]
+        assert {"debian", package} <= {each["name"] for each in listed}
 
 
 def test_the_console_extension_has_cockpit():
