@@ -20,6 +20,8 @@ Packages:
 - `diff`: compares two releases.
 - `export`: copies releases to OCI registries, directories and OSTree repositories.
 - `reproduce`: rebuilds a release and checks that the result is bit-identical.
+- `bump`: updates the Debian packages, checks the result and commits it.
+- `sources`: archives a release's binary packages, and collects its source code.
 - `site`: generates the download pages of a repository.
 - `serve`: serves a repository over HTTP for testing.
 - `brand`: creates and checks a vendor's rebranded variant of the OS.

@@ -18,6 +18,7 @@ from release.repository import Repository
 from release.repository.documents import file_target, location
 from services.lib.files import sha256
 from services.lib.trust.layout import Blob
+from tools.brand import load_brand
 
 _PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
 _SET_OPTIONS = """\
@@ -29,9 +30,12 @@ _SET_OPTIONS = """\
 def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[str, ...]]:
     """Return a clean checkout as a reproducible tar.gz, and the private keys that were left out.
 
-    Other brands are left out too, except for the default one, which the build refers to.
+    Other brands are left out too, except for the default one, which the build refers to. Keys
+    that a brand declares to be public test keys stay, because the build signs with them.
     """
     out, keys = io.BytesIO(), []
+    kept = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
+    public = {each.secure_boot_key for each in kept if each.test}
     with (
         gzip.GzipFile("", "wb", 6, out, mtime=0) as compressed,
         tarfile.open(fileobj=compressed, mode="w", format=tarfile.GNU_FORMAT) as tar,
@@ -44,7 +48,7 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
             if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
                 continue
             data = b"" if path.is_symlink() else path.read_bytes()
-            if parts[:2] == BRANDS.parts and _PRIVATE_KEY.search(data):
+            if parts[:2] == BRANDS.parts and path not in public and _PRIVATE_KEY.search(data):
                 keys.append(name)
                 continue
             if path.is_symlink():

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import commands, lock, signature, wanted
+from tools.debian import commands, lock, signature, sources, wanted
 
 REPOSITORY = Path(__file__).parents[2]
 ROOT = REPOSITORY / "os" / "packages"
@@ -46,6 +46,12 @@ FINGERPRINTS = {
 @pytest.fixture(scope="module")
 def locked() -> lock.Lock:
     return lock.load(ROOT / "packages.lock")
+
+
+def test_the_source_lock_belongs_to_the_lock() -> None:
+    packages = lock.load(ROOT / "packages.lock").packages
+    locked = sources.load(ROOT / sources.FILE)
+    assert locked.packages == sources.fingerprint(packages), "run ./strake lock"
 
 
 def test_the_lock_has_every_set(locked: lock.Lock) -> None:

@@ -82,10 +82,16 @@ def ar(members: Sequence[tuple[str, bytes]]) -> bytes:
     return bytes(out)
 
 
-def deb(control: Mapping[str, str], members: Sequence[Member], suffix: str = ".xz") -> bytes:
+def deb(
+    control: Mapping[str, str],
+    members: Sequence[Member],
+    suffix: str = ".xz",
+    scripts: Mapping[str, str] | None = None,
+) -> bytes:
     """Build a .deb. `suffix` selects the compression of the data tar."""
     compress: Callable[[bytes], bytes] = _COMPRESSORS[suffix]
-    control_tar = tar([Member("./control", deb822.dump(control).encode())])
+    texts = {"control": deb822.dump(control), **(scripts or {})}
+    control_tar = tar([Member(f"./{name}", text.encode()) for name, text in texts.items()])
     return ar(
         [
             ("debian-binary", b"2.0\n"),
@@ -159,14 +165,36 @@ class Archive:
     date: datetime = NOW - timedelta(days=1)
     valid_for: timedelta | None = timedelta(days=7)
     stanzas: list[dict[str, str]] = field(default_factory=list)
+    sources: list[dict[str, str]] = field(default_factory=list)
+
+    def add_source(self, name: str, version: str) -> None:
+        """Put a source package into the pool and the index."""
+        notice = Member("debian/copyright", f"Copyright {name} {version}".encode())
+        sums = ""
+        for end, content in (
+            ("dsc", f"Source: {name}\nVersion: {version}\n".encode()),
+            ("orig.tar.gz", f"upstream {name} {version}".encode()),
+            ("debian.tar.gz", gzip.compress(tar([notice]), mtime=0)),
+        ):
+            file = self.root / "debian/pool/main" / f"{name}_{version}.{end}"
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
+            sums += f"\n{hashlib.sha256(content).hexdigest()} {len(content)} {file.name}"
+        where = {"Directory": "pool/main", "Checksums-Sha256": sums}
+        self.sources.append({"Package": name, "Version": version, **where})
 
     def add(
-        self, name: str, members: Sequence[Member] = (), version: str = "1", **fields: str
+        self,
+        name: str,
+        members: Sequence[Member] = (),
+        version: str = "1",
+        scripts: Mapping[str, str] | None = None,
+        **fields: str,
     ) -> LockedPackage:
         """Put a package into the pool and the index."""
         named = {key.replace("_", "-").title(): value for key, value in fields.items()}
         control = {"Package": name, "Version": version, "Architecture": "amd64", **named}
-        content = deb(control, members)
+        content = deb({**control, "Description": name}, members, scripts=scripts)
         path = f"pool/main/{name}_{version}_amd64.deb"
         file = self.root / "debian" / path
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -190,6 +218,10 @@ class Archive:
             "Components": "main",
             "SHA256": f"\n{digest} {len(index)} main/binary-amd64/Packages.xz",
         }
+        if self.sources:
+            data = self._source_index()
+            line = f"{hashlib.sha256(data).hexdigest()} {len(data)} main/source/Sources.xz"
+            fields["SHA256"] += f"\n{line}"
         if self.valid_for is not None:
             until = format_datetime(self.date + self.valid_for, usegmt=True)
             fields["Valid-Until"] = until.replace("GMT", "UTC")
@@ -201,7 +233,14 @@ class Archive:
         index = lzma.compress(text.encode(), preset=0)
         self.index_path.parent.mkdir(parents=True, exist_ok=True)
         self.index_path.write_bytes(index)
+        if self.sources:
+            path = self.inrelease_path.parent / "main/source/Sources.xz"
+            path.parent.mkdir(exist_ok=True)
+            path.write_bytes(self._source_index())
         self.inrelease_path.write_bytes(clear_sign(self.release(index), key))
+
+    def _source_index(self) -> bytes:
+        return lzma.compress("\n".join(map(deb822.dump, self.sources)).encode(), preset=0)
 
     @property
     def inrelease_path(self) -> Path:
