@@ -51,6 +51,9 @@ IMAGE_WHEELS = ("protobuf", "securesystemslib", "tuf", "urllib3")
 SHIPPED_WHEELS = (("default.lock", IMAGE_WHEELS), ("mypyc.lock", ("mypy",)))
 """The Python packages in the image. The compiled modules contain mypyc's runtime, part of mypy."""
 
+PACKAGE_INPUTS = ("os/packages:packages.toml", "os/packages:notices.json")
+"""The inputs of a step that unpacks packages: the files to omit, and linked code's notices."""
+
 IMAGE_OUTPUTS = (
     "bzImage",
     "disk.raw.zst",
@@ -229,6 +232,7 @@ def brand_image(
             "trust/*.root.json",
             "overlay/**",
             "!overlay/**/BUILD",
+            *(["notices.json"] if packages else []),
             # Steps validate brand.toml, which names these files.
             *(["kernel.d/*"] if kernel else []),
         ],
@@ -245,7 +249,7 @@ def brand_image(
             program="tools.image.base_step",
             tools="os/packages:mkimage",
             debs=debs,
-            dependencies=["os/packages:packages.toml"],
+            dependencies=PACKAGE_INPUTS,
             outputs=["base.tar", "base.json"],
         )
     if kernel:
@@ -277,7 +281,7 @@ def brand_image(
                 ":extensions",
                 "release:version",
                 "os/image:layout.toml",
-                "os/packages:packages.toml",
+                *PACKAGE_INPUTS,
             ],
             params={"name": name},
             outputs=[f"{name}.raw", f"{name}.json"],
@@ -375,7 +379,7 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
     step(
         "metal-base",
         "tools.image.metal_base_step",
-        ["os/packages:packages.toml", "os/metal:modules.toml"],
+        [*PACKAGE_INPUTS, "os/metal:modules.toml"],
         ["base.tar", "base.json"],
         debs=debs,
     )
@@ -506,7 +510,7 @@ def disk_steps(
                 "release:version",
                 f"os/image:{name}",
                 "os/image:layout.toml",
-                "os/packages:packages.toml",
+                *PACKAGE_INPUTS,
             ],
             params={"name": name},
             outputs=[f"{name}.raw", f"{name}.json"],
@@ -522,7 +526,7 @@ def disk_steps(
             "release:version",
             "os/image:cockpit",
             "os/image:layout.toml",
-            "os/packages:packages.toml",
+            *PACKAGE_INPUTS,
             "services/console:pages",
             "services/fleet/api:static",
         ],
@@ -535,6 +539,6 @@ def disk_steps(
         program="tools.image.toolbox_step",
         tools="os/packages:mkimage",
         debs=["os/packages:toolbox"],
-        dependencies=["os/packages:packages.toml"],
+        dependencies=PACKAGE_INPUTS,
         outputs=["toolbox.tar"],
     )

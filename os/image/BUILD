@@ -21,7 +21,7 @@ strake_step(
     program="tools.image.base_step",
     tools="os/packages:mkimage",
     debs=["os/packages:image"],
-    dependencies=["os/packages:packages.toml"],
+    dependencies=PACKAGE_INPUTS,
     outputs=["base.tar", "base.json"],
 )
 
