@@ -64,6 +64,8 @@ IMAGE_OUTPUTS = (
     "uki.json",
 )
 
+SBOM_INPUTS = ("3rdparty/python:locks", "os/packages:notices.json")
+
 SBOM_OUTPUTS = (
     "sbom.spdx.json",
     "sbom.cdx.json",
@@ -158,7 +160,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
         program="release.sbom.step",
         tools="os/packages:mkimage",
         debs=sbom_debs(debs),
-        dependencies=[tree, kernel, brand, version, "3rdparty/python:locks"],
+        dependencies=[tree, kernel, brand, version, *SBOM_INPUTS],
         params={"shipped": dict(SHIPPED_WHEELS), "images": list(images)},
         outputs=[*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in images)],
     )
@@ -167,7 +169,13 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
         program="release.sbom.parts_step",
         tools="os/packages:mkimage",
         debs=[f"os/packages:{name}" for name in PARTS],
-        dependencies=[brand, version, "os/packages:lock", *([":extensions"] if extensions else [])],
+        dependencies=[
+            brand,
+            version,
+            "os/packages:lock",
+            "os/packages:notices.json",
+            *([":extensions"] if extensions else []),
+        ],
         params={"sets": list(PARTS), "extensions": list(extensions)},
         outputs=sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
     )
@@ -228,6 +236,7 @@ def brand_image(
         sources=[
             "brand.toml",
             "logo.svg",
+            "notices.json",
             "keys/*",
             "trust/*.root.json",
             "overlay/**",
@@ -427,7 +436,7 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
     step(
         "metal-papers",
         "release.sbom.step",
-        [tree, kernel, *release, "3rdparty/python:locks"],
+        [tree, kernel, *release, *SBOM_INPUTS],
         list(SBOM_OUTPUTS),
         debs=sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),

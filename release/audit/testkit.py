@@ -43,7 +43,7 @@ def cyclonedx(
     }
     locked = [{"name": name, "arch": "amd64"} for name in described]
     listed = list(collect.packages(described, locked, {}, system))
-    components = [*collect.static_code(listed, system), system, *listed]
+    components = [*collect.static_code(listed, system)[0], system, *listed]
     if kernel:
         metadata = debs.metadata_of(control("linux-source-6.12", kernel, "linux"), "", "")
         linux = Component("linux", kernel, Role.KERNEL, collect.purl(metadata, "all", system))

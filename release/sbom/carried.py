@@ -45,7 +45,7 @@ def bom(whole: Bom, name: str, archive: Path) -> Bom:
     if unreadable:
         summary = f"Its dpkg database has {unreadable} unreadable entries, which are left out"
     components = (
-        *collect.static_code(listed, system),
+        *collect.static_code(listed, system)[0],
         replace(images.carried_image(facts, whole.vendor), summary=summary),
         *([system] if system else []),
         *listed,

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import tarfile
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from types import MappingProxyType
 from urllib.parse import quote, urlencode
 
+from release.sbom.copyright import Licences, read, statements
 from release.sbom.debs import DebMetadata, PackageInfo
 from release.sbom.model import Component, File, Role
 
@@ -16,6 +19,7 @@ OWN = "own-files"
 BRAND = "brand"
 """The origin that tree.json records for a brand's files."""
 _DEBIAN = "debian"
+_NOTICES = "notices.json"
 
 
 def distribution(package_info: Mapping[str, PackageInfo]) -> Component | None:
@@ -59,22 +63,45 @@ def packages(
         )
 
 
-def static_code(linking: Iterable[Component], system: Component | None) -> Iterator[Component]:
-    """Yield a component for each source package whose code is in one of the components.
+def static_code(
+    linking: Iterable[Component],
+    system: Component | None,
+    notices: Mapping[str, str] = MappingProxyType({}),
+) -> tuple[list[Component], dict[str, str]]:
+    """Return a component for each source package whose code is in one of the components.
 
     Put them first in an SBOM. A reader that looks packages up by name then finds the binary
-    package, if one has the same name.
+    package, if one has the same name. The second result has the text of each LicenseRef.
+
+    Args:
+        notices: the copyright file of each `NAME VERSION`, as far as it is known.
     """
+    found, texts = [], dict[str, str]()
     for name, version in sorted({source for each in linking for source in each.links}):
-        yield Component(
-            name=name,
-            version=version,
-            role=Role.STATIC,
-            purl=_purl(name, version, {"arch": "source"}, system),
-            supplier=system.supplier if system else "",
-            summary="Code of this source package is linked or copied into other packages",
-            source=(name, version),
+        notice = notices.get(f"{name} {version}", "")
+        licences = read(name, notice) if notice else Licences("", {})
+        texts.update(licences.texts)
+        found.append(
+            Component(
+                name=name,
+                version=version,
+                role=Role.STATIC,
+                purl=_purl(name, version, {"arch": "source"}, system),
+                licence=licences.expression,
+                supplier=system.supplier if system else "",
+                summary="Code of this source package is linked or copied into other packages",
+                source=(name, version),
+                copyright=statements(notice),
+            )
         )
+    return found, texts
+
+
+def locked_notices(inputs: Mapping[str, Path]) -> dict[str, str]:
+    """Return the copyright files of statically linked code, of the base and of the brand."""
+    paths = (inputs.get(_NOTICES), inputs["brand"] / _NOTICES)
+    documents = (json.loads(path.read_bytes()) for path in paths if path and path.is_file())
+    return {source: text for each in documents for source, text in each["texts"].items()}
 
 
 def licence_texts(package_info: Mapping[str, PackageInfo]) -> dict[str, str]:

@@ -1,7 +1,8 @@
 """Build step that writes the SBOMs of the system extensions and of the toolbox.
 
-Inputs: `brand`, `version`, `lock` (which says what is in each set), and `extensions` if the brand
-has its own. Debs: the packages of the sets. Parameters: `sets`, and the brand's `extensions`.
+Inputs: `brand`, `version`, `lock` (which says what is in each set), `notices.json`, and
+`extensions` if the brand has its own. Debs: the packages of the sets. Parameters: `sets`, and the
+brand's `extensions`.
 
 Outputs: SET.spdx.json and SET.cdx.json, and the same two for each extension-NAME.
 """
@@ -32,6 +33,7 @@ def build(step: guest.Step) -> None:
     described = debs.describe(step.debs, step.jobs)
     distribution = collect.distribution(described)
     locked = json.loads(step.inputs["lock"].read_text("utf-8"))["packages"]
+    notices = collect.locked_notices(step.inputs)
 
     def own(name: str, licence: str) -> Component:
         return Component(f"{brand.id}-{name}", whole.version, Role.OWN, "", licence, brand.vendor)
@@ -40,14 +42,15 @@ def build(step: guest.Step) -> None:
         members = [each for each in locked if name in each["sets"]]
         package_info = {each["name"]: described[each["name"]] for each in members}
         listed = list(collect.packages(package_info, members, {}, distribution))
+        static, texts = collect.static_code(listed, distribution, notices)
         components = (
-            *collect.static_code(listed, distribution),
+            *static,
             own(name, documents.OWN_LICENCE),
             *([distribution] if distribution else []),
             *listed,
         )
         part = documents.of_part(whole, name, name if name == _TOOLBOX else f"extension {name}")
-        texts = collect.licence_texts(package_info)
+        texts |= collect.licence_texts(package_info)
         documents.write(replace(part, components=components, texts=texts), step.out, name)
     for name in step.params.get("extensions", ()):
         files = tuple(sorted(_files(step.inputs["extensions"] / name / "overlay")))

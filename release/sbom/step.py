@@ -1,9 +1,10 @@
 """Build step that writes a release's SBOMs, package list and symbol list.
 
-Inputs: `tree` (root.tar, tree.json), `kernel` (kernel.json, bzImage), `brand`, `version`, and
-`locks` (hashed pip requirements and their licences). Debs: the image's packages, GRUB, the kernel
-source package, and the set `mkimage` for systemd-boot and the UKI's stub. Parameters: `shipped`,
-the Python packages that are in the image, by lock file, and `images`, the carried container images.
+Inputs: `tree` (root.tar, tree.json), `kernel` (kernel.json, bzImage), `brand`, `version`,
+`locks` (hashed pip requirements and their licences), and `notices.json` (the copyright files of
+statically linked code). Debs: the image's packages, GRUB, the kernel source package, and the set
+`mkimage` for systemd-boot and the UKI's stub. Parameters: `shipped`, the Python packages that are
+in the image, by lock file, and `images`, the carried container images.
 
 Outputs:
 
@@ -69,12 +70,13 @@ def build(step: guest.Step) -> None:
         else each
         for each in listed
     ]
+    static, texts = collect.static_code(linking, distribution, collect.locked_notices(step.inputs))
     bom = documents.bom(
         brand,
         version,
         step.epoch,
         (
-            *collect.static_code(linking, distribution),
+            *static,
             *own_files(brand, version, files),
             *images.components(brand, added, archive, files),
             linux,
@@ -82,7 +84,7 @@ def build(step: guest.Step) -> None:
             *listed,
             *python_packages(step.inputs["locks"], step.params.get("shipped", {})),
         ),
-        collect.licence_texts(package_info),
+        texts | collect.licence_texts(package_info),
     )
     documents.write(bom, step.out, "sbom")
     for name in step.params.get("images", ()):

@@ -64,6 +64,9 @@ def outputs(tmp_path: Path) -> dict[str, Any]:
         ),
     )
     inputs = {name: tmp_path / name for name in ("tree", "kernel", "locks")}
+    texts = dict.fromkeys(("runc 1.1-1", "golang-1.24 1.24.4-1"), _COPYRIGHT.decode())
+    inputs["notices.json"] = tmp_path / "notices.json"
+    inputs["notices.json"].write_text(json.dumps({"texts": texts}))
     inputs["brand"] = ROOT / "os/brands/strake"
     inputs["version"] = ROOT / "release/version.toml"
     debs = {each["name"]: tmp_path / f"debs/{each['name']}.deb" for each in packages}
@@ -119,7 +122,7 @@ def test_statically_linked_code_is_listed_with_its_package(outputs: dict[str, An
 def test_packages_have_their_copyright(outputs: dict[str, Any]) -> None:
     spdx = {each["name"]: each["copyrightText"] for each in outputs["sbom.spdx.json"]["packages"]}
     listed = {each["name"]: each for each in outputs["sbom.cdx.json"]["components"]}
-    for name in ("bash", "linux"):
+    for name in ("bash", "linux", "runc"):
         assert spdx[name] == listed[name]["copyright"] == "2020 A\n2021 B"
 
 
@@ -145,8 +148,7 @@ def test_image_components_have_a_licence(outputs: dict[str, Any]) -> None:
     assert declared["strake-image"] == declared["strake-brand"] == "Apache-2.0"
     listed = {each["name"]: each for each in outputs["sbom.cdx.json"]["components"]}
     assert listed["strake-image"]["licenses"] == [{"expression": "Apache-2.0"}]
-    unknown = {name for name, licence in declared.items() if licence == "NOASSERTION"}
-    (whole,) = unknown - {"runc", "golang-1.24"}
+    (whole,) = (name for name, licence in declared.items() if licence == "NOASSERTION")
     assert whole.startswith("Strake ")
 
 
