@@ -11,6 +11,7 @@ for the IPv4 address.
 
 from __future__ import annotations
 
+import datetime
 import re
 import string
 from collections.abc import Mapping
@@ -35,6 +36,10 @@ _COLOUR = StringFormat(
     r"[0-9]{1,3}(;[0-9]{1,3}){0,7}", "an ANSI colour code such as 38;5;75, see os-release(5)"
 )
 _URL = StringFormat(r"https://[^\s\"'\\$`]+", "a URL such as https://example.org")
+_CONTACT = StringFormat(
+    r"(?a)mailto:[\w.%+-]+@[\w-]+(\.[\w-]+)+|tel:\+[0-9-]+|https://(?:(?![\"'\\$`<>])[!-~])+",
+    "a URI such as mailto:security@example.org, https://example.org/report or tel:+1-555-0100",
+)
 _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
@@ -71,6 +76,18 @@ class Urls:
     support: str
     bug_report: str
     vendor: str
+
+
+@dataclass(frozen=True, slots=True)
+class Security:
+    """Where to report vulnerabilities, and how long they are fixed. Each part is optional.
+
+    `policy` is the URL of the disclosure policy. `support_end` is the first day without support.
+    """
+
+    contact: str = ""
+    policy: str = ""
+    support_end: datetime.date | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +164,7 @@ class Brand:
     images: tuple[CarriedImage, ...] = ()
     flavors: tuple[str, ...] = ()
     manual: bool = False
+    security: Security = Security()
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -194,7 +212,14 @@ def read_brand(top: Table, directory: Path) -> Brand:
         images=_images(top),
         flavors=tuple(dict.fromkeys(add.strings("flavors", _FLAVOR, ()))),
         manual="manual" in top and top.boolean("manual"),
+        security=_security(top.table("security", required=False)),
     )
+
+
+def _security(table: Table) -> Security:
+    contact, policy = table.string("contact", _CONTACT, ""), table.string("policy", _URL, "")
+    table.ignore("support_end")  # so that the error about a misspelt key lists it
+    return Security(contact, policy, table.date("support_end") if "support_end" in table else None)
 
 
 def _images(top: Table) -> tuple[CarriedImage, ...]:
@@ -330,6 +355,8 @@ def os_release(brand: Brand, version: Version) -> str:
         "DEFAULT_HOSTNAME": brand.hostname,
         "LOGO": brand.id,
     }
+    if brand.security.support_end:
+        fields["SUPPORT_END"] = brand.security.support_end.isoformat()
     return "".join(f'{key}="{_SPECIAL.sub(_ESCAPED, text)}"\n' for key, text in fields.items())
 
 

@@ -6,6 +6,7 @@ the descriptions. A key without a description is an error, and so is a descripti
 
 from __future__ import annotations
 
+import datetime
 import tomllib
 from collections.abc import Collection, Iterable
 from itertools import groupby
@@ -52,8 +53,12 @@ class _RecordingTable(toml.Table):
         return super().strings(key, string_format, default)
 
     def __contains__(self, key: str) -> bool:
-        self._record(key, "true or false", optional=True)  # Only optional booleans are tested for.
+        self._record(key, "true or false", optional=True)  # `date` corrects the type.
         return super().__contains__(key)
+
+    def date(self, key: str) -> datetime.date:
+        self._keys[self._prefix + key] = ("a date without quotes, such as 2030-01-01", True)
+        return super().date(key)
 
     def boolean(self, key: str) -> bool:
         self._record(key, "true or false", optional=False)

@@ -148,6 +148,13 @@ support = "{home}/support"
 bug_report = "{home}/issues"
 vendor = "{home}"
 
+# Where to report vulnerabilities, and the first day without security updates. Both appear on the
+# download page and in security.txt. Machines warn before that day.
+# [security]
+# contact = "mailto:security@{values.domain}"
+# policy = "{home}/security"
+# support_end = 2028-08-10
+
 [channels]
 alpha = "https://alpha.release.{values.domain}"
 beta = "https://beta.release.{values.domain}"

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 from services.lib.problems import Problem
 from services.update.ctl.show import Snapshot
+from services.update.machine import support
+from services.update.machine.boot import utc_now
 from services.update.machine.status import Result
 
 _STATUS = "see: strakectl status"
@@ -43,3 +45,6 @@ def problems(snapshot: Snapshot) -> Iterator[Problem]:
             yield Problem("extension-not-loaded", message, hint, "critical", entry.name)
     for note in reboot.notes:
         yield Problem("hook-skipped", note, "repair the file, or delete it")
+    if message := support.warning(snapshot.support_end, utc_now().date()):
+        hint = "move to a release with a longer support period; see: strakectl update --dry-run"
+        yield Problem("support-end", message, hint)

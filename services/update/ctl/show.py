@@ -21,7 +21,7 @@ from services.update.agent.reboot_report import Report as RebootReport
 from services.update.agent.server_state import ServerState
 from services.update.ctl import call
 from services.update.extensions import report as extension_report
-from services.update.machine import disk, status, system_disk
+from services.update.machine import disk, status, support, system_disk
 from services.update.machine.boot import boot_id, running, utc_now
 from services.update.machine.status import Failure, Operation, Result, State, Status
 from services.update.repository import origin
@@ -64,6 +64,7 @@ class Snapshot:
     expired: origin.Acceptance | None = None
     server_state: ServerState = field(default_factory=ServerState)
     flavor: str = flavors.DEFAULT
+    support_end: datetime.date | None = None
 
     @property
     def notes(self) -> list[str]:
@@ -125,6 +126,7 @@ def read_snapshot() -> Snapshot:
         origin.accepted(),
         server_state.load(),
         flavors.running(),
+        support.end(),
     )
 
 
@@ -166,6 +168,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     return {
         "version": snapshot.version,
         "flavor": snapshot.flavor,
+        "support_end": snapshot.support_end.isoformat() if snapshot.support_end else None,
         "channel": snapshot.settings.effective_channel(state),
         "server": _server(snapshot)[0] or None,
         "update_server": _update_server(snapshot),
@@ -236,6 +239,7 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
         yield "error", error.message
         yield "hint", error.hint
     yield from snapshot.extensions.lines()
+    yield "warning", support.warning(snapshot.support_end, now.date())
     for note in snapshot.notes:
         yield "note", note
 

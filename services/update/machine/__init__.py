@@ -6,5 +6,5 @@ From top to bottom:
     slots           pure logic: the next step on the disk
     status          state.json and status.json
     system_disk     finds the disk; `space` checks the free space
-    boot, cmdline   the boot ID and the running release
+    boot, cmdline   the boot ID and the running release; `support` is the end of its support
 """
