@@ -18,6 +18,9 @@ python_tests(
         ("cut_test.py", "product_test.py", "promote_test.py", "qualify_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        "advise_test.py": {
+            "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],
+        },
         # The private daemon comes from the store.
         "container_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"], "timeout": 1200},
         # Deltas are generated in the sandbox, with tools from the store.

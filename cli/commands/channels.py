@@ -27,6 +27,7 @@ from cli.release_options import (
 )
 from qa.qualification.release_check import boot_problems
 from release import repository as repositories
+from release.advisories import publish as advisories
 from release.cut.cut import refuse_committed_key
 from release.cut.promotion import Promotion, approve
 from release.delta.sandboxed import generate_delta
@@ -37,6 +38,7 @@ from release.qualification.record import Record
 from release.repository import DeltaGenerator, Repository, RepositoryError, State
 from services.lib.plural import counted
 from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
+from services.lib.trust.vulnerabilities import STALE_AFTER
 from services.lib.version import Version, parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -285,6 +287,11 @@ def refresh(
         if channel and channel.expires - now() < datetime.timedelta(days=14):
             click.echo(
                 f"warning: {name} expires {_time_left(channel.expires)}; renewing it needs its key"
+            )
+        if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
+            suggest(
+                f"warning: the advisories of {name} are {(now() - as_of).days} days old",
+                command=f"./strake advise {name}",
             )
     collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
     if collected.removed:

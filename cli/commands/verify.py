@@ -178,6 +178,12 @@ def _print(report: Report, with_files: bool) -> None:
                 click.echo(f"  {f'delta from {old}':<{width}}  {_size(size)}")
     if not report.releases:
         click.echo("no release is offered")
+    if report.supplements:
+        broken = {each.path for each in report.supplements} & {p.path for p in report.metadata}
+        files = counted(len(report.supplements), "file")
+        click.echo(
+            f"advisories and other supplements: {files}  {'broken' if broken else 'verified'}"
+        )
     speed = ""
     if report.bytes_read > 10_000_000:
         speed = f", {_size(int(report.bytes_read / report.seconds)).strip()}/s"

@@ -9,6 +9,7 @@ to the TUF metadata.
 - `documents`: pure functions that build the content of metadata.
 - `edit`: versions and signs changed metadata with the keys from `release.keys`.
 - `deltas`: selects and generates the delta updates for a release.
+- `supplements`: signed files beside the releases, such as advisories.
 - `statements`: folders of signed statements, outside the TUF metadata.
 - `garbage`: removes files that the metadata no longer references.
 - `synthetic`: a large fake channel for tests and benchmarks.
@@ -25,7 +26,15 @@ from release.repository.errors import (
     RepositoryError,
 )
 from release.repository.garbage import GRACE_PERIOD, collect_garbage
-from release.repository.publish import Repository, add, promote, refresh, roll_out, withdraw
+from release.repository.publish import (
+    Repository,
+    add,
+    add_supplements,
+    promote,
+    refresh,
+    roll_out,
+    withdraw,
+)
 from release.repository.state import State, load_state
 from release.repository.store import Store
 
@@ -44,6 +53,7 @@ __all__ = [
     "State",
     "Store",
     "add",
+    "add_supplements",
     "collect_garbage",
     "load_state",
     "promote",

@@ -27,6 +27,7 @@ from services.lib.trust.layout import (
     delta_custom,
     delta_name,
     release_role,
+    supplement_role,
     target_path,
     without_labels,
 )
@@ -110,22 +111,25 @@ def merge_archive(newest: Targets | None, archive: Targets | None) -> Targets:
 
 
 def split_archive(
-    releases: Targets, channel: str, keys: ChannelKeys
+    releases: Targets, channel: str, keys: ChannelKeys, supplements: Sequence[str] = ()
 ) -> tuple[Targets, Targets | None]:
     """Split a release list into the channel role and the archive role.
 
     The channel role gets the newest releases and withdrawals. The archive is None if all of them
-    fit into the channel role.
+    fit into the channel role. The channel role also delegates to the kinds of `supplements`.
     """
     versions = sorted((_version(path) for path in releases.targets), reverse=True)
     withdrawn = releases.unrecognized_fields.get(WITHDRAWN, [])
     newest = _part(
         releases, channel, versions[:MAX_RECENT_RELEASES], withdrawn[-MAX_RECENT_RELEASES:], keys
     )
-    if len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES:
+    fits = len(versions) <= MAX_RECENT_RELEASES and len(withdrawn) <= MAX_RECENT_RELEASES
+    others = [] if fits else [archive_role(channel)]
+    newest.delegations = delegations(
+        channel, versions[:MAX_RECENT_RELEASES], keys, others, supplements
+    )
+    if fits:
         return newest, None
-    name = archive_role(channel)
-    newest.delegations = delegations(channel, versions[:MAX_RECENT_RELEASES], keys, [name])
     return newest, _part(
         releases, channel, versions[MAX_RECENT_RELEASES:], withdrawn[:-MAX_RECENT_RELEASES], keys
     )
@@ -157,13 +161,18 @@ def _version(path: str) -> Version:
 
 
 def delegations(
-    channel: str, versions: Sequence[Version], keys: ChannelKeys, others: Sequence[str] = ()
+    channel: str,
+    versions: Sequence[Version],
+    keys: ChannelKeys,
+    others: Sequence[str] = (),
+    supplements: Sequence[str] = (),
 ) -> Delegations:
-    """Build the delegations to the release roles of `versions`, followed by the roles in `others`.
+    """Build the delegations to the release roles of `versions`, to `supplements`, and to `others`.
 
-    The roles in `others` are trusted for all paths of the channel.
+    The roles in `others` are trusted for all paths of the channel, so they come last.
     """
     paths = {release_role(channel, each): target_path(channel, each, "*") for each in versions}
+    paths |= {supplement_role(channel, k): target_path(channel, k, "*") for k in supplements}
     paths |= {name: ROLE_PATHS.format(role=channel) for name in others}
     keyids = [key.keyid for key in keys.keys]
     roles = {

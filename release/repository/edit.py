@@ -14,6 +14,7 @@ from release.keys.testkeys import known_key_ids
 from release.repository.documents import (
     ChannelKeys,
     expires_in,
+    location,
     merge_archive,
     needs_renewal,
     split_archive,
@@ -33,11 +34,14 @@ from services.lib.trust.layout import (
     CHANNELS,
     KEYS,
     SIGNED_AT,
+    SUPPLEMENTS,
     TEST_KEY_CHANNEL,
     archive_role,
     format_time,
     labelled_keys,
     parse_time,
+    supplement_role,
+    target_path,
 )
 
 
@@ -120,7 +124,16 @@ class Edit:
         """Replace the release list of a channel, splitting it into the channel and
         archive roles.
         """
-        newest, archive = split_archive(releases, channel, self.channel_keys(channel))
+        for kind in self._detached(channel):
+            name = supplement_role(channel, kind)
+            self.set(name, self.state.roles[name].signed)
+        kinds = [
+            kind
+            for kind in SUPPLEMENTS
+            if kind in self.state.supplements(channel)
+            or supplement_role(channel, kind) in self._changed
+        ]
+        newest, archive = split_archive(releases, channel, self.channel_keys(channel), kinds)
         self.set(channel, newest)
         name = archive_role(channel)
         before = self.state.roles.get(name)
@@ -129,10 +142,18 @@ class Edit:
         if archive and (before is None or _content(before.signed) != _content(archive)):
             self.set(name, archive)
 
+    def set_supplement(self, channel: str, kind: str, content: Targets) -> None:
+        """Replace the content of one of a channel's supplements."""
+        self.set(supplement_role(channel, kind), content)
+        if kind not in self.state.supplements(channel):
+            self.set_releases(channel, self.releases(channel))
+
     def needs_renewal(self, channel: str) -> bool:
-        """Return whether the metadata of a channel, or of one of its releases, expires soon."""
+        """Return whether some metadata of a channel expires soon, or has lost its delegation."""
         if channel not in self.state.roles or channel in self._changed:
             return False
+        if self._detached(channel):
+            return True
         days = self._keys.keyring.lifetime_days(channel)
         documents = [self.state.roles[name].signed for name in self.state.channel_roles(channel)]
         return any(needs_renewal(each.expires, self._now, days) for each in documents)
@@ -229,12 +250,36 @@ class Edit:
             return True
         return False
 
-    def _accepted(self, channel: str) -> bool:
-        """Return whether a channel is signed with its current keys. It is not after a rotation."""
-        if channel in self._changed:
+    def _detached(self, channel: str) -> list[str]:
+        """Return the supplements whose delegation can be restored.
+
+        Tools that know no supplements, such as those of an old hotfix branch, drop the delegation.
+        `load_state` has not verified such a role, and its files may have been collected since.
+        """
+        found = []
+        for kind in SUPPLEMENTS:
+            name = supplement_role(channel, kind)
+            role = self.state.roles.get(name)
+            if role is None or name in self._changed or kind in self.state.supplements(channel):
+                continue
+            if self._accepted(channel, name) and all(
+                path.startswith(target_path(channel, kind, ""))
+                and (self._store.targets / location(file)).is_file()
+                for path, file in role.signed.targets.items()
+            ):
+                found.append(kind)
+        return found
+
+    def _accepted(self, channel: str, role: str = "") -> bool:
+        """Return whether a channel, or one of its roles, is signed with the channel's current keys.
+
+        It is not after a rotation.
+        """
+        role = role or channel
+        if role in self._changed:
             return True
         try:
-            _verify_signatures(self.state.targets.signed, channel, self.state.roles[channel])
+            _verify_signatures(self.state.targets.signed, channel, self.state.roles[role])
         except ThresholdError:
             return False
         return True

@@ -36,6 +36,7 @@ from release.repository.errors import (
 )
 from release.repository.state import State, load_state
 from release.repository.store import Copy, Progress, Store, Transaction, file_sha256
+from release.repository.supplements import Change, File, carry_over
 from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
@@ -211,7 +212,7 @@ def promote(
 
     `rollout` (a percentage) and `min_version` default to their values in the source channel. The
     deltas that machines on the destination channel need are published too. Existing deltas are
-    reused.
+    reused. Its advisories and other supplements are copied.
 
     Raises:
         RepositoryError: the source channel does not contain the version. See also `add`.
@@ -250,6 +251,7 @@ def promote(
             repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
         )
         _add_to_channel(edit, destination, promoted, blobs, [*reused, *generated], record)
+        carry_over(repository.store, edit, transaction, version, (source, destination))
         repository.publish(edit)
     return promoted
 
@@ -308,6 +310,24 @@ def withdraw(
             edit.set_releases(name, without_offer(edit.releases(name), name, withdrawal))
         repository.publish(edit)
     return tuple(affected)
+
+
+def add_supplements(
+    repository: Repository, channel: str, kind: str, files: Iterable[File], now: datetime.datetime
+) -> None:
+    """Add files to one of a channel's supplements, or replace those with the same names.
+
+    Raises:
+        StrakeError: the channel does not exist, or its keys are not available.
+    """
+    with repository.store.transaction() as transaction:
+        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit.refuse_test_keys(channel)
+        change = Change(repository.store, edit, transaction, channel, kind)
+        for file in files:
+            change.put(file)
+        change.finish()
+        repository.publish(edit)
 
 
 def refresh(repository: Repository, now: datetime.datetime) -> tuple[str, ...]:

@@ -14,7 +14,13 @@ from tuf.api.serialization.json import JSONSerializer
 from release.keys.ceremony import Document
 from release.repository.errors import DamagedError
 from release.repository.store import TIMESTAMP, Store
-from services.lib.trust.layout import Channel, archive_role, parse_channel
+from services.lib.trust.layout import (
+    SUPPLEMENTS,
+    Channel,
+    archive_role,
+    parse_channel,
+    supplement_role,
+)
 
 _SERIALIZER = JSONSerializer(compact=True)
 _ROOT = re.compile(r"([1-9]\d*)\.root\.json")
@@ -39,10 +45,13 @@ class State:
         expires = min(self.roles[role].signed.expires for role in channel_roles)
         return parse_channel(name, (self.roles[role].signed for role in lists), expires)
 
+    def supplements(self, channel: str) -> tuple[str, ...]:
+        """Return the kinds of supplements that a channel delegates to."""
+        names = self.channel_roles(channel)
+        return tuple(kind for kind in SUPPLEMENTS if supplement_role(channel, kind) in names)
+
     def channel_roles(self, channel: str) -> tuple[str, ...]:
-        """Return the roles that a channel's keys sign: the channel, its archive and its
-        releases.
-        """
+        """Return the roles that a channel's keys sign: its own, and all that it delegates to."""
         if channel not in self.roles:
             return ()
         found = {channel: None}

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import errno
 import fcntl
+import filecmp
 import hashlib
 import os
 import stat
@@ -120,6 +121,18 @@ class Store:
         self.set_permissions(part)
         part.replace(path)
         sync_directory(path.parent)
+
+    def mirror(self, source: Path, path: Path) -> None:
+        """Atomically make `path` a hard link to a published file, or else a copy of it."""
+        if path.exists() and (path.samefile(source) or filecmp.cmp(path, source, shallow=False)):
+            return
+        self.make_directory(path.parent)
+        part = path.with_name(f"{_PART}{path.name}")
+        part.unlink(missing_ok=True)
+        if link(source, part):
+            part.replace(path)
+        else:
+            self.replace(path, source.read_bytes())
 
     @contextmanager
     def transaction(self) -> Iterator[Transaction]:

@@ -19,6 +19,7 @@ _RANGE = re.compile(r"bytes=([0-9]{0,19})-([0-9]{0,19})")
 _CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 TYPES = {
+    ".atom": "application/atom+xml",
     ".efi": "application/efi",
     ".gz": "application/gzip",
     ".html": "text/html; charset=utf-8",
@@ -29,6 +30,7 @@ TYPES = {
     ".tar": "application/x-tar",
     ".txt": "text/plain; charset=utf-8",
     ".xml": "application/xml",
+    ".xz": "application/x-xz",
     ".zst": "application/zstd",
 }
 _DEFAULT_TYPE = "application/octet-stream"
@@ -95,7 +97,8 @@ def _range_response(path: Path, range_header: str, size: int, common: dict[str, 
 
 def _locate(root: Path, target: str) -> Path | None:
     parts = urllib.parse.unquote(target.partition("?")[0]).strip("/").split("/")
-    if any(not part or part.startswith(".") or "\0" in part for part in parts):
+    checked = parts[1:] if parts[0] == ".well-known" else parts
+    if any(not part or part.startswith(".") or "\0" in part for part in checked):
         return None
     path = root.joinpath(*parts)
     try:

@@ -12,12 +12,12 @@ from release import diff
 from release.reproduce.tally import Tally
 from release.serve.watch import Verification
 from release.site import page
-from release.site.catalogue import Entry, compare_releases, entries
+from release.site.catalogue import Entry, Supplement, Supplements, compare_releases, entries, feeds
 from release.site.page import SignatureStatus, Site, changes_path, release_path
 from release.site.theme import Theme
 from release.verify import ReleaseReport, Report
 from services.lib.plural import counted
-from services.lib.trust.layout import CHANNELS, Channel
+from services.lib.trust.layout import CHANNELS, Channel, custom_fields
 from tools.formats.table import Format
 
 _AUTO_REFRESH = '<meta http-equiv="refresh" content="2">'
@@ -71,12 +71,16 @@ def _site(directory: Path, verification: Verification, settings: PageSettings, u
     report = verification.report
     channels = report.channels if report else verification.channels
     ordered = tuple(sorted(channels, key=lambda channel: -CHANNELS.index(channel.name)))
-    releases = {channel.name: tuple(_entries(directory, channel, report)) for channel in ordered}
+    listed = {
+        each.path: Supplement(each.location, custom_fields(each.custom))
+        for each in (report.supplements if report else ())
+    }
+    releases = {each.name: tuple(_entries(directory, each, report, listed)) for each in ordered}
     site = Site(
         settings.theme, settings.formats, ordered, releases, _signature_status(verification), url
     )
     intact = (entry for each in releases.values() for entry in each if not entry.problems)
-    return replace(site, compared=frozenset(_compared(site, intact)))
+    return replace(site, compared=frozenset(_compared(site, intact)), feeds=feeds(listed))
 
 
 def _compared(site: Site, intact: Iterator[Entry]) -> Iterator[str]:
@@ -86,13 +90,15 @@ def _compared(site: Site, intact: Iterator[Entry]) -> Iterator[str]:
             yield changes_path(entry.channel, old.version, entry.version)
 
 
-def _entries(directory: Path, channel: Channel, report: Report | None) -> Iterator[Entry]:
+def _entries(
+    directory: Path, channel: Channel, report: Report | None, listed: Supplements
+) -> Iterator[Entry]:
     found = {
         each.version: each
         for each in (report.releases if report else ())
         if each.channel == channel.name
     }
-    for entry in entries(directory / "targets", channel):
+    for entry in entries(directory / "targets", channel, listed):
         yield _with_report(entry, found[entry.version]) if entry.version in found else entry
 
 

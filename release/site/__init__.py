@@ -8,6 +8,7 @@ platforms  the download options and their installation instructions
 theme      a brand's name, logo, colour and links
 frame      the stylesheet and the HTML skeleton
 page       renders the front page, release pages and comparisons
+security   the sections about vulnerabilities and support; `security_txt` renders that file
 publish    writes the pages into the repository
 testkit    a strict HTML parser for tests
 

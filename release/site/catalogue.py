@@ -2,20 +2,56 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release import diff
+from release.advisories import names
 from release.errors import ReleaseError
 from release.manifest import Artifact, Manifest, parse_manifest
 from release.qualification.record import Record
 from release.repository.documents import file_target, location
 from services.lib.errors import StrakeError
+from services.lib.trust import vulnerabilities
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import Blob, Channel, Offer, target_path
+from services.lib.trust.layout import (
+    ADVISORIES,
+    CHANNELS,
+    VULNERABILITIES,
+    Blob,
+    Channel,
+    Offer,
+    target_path,
+)
+from services.lib.trust.vulnerabilities import Assessment
 from services.lib.version import Version
+
+
+@dataclass(frozen=True, slots=True)
+class Supplement:
+    """A signed file beside the releases: its path below `targets/`, and its signed fields."""
+
+    location: str
+    fields: Mapping[str, object]
+
+
+Supplements = Mapping[str, Supplement]
+"""The supplements of all channels, by their target path."""
+
+
+@dataclass(frozen=True, slots=True)
+class Advisory:
+    """What is published about the vulnerabilities of one flavor.
+
+    `assessment` is None if its file is damaged. A document has a format, a file name and a URL.
+    """
+
+    flavor: str
+    assessment: Assessment | None
+    documents: tuple[tuple[str, str, str], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +64,7 @@ class Entry:
         deltas: the source version and the size of each delta that leads to this release.
         rebuilds: a sentence about independent rebuilds, or empty.
         qualification: what the release has passed, if anything is known.
+        sources: the URL of the page with its source code, or empty.
     """
 
     channel: str
@@ -37,6 +74,8 @@ class Entry:
     deltas: tuple[tuple[Version, int], ...] = ()
     rebuilds: str = ""
     qualification: Record | None = None
+    advisories: tuple[Advisory, ...] = ()
+    sources: str = ""
 
     @property
     def version(self) -> Version:
@@ -53,7 +92,7 @@ class Entry:
         return f"targets/{location(file_target(self.channel, self.version, blob))}"
 
 
-def entries(targets: Path, channel: Channel) -> Iterator[Entry]:
+def entries(targets: Path, channel: Channel, supplements: Supplements) -> Iterator[Entry]:
     """Yield a channel's releases, newest first, noting missing files and size mismatches."""
     for offer in channel.offers:
         try:
@@ -63,7 +102,51 @@ def entries(targets: Path, channel: Channel) -> Iterator[Entry]:
             yield Entry(channel.name, offer, (), (problem,))
             continue
         entry = Entry(channel.name, offer, files)
-        yield replace(entry, problems=tuple(_file_problems(targets.parent, entry)))
+        sources = f"sources/{offer.version}/index.html"
+        yield replace(
+            entry,
+            problems=tuple(_file_problems(targets.parent, entry)),
+            advisories=tuple(_advisories(targets, entry, supplements)),
+            sources=sources if (targets.parent / sources).is_file() else "",
+        )
+
+
+def feeds(supplements: Supplements) -> frozenset[str]:
+    """Return the channels that have feeds of advisories."""
+    return frozenset(c for c in CHANNELS if target_path(c, ADVISORIES, names.ATOM) in supplements)
+
+
+def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterator[Advisory]:
+    for flavor in (each.flavor for each in entry.offer.all_flavors):
+        name = vulnerabilities.file_name(entry.version, flavor)
+        listed = supplements.get(target_path(entry.channel, VULNERABILITIES, name))
+        if listed is None:
+            continue
+        about = {"version": str(entry.version), "flavor": flavor}
+        documents = (
+            (
+                "OpenVEX" if path.endswith(names.OPENVEX_SUFFIX) else "CSAF",
+                path.rpartition("/")[2],
+                f"targets/{each.location}",
+            )
+            for path, each in supplements.items()
+            if path.startswith(target_path(entry.channel, ADVISORIES, ""))
+            and about.items() <= each.fields.items()
+        )
+        try:
+            assessment = _assessment(targets / listed.location)
+        except (StrakeError, OSError):
+            assessment = None
+        yield Advisory(flavor, assessment, tuple(sorted(documents, reverse=True)))
+
+
+@functools.lru_cache(maxsize=128)
+def _assessment(path: Path) -> Assessment:
+    """Read a list whose file name starts with its digest. The pages do not need what it clears."""
+    data = path.read_bytes()
+    if not path.name.startswith(hashlib.sha256(data).hexdigest()):
+        raise ReleaseError(f"{path} does not match its signed digest")
+    return replace(vulnerabilities.decode(data, path.name), cleared="")
 
 
 def compare_releases(

@@ -14,6 +14,7 @@ from release.manifest import Artifact
 from release.site.catalogue import Entry
 from release.site.frame import banner, document
 from release.site.platforms import PLATFORMS, Download, Platform, downloads
+from release.site.security import contact_section, vulnerabilities_section
 from release.site.theme import Theme
 from services.lib.gotext import format_size
 from services.lib.trust.layout import Channel
@@ -47,6 +48,8 @@ class Site:
     url: str = ""
     compared: frozenset[str] = field(default_factory=frozenset)
     """The paths of the comparison pages that exist."""
+    feeds: frozenset[str] = frozenset()
+    """The channels that have feeds of advisories."""
 
     @property
     def newest(self) -> Entry | None:
@@ -83,8 +86,11 @@ def front_page(site: Site, changes: diff.ReleaseDiff | None = None, head: str = 
     elif newest:
         parts += _download_section(site, newest, "")
         parts += _changes_section(site, newest, changes)
+        parts += vulnerabilities_section(newest, "")
         parts += _updates_section(site, newest)
         parts += _verify_section(site, newest)
+    feeds = [each.name for each in site.channels if each.name in site.feeds]
+    parts += contact_section(site.theme.security, feeds)
     parts += _releases_section(site) if site.channels else ()
     parts += ["</main>", *_links(site.theme)]
     return document(f"{site.theme.name} downloads", "\n".join(parts), site.theme, head)
@@ -95,6 +101,7 @@ def release(site: Site, entry: Entry) -> str:
     to_root = "../../"
     parts = [banner(site.theme, f'<a href="{to_root}index.html">All releases</a>'), "<main>"]
     parts += _download_section(site, entry, to_root)
+    parts += vulnerabilities_section(entry, to_root)
     parts += [
         '<h2 id="files">All files</h2>',
         *_table(entry, to_root),
@@ -137,6 +144,8 @@ def _notes(entry: Entry, to_root: str) -> list[str]:
 def _download_section(site: Site, entry: Entry, to_root: str) -> Iterator[str]:
     yield f'<section id="get"><h2>Get {escape(site.theme.name)} {entry.version}</h2>'
     notes = _notes(entry, to_root)
+    if entry.sources:
+        notes.append(f'<a href="{to_root}{entry.sources}">Source code</a>')
     old = site.before(entry)
     where = changes_path(entry.channel, old.version, entry.version) if old else ""
     if old and where in site.compared:

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import datetime
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
 
 from release import diff
+from release.advisories import names
 from release.keys import is_test_key
 from release.qualification.published import in_directory
+from release.repository import supplements
+from release.repository.documents import location
 from release.repository.state import State
 from release.repository.store import Store
-from release.site.catalogue import Entry, compare_releases, entries
+from release.site import security_txt
+from release.site.catalogue import Entry, Supplement, Supplements, compare_releases, entries, feeds
 from release.site.frame import GENERATOR
 from release.site.page import (
     SignatureStatus,
@@ -27,17 +32,21 @@ from release.site.page import (
 from release.site.theme import Theme
 from services.lib import flavors
 from services.lib.trust.layout import (
+    ADVISORIES,
     CHANNELS,
     MAX_RECENT_RELEASES,
+    custom_fields,
     delta_flavor,
     labelled_keys,
     parse_delta,
     release_role,
+    target_path,
 )
 from tools.formats.table import Format
 
 FRONT = "index.html"
 _FOLDERS = ("releases", "changes")
+_DOCUMENT = re.compile(r".+-[0-9]+[._][0-2][._][0-9]+-[a-z]+(\.openvex)?\.json")
 
 
 def write(
@@ -56,7 +65,8 @@ def write(
         OSError: a page cannot be written, for example because the disk is full.
     """
     channels = tuple(filter(None, (state.channel(name) for name in reversed(CHANNELS))))
-    releases = {each.name: tuple(_entries(store, state, each.name)) for each in channels}
+    listed = _supplements(state)
+    releases = {each.name: tuple(_entries(store, state, each.name, listed)) for each in channels}
     pairs = dict(_pairs(releases))
     existing = {path for path in pairs if (store.directory / path).exists()}
     pages = {}
@@ -66,9 +76,10 @@ def write(
             if found is not None:
                 pages[path] = comparison(theme, before, after, found)
     comparison_paths = frozenset(existing | pages.keys())
-    site = Site(
-        theme, formats, channels, releases, _signature_status(state), compared=comparison_paths
-    )
+    status = _signature_status(state)
+    site = Site(theme, formats, channels, releases, status, "", comparison_paths, feeds(listed))
+    _link_advisories(store, listed)
+    _write_security_txt(store, site, state.timestamp.signed.expires)
     for entry in (entry for each in releases.values() for entry in each):
         pages[release_path(entry.channel, entry.version)] = release(site, entry)
     newest = site.newest
@@ -82,10 +93,53 @@ def write(
             file.unlink()
 
 
-def _entries(store: Store, state: State, name: str) -> Iterator[Entry]:
+def _supplements(state: State) -> Supplements:
+    return {
+        file.path: Supplement(location(file), custom_fields(file.custom))
+        for channel in CHANNELS
+        for kind in state.supplements(channel)
+        for file in supplements.listed(state, channel, kind).values()
+    }
+
+
+def _link_advisories(store: Store, listed: Supplements) -> None:
+    """Give each advisory a URL without its digest, for feed readers and scripts."""
+    for channel in CHANNELS:
+        prefix = target_path(channel, ADVISORIES, "")
+        wanted = {
+            store.directory / names.fixed_path(channel, path.removeprefix(prefix)): each.location
+            for path, each in listed.items()
+            if path.startswith(prefix)
+        }
+        for copy, signed in wanted.items():
+            if (store.targets / signed).is_file():
+                store.mirror(store.targets / signed, copy)
+        for file in (store.directory / names.fixed_path(channel, "")).glob("*.json"):
+            if file not in wanted and _DOCUMENT.fullmatch(file.name):
+                file.unlink()
+
+
+def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> None:
+    path, theme = store.directory / security_txt.PATH, site.theme
+    known = path.read_bytes() if path.exists() else None
+    if known is not None and not known.startswith(security_txt.MARK.encode()):
+        return
+    if not theme.security.contact:
+        path.unlink(missing_ok=True)
+        return
+    csaf = [
+        names.fixed_url(theme.servers[channel], channel, names.CSAF_PROVIDER)
+        for channel in reversed(CHANNELS)
+        if channel in site.feeds and channel in theme.servers
+    ]
+    if (data := security_txt.render(theme.security, now, csaf).encode()) != known:
+        store.replace(path, data)
+
+
+def _entries(store: Store, state: State, name: str, listed: Supplements) -> Iterator[Entry]:
     channel = state.channel(name)
     assert channel is not None
-    for entry in entries(store.targets, channel):
+    for entry in entries(store.targets, channel, listed):
         role = state.roles[release_role(name, entry.version)].signed
         found = tuple(
             (origin[0], file.length)

@@ -16,7 +16,7 @@ from pathlib import Path
 from release.errors import ReleaseError
 from services.lib import textfile, toml, web
 from services.lib.toml import StringFormat
-from tools.brand import DEFAULT_BRAND, LINE, load_brand
+from tools.brand import DEFAULT_BRAND, LINE, Security, load_brand
 
 FILE = "page.toml"
 ABOUT = "A minimal Linux for containers, with automatic updates and rollback."
@@ -44,6 +44,7 @@ class Theme:
     servers: Mapping[str, str] = field(default_factory=dict)
     brand: str = DEFAULT_BRAND
     rules: str = ""
+    security: Security = Security()
 
 
 def load(directory: Path, path: Path | None = None) -> Theme:
@@ -63,4 +64,14 @@ def load(directory: Path, path: Path | None = None) -> Theme:
     urls = brand.urls
     links = {"Home": urls.home, "Documentation": urls.documentation, "Support": urls.support}
     logo, rules = brand.logo.read_bytes(), web.brand_rules(brand.overlay)
-    return Theme(brand.name, about, colour, logo, links, brand.channels, directory.name, rules)
+    return Theme(
+        brand.name,
+        about,
+        colour,
+        logo,
+        links,
+        brand.channels,
+        directory.name,
+        rules,
+        brand.security,
+    )

@@ -34,7 +34,16 @@ from services.lib.flavors import qualified
 from services.lib.trust import Channel, Delta, NotFoundError, Offer, Session, Target, TrustError
 from services.lib.trust.fetch import open_file
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import CUSTOM_KEY, KEYS, SIGNED_AT, parse_time, target_path
+from services.lib.trust.layout import (
+    CUSTOM_KEY,
+    KEYS,
+    SIGNED_AT,
+    SUPPLEMENTS,
+    VULNERABILITIES,
+    custom_fields,
+    parse_time,
+    target_path,
+)
 from services.lib.version import Version
 
 _CHUNK = 1 << 20
@@ -151,8 +160,10 @@ def verify(
         releases.append(release)
     directory = None if "://" in location or session.source.is_export else Path(location)
     work = [(each, target) for each in releases for target in each.to_read]
-    total = sum(target.size for _, target in work)
+    supplements = tuple(_supplements(session, channels, releases, selection))
+    total = sum(target.size for target in (*(each for _, each in work), *supplements))
     on_total(total)
+    damaged = tuple(_check_supplements(session, directory, supplements, on_bytes))
     _read_all(session, directory, work, on_bytes)
     if apply is not None:
         for each in releases:
@@ -167,11 +178,12 @@ def verify(
         signed=parse_time(signed_at) if signed_at else None,
         expires=session.timestamp.expires,
         test_keys=any(session.test_keys_sign(channel.name) for channel in channels),
-        metadata=tuple(check_published_metadata(session)),
+        metadata=(*check_published_metadata(session), *damaged),
         channels=tuple(channels),
         releases=tuple(_report(each) for each in releases),
         bytes_read=total,
         seconds=time.monotonic() - started,
+        supplements=supplements,
     )
 
 
@@ -185,6 +197,36 @@ def _offers(channels: Sequence[Channel], selection: Selection) -> Iterator[tuple
     if selection.version and not found:
         names = ", ".join(channel.name for channel in channels)
         raise NotFoundError(f"version {selection.version} is not in {names}")
+
+
+def _supplements(
+    session: Session,
+    channels: Sequence[Channel],
+    releases: Sequence[_Release],
+    selection: Selection,
+) -> Iterator[Target]:
+    """Yield the signed files beside the selected releases, such as their advisories."""
+    everything = selection.version is None and not selection.newest
+    for channel in channels:
+        versions = {None, *(str(e.version) for e in releases if e.channel == channel.name)}
+        for kind in SUPPLEMENTS:
+            for target in session.supplement(channel.name, kind).values():
+                selected = custom_fields(target.custom).get("version") in versions
+                # An export has only the advisories of the releases that it offers.
+                if selected or (
+                    everything and (kind == VULNERABILITIES or not session.source.is_export)
+                ):
+                    yield target
+
+
+def _check_supplements(
+    session: Session, directory: Path | None, targets: Sequence[Target], on_bytes: OnBytes
+) -> Iterator[Problem]:
+    for target in targets:
+        try:
+            _read_one(session, directory, target, on_bytes)
+        except StrakeError as error:
+            yield Problem(target.path, error.message.removeprefix(f"{target.path} "))
 
 
 def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Signers:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from release.canonical import Json
 from release.qualification.record import Record
 from release.reproduce.tally import Tally
+from services.lib.trust import Target
 from services.lib.trust.layout import Channel, format_time
 from services.lib.version import Version
 
@@ -63,9 +64,10 @@ class Report:
     Attributes:
         root: the version of the trusted root.
         signed: the time at which the timestamp metadata was signed, if it is recorded.
-        metadata: the problems with the published metadata files.
+        metadata: the problems with the published metadata files and with `supplements`.
         bytes_read: the number of bytes that were hashed.
         seconds: the duration of the verification.
+        supplements: the advisories and other signed files that were read beside the releases.
     """
 
     location: str
@@ -78,6 +80,7 @@ class Report:
     releases: tuple[ReleaseReport, ...]
     bytes_read: int
     seconds: float
+    supplements: tuple[Target, ...] = ()
 
     @property
     def problems(self) -> Iterator[Problem]:

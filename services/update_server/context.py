@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from services.lib.metrics import Histogram, buckets
+from services.update_server.model.advisories import Advisories
 from services.update_server.store.database import Database
 
 
@@ -43,9 +44,10 @@ class Files:
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """The database, the clock, the counters and the repository's files."""
+    """The database, the clock, the counters, and the repository's files and advisories."""
 
     db: Database
     clock: Callable[[], float] = time.time
     statistics: Statistics = field(default_factory=Statistics)
     files: Files = field(default_factory=Files)
+    advisories: Advisories = field(default_factory=Advisories)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from release.errors import ReleaseError
@@ -16,7 +16,7 @@ from services.lib.oci import artifact
 from services.lib.oci.artifact import Catalog
 from services.lib.trust import Offer, Session, Target
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import target_path
+from services.lib.trust.layout import SUPPLEMENTS, VULNERABILITIES, custom_fields, target_path
 from services.lib.trust.oci_fetch import OciFetcher
 from services.lib.version import Version
 
@@ -106,6 +106,8 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
             targets += _release_files(session, name, offer, manifest, filters[name].without_kinds)
             list(reproductions.fetch_statements(offer.version, keep))
             list(RESULTS.fetch(offer.version, keep))
+    for name, kept in chosen.items():
+        targets += _supplements(session, name, kept)
     roots = (n for n in range(session.root.version + 1) if f"metadata/{n}.root.json" in documents)
     releases = {name: tuple(offer.version for offer in offers) for name, offers in chosen.items()}
     return Contents(releases, filters, tuple(targets), documents, max(roots))
@@ -133,6 +135,15 @@ def _release_files(
         if target.path.rpartition("/")[2].removesuffix(SUFFIX) not in disks:
             yield target
     yield from (delta.target for delta in session.differences(channel, offer.version))
+
+
+def _supplements(session: Session, channel: str, offers: Sequence[Offer]) -> Iterator[Target]:
+    """Yield the files about the exported releases, and the lists that older machines read."""
+    versions = {None, *(str(offer.version) for offer in offers)}
+    for kind in SUPPLEMENTS:
+        for target in session.supplement(channel, kind).values():
+            if kind == VULNERABILITIES or custom_fields(target.custom).get("version") in versions:
+                yield target
 
 
 def _find(session: Session, path: str) -> Target:

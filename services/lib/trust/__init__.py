@@ -10,6 +10,7 @@ metadata lists every target file with its length and SHA-256. python-tuf does th
 - `oci_fetch`: the fetcher for an OCI export, in one of the `oci_stores`.
 - `cache`: the local store of trusted metadata.
 - `layout` and `file_names`: the roles, target paths and custom fields of a repository.
+- `vulnerabilities`: the format of a release's list of known vulnerabilities.
 - `errors` and `explain`: the exceptions, and the mapping from python-tuf's exceptions.
 
 The package needs python-tuf, securesystemslib and urllib3, which are pure Python, and

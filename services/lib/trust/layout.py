@@ -25,6 +25,12 @@ Flavors: an `Offer` has the root slot and UKI of the default flavor, and those o
 under `flavors`. Their deltas are named `from-<older version>.<flavor>-difference`. Agents that know
 no flavors ignore both.
 
+Supplements: signed files that can change without a new release. Each kind has a role
+`<channel>-<kind>` with the channel's keys, for the paths `<channel>/<kind>/*`. `advisories` has the
+documents for scanners and people, and `vulnerabilities` the small lists for machines, which
+therefore never load the longer role. A file about one release has its `version` in `custom`.
+Clients that know no supplements never look up these paths.
+
 Rebuild statements are stored in `reproductions/<version>/`, outside TUF. No metadata lists them;
 they are verified by their own signatures. The same holds for the test results in
 `qualifications/<version>/`.
@@ -39,6 +45,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from securesystemslib.signer import Key
 from tuf.api.metadata import Root, TargetFile, Targets
@@ -74,6 +81,8 @@ of the key, so clients that recompute key IDs reject such keys.
 _LABELS = (KEY_NAME, TEST_KEY)
 
 KEYS = "keys"
+
+ADVISORIES, VULNERABILITIES, SOURCES = SUPPLEMENTS = ("advisories", "vulnerabilities", "sources")
 
 PINNED_ROOT = Path("/usr/lib/strake/trust/root.json")
 """The trusted root that a machine starts from. The build (`tools.brand`) adds it to the image."""
@@ -231,6 +240,11 @@ def archive_role(channel: str) -> str:
     return f"{channel}-archive"
 
 
+def supplement_role(channel: str, kind: str) -> str:
+    """Return the name of the role that lists one of a channel's `SUPPLEMENTS`."""
+    return f"{channel}-{kind}"
+
+
 def delta_name(old: Version, flavor: str = DEFAULT) -> str:
     """Return the file name of a flavor's delta from version `old`."""
     return f"from-{old}.{qualified('difference', flavor)}"
@@ -271,7 +285,11 @@ def key_usage(file: TargetFile) -> Mapping[str, str]:
     The field `usage` is `artifacts` or `rebuilders`, along with the key's `name`, or `keyless`,
     along with `issuer` and `identity`.
     """
-    custom = file.custom
+    return custom_fields(file.custom)
+
+
+def custom_fields(custom: object) -> Mapping[str, Any]:
+    """Return our fields in a target's `custom`, or an empty mapping if it has none."""
     fields = custom.get(CUSTOM_KEY) if isinstance(custom, dict) else None
     return fields if isinstance(fields, dict) else {}
 

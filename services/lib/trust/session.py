@@ -43,6 +43,7 @@ from services.lib.trust.errors import (
 )
 from services.lib.trust.expiry import Freshness
 from services.lib.trust.explain import explained
+from services.lib.trust.file_names import is_file_name
 from services.lib.trust.layout import (
     SIGNED_AT,
     TEST_KEY,
@@ -55,6 +56,8 @@ from services.lib.trust.layout import (
     parse_delta,
     parse_time,
     release_role,
+    supplement_role,
+    target_path,
 )
 from services.lib.trust.oci_fetch import OciFetcher
 from services.lib.trust.source import Source
@@ -289,6 +292,22 @@ class Session:
             TestKeyError: a channel other than alpha is signed with test keys.
             TrustError: the channel's metadata failed verification.
         """
+        role = self._channel_role(name)
+        newest = parse_channel(name, [role], role.expires)
+        if running is not None and _can_skip_archive(newest, running, wanted):
+            return newest
+        archive = self.role(archive_role(name))
+        return parse_channel(name, [role, archive], role.expires) if archive else newest
+
+    def supplement(self, channel: str, kind: str) -> dict[str, Target]:
+        """Return the files of one of a channel's `SUPPLEMENTS` by name. Raises like `channel`."""
+        role = self._delegated(supplement_role(channel, kind), channel, self._channel_role(channel))
+        files = sorted(role.targets.items()) if role else ()
+        prefix = target_path(channel, kind, "")
+        named = ((path.removeprefix(prefix), file) for path, file in files)
+        return {name: self._target(file) for name, file in named if is_file_name(name)}
+
+    def _channel_role(self, name: str) -> Targets:
         role = self.role(name)
         if role is None:
             available = ", ".join(self.channel_names()) or "none"
@@ -301,11 +320,7 @@ class Session:
                 "create private keys for production channels",
                 command="./strake keys init",
             )
-        newest = parse_channel(name, [role], role.expires)
-        if running is not None and _can_skip_archive(newest, running, wanted):
-            return newest
-        archive = self.role(archive_role(name))
-        return parse_channel(name, [role, archive], role.expires) if archive else newest
+        return role
 
     def files(self, channel: str, version: Version | str) -> tuple[Target, ...]:
         """Return the files of a release except its manifest and deltas, sorted by name.

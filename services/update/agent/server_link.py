@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from services.lib import omaha, textfile
+from services.lib import flavors, omaha, textfile
 from services.lib.errors import StrakeError
 from services.lib.omaha import Event, EventKind, Reason
 from services.lib.retry import Backoff
@@ -198,6 +198,7 @@ class ServerLink:
             self._boot_id,
             values.get("MACHINE_ALIAS") or os.uname().nodename,
             oem=_oem(),
+            board=f"{os.uname().machine}-{flavors.running()}",
             ping=True,
             events=self.server_state.outbox,
             zone=values.get("MACHINE_ZONE", ""),

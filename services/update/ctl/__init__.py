@@ -5,4 +5,5 @@
 agent's files, without starting the agent. `log` and `diff` read the repository and the machine's
 releases (`local`). Commands that change the machine call the agent over D-Bus (`call`, `progress`).
 `preview` formats the result of a dry run, and `problems` says what needs the owner.
+`vulnerabilities` shows the vendor's advisories about the running release.
 """

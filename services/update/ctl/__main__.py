@@ -45,7 +45,12 @@ def parser() -> argparse.ArgumentParser:
     diff = command("diff", "compare two releases, or list your changes to /etc")
     diff.add_argument("old", nargs="?", metavar="V1", help="compared with the running release")
     diff.add_argument("new", nargs="?", metavar="V2", help="compared with V1")
-    for each in (back, log, diff):
+    known = command("vulnerabilities", "list the known vulnerabilities of the running release")
+    known.add_argument("id", nargs="?", metavar="CVE", help="show the status of this one")
+    known.add_argument(
+        "--all", action="store_true", help="include the toolbox, and extensions that are not loaded"
+    )
+    for each in (back, log, diff, known):
         each.add_argument("--json", action="store_true", help="print the result as JSON")
     pin = command("pin", "pin the machine to a version, so that no other is installed")
     pin.add_argument("version", help="the version to stay on or update to")
@@ -68,7 +73,7 @@ def run(args: argparse.Namespace) -> None:
         case "update":
             with update_from.origin(args) as origin:
                 _update(args, origin)
-        case "rollback" | "log" | "diff":
+        case "rollback" | "log" | "diff" | "vulnerabilities":
             _history_command(args)
         case "pin":
             call_agent("Pin", "s", args.version)
@@ -104,6 +109,10 @@ def _history_command(args: argparse.Namespace) -> None:
         from services.update.ctl import log
 
         log.run(as_json=args.json)
+    elif args.command == "vulnerabilities":
+        from services.update.ctl import vulnerabilities
+
+        vulnerabilities.run(args.id, everything=args.all, as_json=args.json)
     elif args.command == "diff":
         from services.update.ctl import diff
 

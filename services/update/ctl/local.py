@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from typing import TypeVar
 
 from services.lib import trust
 from services.lib.errors import StrakeError
@@ -18,6 +19,7 @@ from services.update.history.store import HistoryStore
 from services.update.machine.status import WORK
 from services.update.repository import published
 
+_Result = TypeVar("_Result")
 _LOOK_S = 20.0
 """How long a command waits for the repository before it uses what the machine has."""
 
@@ -62,12 +64,17 @@ def read_channel() -> trust.Channel:
     Raises:
         StrakeError: it does not, or its metadata cannot be verified.
     """
+    return look(lambda session, channel: session.channel(channel))
 
-    def look() -> trust.Channel:
+
+def look(read: Callable[[trust.Session, str], _Result]) -> _Result:
+    """Call `read` with a session and the machine's channel. Raises like `read_channel`."""
+
+    def in_session() -> _Result:
         with _session() as (session, channel):
-            return session.channel(channel)
+            return read(session, channel)
 
-    return catalog.within(_LOOK_S, look)
+    return catalog.within(_LOOK_S, in_session)
 
 
 @contextmanager

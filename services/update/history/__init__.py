@@ -13,5 +13,6 @@ takes more time and memory than a machine has.
     keep                           the agent's part before it changes the disk
     rebuild                        verify a kept release; `services.update.install` installs it
     catalog, inventory             the channel as it was last seen, and the releases on the machine
+    vulnerabilities                what the vendor has published about the machine's releases
     contents, scan, hidden         a release's packages and files, and those that the owner hides
 """

@@ -20,7 +20,7 @@ from services.update.delta import hashtree
 from services.update.errors import NoSpaceError
 from services.update.extensions.host import ExtensionHost
 from services.update.extensions.store import ExtensionStore
-from services.update.history import catalog, contents, inventory, reverse_delta
+from services.update.history import catalog, contents, inventory, reverse_delta, vulnerabilities
 from services.update.history.inventory import InactiveRelease, Place
 from services.update.history.reverse_delta import EMPTY, View
 from services.update.history.store import EXTENSION, KERNEL, ROOT, HistoryStore, Part, Record
@@ -101,6 +101,15 @@ class Keeper:
             with suppress(StrakeError, OSError):
                 contents.Lists(self.store, session, channel).packages(version)
 
+    def remember_vulnerabilities(
+        self, session: trust.Session, channel: str, staged: Version | None, flavor: str
+    ) -> None:
+        """Download what is published about the running and the staged release, for use offline."""
+        for version, of in ((self.machine.version, self.machine.flavor), (staged, flavor)):
+            with suppress(StrakeError, OSError):
+                if version is not None:
+                    vulnerabilities.fetch(self.store, session, channel, version, of)
+
     def saw(self, channel: trust.Channel) -> catalog.Catalog:
         """Record the releases and withdrawals of a verified channel."""
         return catalog.record(self.store, channel)
@@ -121,6 +130,7 @@ class Keeper:
                 self.store.delete(version)
             self.make_room(0, self.floor())
             contents.prune(self.store, [each.version for each in local], self.machine.version)
+            vulnerabilities.prune(self.store, [each.version for each in local])
         except (StrakeError, OSError) as error:
             print(f"old releases were not deleted: {error}", flush=True)
 

@@ -5,6 +5,7 @@
     releases/VERSION/damaged        why the release was refused, if it was
     channel.json                    see `catalog`
     lists/                          see `contents`
+    vulnerabilities/                see `vulnerabilities`
 
 A release's directory is complete and synced before it gets its name.
 """

@@ -79,6 +79,9 @@ def attempt(
             return outcome
         if offer is not None:
             history.remember(check.session, request.channel, offer.version)
+        staged = offer.version if offer else check.next_boot_version
+        flavor = request.settings.flavor or machine.flavor
+        history.remember_vulnerabilities(check.session, request.channel, staged, flavor)
         history.tidy()
         return replace(outcome, why="; ".join([outcome.why, *history.notes]))
 

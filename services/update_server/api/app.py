@@ -19,6 +19,7 @@ from services.update_server.api import (
     sessions,
     statistics,
     users,
+    vulnerabilities,
     webhooks,
 )
 from services.update_server.api.flags import ApiSettings
@@ -29,6 +30,7 @@ MODULES = (
     groups,
     rollouts,
     machines,
+    vulnerabilities,
     statistics,
     locks,
     audit_log,

@@ -9,7 +9,16 @@ from collections.abc import Sequence
 from services.lib.cli.exits import report_errors
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
-from services.update_server.ctl import admin, catalog, flags, groups, instances, packages, rollouts
+from services.update_server.ctl import (
+    admin,
+    catalog,
+    flags,
+    groups,
+    instances,
+    packages,
+    rollouts,
+    vulnerabilities,
+)
 from services.update_server.ctl.call import APP, GROUP, Call, text
 from services.update_server.ctl.flags import PROGRAM, Command, UsageError, duration
 
@@ -51,6 +60,7 @@ _ALL = (
     *groups.COMMANDS,
     *rollouts.COMMANDS,
     *instances.COMMANDS,
+    *vulnerabilities.COMMANDS,
     *admin.COMMANDS,
     Command("watch", "Run a program for each new version.", _watch, _WATCH_FLAGS, ("PROGRAM...",)),
     Command("database", "Check the server's database."),

@@ -1,4 +1,5 @@
 """The server's records. Each one is a row of a table in `store.schema`, with the same names.
+Only `advisories` is not stored.
 
 Times are seconds since the epoch, and durations are seconds. A record that an operator writes
 raises `InvalidError` when it is created with a value that is not valid.

@@ -83,6 +83,12 @@ class Mirror:
         async with self._server.db.write() as conn:
             await _store(conn, contents, now)
         warnings, files.problem = list(contents.left_out), ""
+        advisories = self._server.advisories
+        advisories.lists, advisories.problem = (
+            contents.advisories.lists,
+            contents.advisories.problem,
+        )
+        warnings += [advisories.problem] if advisories.problem else []
         if contents.missing:
             names = sorted({version for _, version in contents.missing}, key=version_key)
             warnings.append(f"no machine is offered {', '.join(names[-5:])}: files are missing")
@@ -116,6 +122,7 @@ class Mirror:
 
     async def _report(self, error: StrakeError | OSError) -> None:
         self._warn(f"cannot read the repository: {error}")
+        self._server.advisories.problem = "the server cannot read the repository now"
         files, expired = self._server.files, isinstance(error, trust.ExpiredError)
         files.served, self._interval = frozenset(), _INTERVAL if expired else _RETRY
         # Other replicas can do no better with a URL, or with expired metadata.

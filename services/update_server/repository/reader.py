@@ -18,6 +18,8 @@ from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from services.update_server.errors import InvalidError
 from services.update_server.model import OS_APP_ID, Offer, Package, version_key
+from services.update_server.model.advisories import Advisories
+from services.update_server.repository import advisories
 from services.update_server.repository.location import Location, has_file
 
 _HASHED_RELEASES = 3
@@ -43,6 +45,7 @@ class Contents:
     left_out: list[str]
     served: frozenset[tuple[str, str]]
     missing: frozenset[tuple[str, str]]
+    advisories: Advisories
 
 
 def read(
@@ -86,6 +89,7 @@ def read(
                     notes = old.release_notes if old else _notes(session, *key)
                     packages[key[1]] = replace(packages[key[1]], release_notes=notes)
         names, snapshot = tuple(channel.name for channel in channels), session.snapshot.version
+        lists = advisories.read(session, names, previous.advisories if previous else Advisories())
     location.changed()
     return Contents(
         digest,
@@ -95,6 +99,7 @@ def read(
         left_out,
         frozenset(offered - missing),
         frozenset(missing),
+        lists,
     )
 
 

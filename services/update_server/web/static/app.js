@@ -18,6 +18,8 @@ import { button, head, route } from "./parts.js";
 import * as releases from "./releases.js";
 import * as rollout from "./rollout.js";
 import * as tokens from "./tokens.js";
+import * as vulnerabilities from "./vulnerabilities.js";
+import * as vulnerability from "./vulnerability.js";
 
 const REFRESH_MS = 3000;
 /** The pages by their first segment and their number of further segments. */
@@ -29,6 +31,8 @@ const PAGES = new Map(
     "machines/0": machines,
     "machines/2": machine,
     "releases/0": releases,
+    "vulnerabilities/0": vulnerabilities,
+    "vulnerabilities/1": vulnerability,
     "locks/0": locks,
     "audit/0": audit,
     "tokens/0": tokens,
@@ -38,6 +42,7 @@ const SECTIONS = [
   ["", "Overview"],
   ["machines", "Machines"],
   ["releases", "Releases"],
+  ["vulnerabilities", "Vulnerabilities"],
   ["locks", "Locks"],
   ["audit", "Audit"],
   ["tokens", "Tokens"],

@@ -1,0 +1,56 @@
+"""`./strake advise`, from feeds and published SBOMs to the files at their fixed URLs."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from cli.commands.advise import advise
+from cli.release_options import now
+from release.audit import testkit as kit
+from release.manifest import Policy, Release
+from release.repository import RepositoryError, add
+from release.testkit import ONE, TWO, make_repository
+
+
+def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    repository = make_repository(tmp_path, now())
+    for version, openssl in ((ONE, "3.0-1"), (TWO, "3.0-2")):
+        files = {
+            ".root": ("slot", b"slot"),
+            ".efi": ("uki", b"uki"),
+            ".cdx.json": (
+                "sbom-cyclonedx",
+                kit.cyclonedx([kit.control("libssl", openssl, "openssl")]),
+            ),
+            "-kernel-inputs.json.xz": ("kernel-inputs", kit.kernel_inputs(unused=["net/x25/a.c"])),
+        }
+        folder = kit.write_release(tmp_path / str(version), files, str(version))
+        add(repository, Release(version, folder), "alpha", Policy(), now())
+    feeds = kit.write_feeds(
+        tmp_path,
+        kit.tracker(("openssl", "CVE-2026-1000", {"fixed_version": "3.0-2"})),
+        [kit.cna_record("CVE-2026-2000", ["net/x25/a.c"])],
+    )
+    top = repository.store.directory
+    options = ["--repository", str(top), "--keys", str(repository.keys.path)]
+    options += ["--debian-feed", feeds.debian, "--kernel-feed", feeds.kernel]
+
+    def run(*arguments):
+        return CliRunner().invoke(advise, [*arguments, *options], catch_exceptions=False).stdout
+
+    def statuses(version):
+        text = (top / f"advisories/alpha/strake-{version}-default.openvex.json").read_text()
+        return [each["status"] for each in json.loads(text)["statements"]]
+
+    assert run().splitlines()[2].split() == [str(ONE), "default", "alpha", "1", "2", "1"]
+    assert [statuses(ONE), statuses(TWO)] == [
+        ["affected", "not_affected"],
+        ["fixed", "not_affected"],
+    ]
+    assert [each["changed"] for each in json.loads(run("--json"))["releases"]] == [False, False]
+    line = run("alpha", "--daily", "cron", "--max-age", "2h")
+    assert " advise alpha " in line and f"--kernel-feed {feeds.kernel} --max-age 7200s" in line
+    with pytest.raises(RepositoryError, match="no release in beta"):
+        run("alpha", "beta")

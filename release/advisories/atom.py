@@ -1,0 +1,128 @@
+"""Render a channel's advisories for people, as an Atom feed (RFC 4287).
+
+There is an entry for each release, with what it fixes, and one for each publication that added
+vulnerabilities. The feed is derived from the assessments alone, so it needs no state of its own.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from xml.etree.ElementTree import Element, SubElement, tostring
+
+from release.advisories import names
+from services.lib.trust.layout import Offer, format_time
+from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability, most_severe_first
+from tools.brand import Brand
+
+MAX_ENTRIES = 50
+MAX_ITEMS = 100
+
+Flavors = Mapping[str, Assessment]
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    time: str
+    key: str
+    title: str
+    offer: Offer
+    text: str
+    items: Sequence[str]
+
+
+def render(
+    brand: Brand, channel: str, releases: Sequence[tuple[Offer, Flavors]], now: datetime.datetime
+) -> bytes:
+    """Return the feed. `releases` are newest first, and there is at least one."""
+    url = names.fixed_url(brand.channels[channel], channel, names.ATOM)
+    entries = [*_of_releases(brand, releases), *_of_discoveries(brand, channel, releases)]
+    entries.sort(key=lambda each: (each.time, each.offer.version), reverse=True)
+    feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
+    _add(feed, id=url, title=f"{brand.name} {channel}: security advisories")
+    _add(feed, updated=format_time(now))
+    _add(SubElement(feed, "author"), name=brand.vendor)
+    SubElement(feed, "link", rel="self", href=url)
+    for each in entries[:MAX_ENTRIES]:
+        entry = SubElement(feed, "entry")
+        _add(entry, id=f"{url}#{each.key}", title=each.title, updated=each.time)
+        page = f"{brand.channels[channel].rstrip('/')}/releases/{channel}/{each.offer.version}.html"
+        SubElement(entry, "link", rel="alternate", href=f"{page}#vulnerabilities")
+        content = SubElement(entry, "content", type="xhtml")
+        body = SubElement(content, "div", xmlns="http://www.w3.org/1999/xhtml")
+        _add(body, p=each.text)
+        if each.items:
+            listing = SubElement(body, "ul")
+            for item in each.items[:MAX_ITEMS]:
+                _add(listing, li=item)
+        if more := len(each.items[MAX_ITEMS:]):
+            _add(body, p=f"The VEX documents have {more:,} more, which are no more severe.")
+    data: bytes = tostring(feed, "utf-8", xml_declaration=True)
+    return data + b"\n"
+
+
+def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Iterator[_Entry]:
+    for number, (offer, flavors) in enumerate(releases):
+        known = _count(_all(flavors))
+        title = f"{brand.name} {offer.version} has {known}"
+        fixed: list[Vulnerability] = []
+        text = f"{offer.version} has {known}, in all of its flavors and extensions together."
+        for old, before in releases[number + 1 : number + 2]:
+            fixed = [
+                each
+                for flavor in sorted(before.keys() & flavors.keys())
+                for each in before[flavor].vulnerabilities
+                if flavors[flavor].is_free_of(each.id, before[flavor].as_of)
+            ]
+            if fixed:
+                title = f"{brand.name} {offer.version} fixes {_count(fixed)}"
+                text += f" It fixes these vulnerabilities of {old.version}:"
+        items = [_describe(each) for each in _distinct(fixed)]
+        yield _Entry(format_time(offer.since), str(offer.version), title, offer, text, items)
+
+
+def _of_discoveries(
+    brand: Brand, channel: str, releases: Sequence[tuple[Offer, Flavors]]
+) -> Iterator[_Entry]:
+    by_time: dict[str, list[Vulnerability]] = {}
+    for each in _distinct(each for _, flavors in releases for each in _all(flavors)):
+        by_time.setdefault(each.since, []).append(each)
+    newest, current = releases[0]
+
+    def status(name: str) -> str:
+        affected = sorted(flavor for flavor, each in current.items() if name in each.by_id)
+        if not affected:
+            return f"Only releases before {newest.version} have it."
+        which = "" if len(affected) == len(current) else f", flavor {' and '.join(affected)}"
+        return f"Open in {newest.version}{which}."
+
+    for time, found in by_time.items():
+        title = f"{_count(found)} published for {brand.name} {channel}"
+        items = [f"{_describe(each)} {status(each.id)}" for each in found]
+        text = "These vulnerabilities apply to releases of this channel, or may:"
+        yield _Entry(time, time, title, newest, text, items)
+
+
+def _all(flavors: Flavors) -> list[Vulnerability]:
+    return [each for _, found in sorted(flavors.items()) for each in found.vulnerabilities]
+
+
+def _distinct(found: Iterable[Vulnerability]) -> list[Vulnerability]:
+    return most_severe_first({(each.id, each.package): each for each in found}.values())
+
+
+def _count(found: Iterable[Vulnerability]) -> str:
+    number = len({each.id for each in found})
+    return f"{number:,} known {'vulnerability' if number == 1 else 'vulnerabilities'}"
+
+
+def _describe(each: Vulnerability) -> str:
+    where = "" if IMAGE in each.parts else f", only in {' and '.join(each.parts)}"
+    summary = f": {each.summary.removesuffix('.')}" if each.summary else ""
+    return f"{each.id} ({each.package}, {each.severity}{where}){summary}."
+
+
+def _add(parent: Element, **texts: str) -> None:
+    for tag, text in texts.items():
+        SubElement(parent, tag).text = text

@@ -1,0 +1,115 @@
+"""Signed files that are published beside a channel's releases, and can change without a release.
+
+`services.lib.trust.layout` describes their roles.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from tuf.api.metadata import TargetFile, Targets
+
+from release.repository.documents import location
+from release.repository.edit import Edit
+from release.repository.errors import RepositoryError
+from release.repository.state import State
+from release.repository.store import Store, Transaction, file_sha256
+from services.lib.trust.file_names import is_file_name
+from services.lib.trust.layout import (
+    CHANNELS,
+    CUSTOM_KEY,
+    SUPPLEMENTS,
+    custom_fields,
+    supplement_role,
+    target_path,
+)
+from services.lib.version import Version
+
+
+@dataclass(frozen=True, slots=True)
+class File:
+    """A file to publish. `version` is the release that it is about, if it is about one.
+
+    `fields` are signed with it, so that readers know them without a download.
+    """
+
+    name: str
+    data: bytes
+    version: Version | None = None
+    fields: Mapping[str, str | int] = field(default_factory=dict)
+
+
+def listed(state: State, channel: str, kind: str) -> dict[str, TargetFile]:
+    """Return the files of one of a channel's supplements, by name."""
+    if kind not in state.supplements(channel):
+        return {}
+    files = state.roles[supplement_role(channel, kind)].signed.targets
+    return {path.rpartition("/")[2]: file for path, file in files.items()}
+
+
+def read(store: Store, file: TargetFile) -> bytes | None:
+    """Return the content of a listed file, or None if it is missing or damaged."""
+    return (store.targets / location(file)).read_bytes() if _is_intact(store, file) else None
+
+
+class Change:
+    """The changes to one supplement within an edit. `files` can be read, and entries deleted."""
+
+    def __init__(
+        self, store: Store, edit: Edit, transaction: Transaction, channel: str, kind: str
+    ) -> None:
+        self._store, self._edit, self._transaction = store, edit, transaction
+        self._channel, self._kind = channel, kind
+        self.files = listed(edit.state, channel, kind)
+
+    def put(self, file: File) -> None:
+        """Add or replace a file. It is a hard link if another channel has the same one."""
+        if not is_file_name(file.name):
+            raise RepositoryError(f"{file.name!r} is not a valid name for a published file")
+        fields = {**file.fields, **({"version": str(file.version)} if file.version else {})}
+        new = self._entry(file.name, hashlib.sha256(file.data).hexdigest(), len(file.data), fields)
+        others = (listed(self._edit.state, each, self._kind).get(file.name) for each in CHANNELS)
+        for other in filter(None, others):
+            if other.hashes == new.hashes and _is_intact(self._store, other):
+                self._transaction.link(location(other), location(new))
+                break
+        self._transaction.put(location(new), file.data)
+        self.files[file.name] = new
+
+    def adopt(self, other: TargetFile) -> None:
+        """Add a file of another channel, unless it is damaged there."""
+        if _is_intact(self._store, other):
+            name, fields = other.path.rpartition("/")[2], custom_fields(other.custom)
+            new = self._entry(name, other.hashes["sha256"], other.length, fields)
+            self._transaction.link(location(other), location(new))
+            self.files[name] = new
+
+    def finish(self) -> None:
+        """Put the files into the edit, if they differ from the published ones."""
+        if self.files != listed(self._edit.state, self._channel, self._kind):
+            content = Targets(targets={file.path: file for file in self.files.values()})
+            self._edit.set_supplement(self._channel, self._kind, content)
+
+    def _entry(self, name: str, sha256: str, size: int, fields: Mapping[str, object]) -> TargetFile:
+        path = target_path(self._channel, self._kind, name)
+        return TargetFile(size, {"sha256": sha256}, path, {"custom": {CUSTOM_KEY: dict(fields)}})
+
+
+def carry_over(
+    store: Store, edit: Edit, transaction: Transaction, version: Version, channels: tuple[str, str]
+) -> None:
+    """Copy the files about a release from the first channel to the second, for a promotion."""
+    source, destination = channels
+    for kind in SUPPLEMENTS:
+        change = Change(store, edit, transaction, destination, kind)
+        for file in listed(edit.state, source, kind).values():
+            if custom_fields(file.custom).get("version") == str(version):
+                change.adopt(file)
+        change.finish()
+
+
+def _is_intact(store: Store, file: TargetFile) -> bool:
+    path = store.targets / location(file)
+    return path.is_file() and file_sha256(path) == file.hashes["sha256"]

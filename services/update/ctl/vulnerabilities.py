@@ -1,0 +1,198 @@
+"""`strakectl vulnerabilities`: what the vendor has published about the running release."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import sys
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from services.lib import flavors, trust
+from services.lib.cli.table import format_table, printable
+from services.lib.errors import StrakeError
+from services.lib.plural import counted
+from services.lib.trust.layout import format_time
+from services.lib.trust.vulnerabilities import IMAGE, STALE_AFTER, Assessment, decode, is_id
+from services.lib.version import Version, parse_version
+from services.update.ctl import local
+from services.update.errors import NotOfferedError, UpdateError
+from services.update.extensions import report as extensions
+from services.update.history import vulnerabilities as lists
+from services.update.history.store import HistoryStore
+from services.update.machine.boot import running, utc_now
+
+_SUMMARY_WIDTH = 60
+
+
+@dataclass(frozen=True, slots=True)
+class Knowledge:
+    """The assessments of the running release, and of a newer one if there is one."""
+
+    version: Version
+    flavor: str
+    own: Assessment
+    newer: tuple[Version, Assessment] | None = None
+    notes: tuple[str, ...] = ()
+
+
+def run(name: str | None, *, everything: bool, as_json: bool) -> None:
+    """Print the list, or the status of one vulnerability. Raises StrakeError."""
+    name = None if name is None else name.strip().upper()
+    if name is not None and not is_id(name):
+        raise UpdateError(
+            f"{name[:40]!r} is not a vulnerability's ID", "write it as CVE-2026-12345"
+        )
+    version, flavor, store = parse_version(running()), flavors.running(), HistoryStore()
+    try:
+        found = local.look(lambda session, channel: fetch(store, session, channel, version, flavor))
+        knowledge = from_lists(store, version, flavor, found, "")
+    except StrakeError as error:
+        knowledge = from_lists(store, version, flavor, {}, error.message)
+    used = {IMAGE, *(each.name for each in extensions.read().entries if each.loaded)}
+    document = describe(knowledge, used, utc_now(), name, everything=everything)
+    if as_json:
+        print(json.dumps(document, indent=1))
+        return
+    print("\n".join(map(printable, lines(document))))
+    for note in document["notes"]:
+        print(f"note: {printable(note)}", file=sys.stderr)
+
+
+def fetch(
+    store: HistoryStore, session: trust.Session, channel: str, version: Version, flavor: str
+) -> dict[Version, bytes | None]:
+    """Return the published lists of a release, and of the channel's newest if that is later."""
+    wanted = [version]
+    current = session.channel(channel, version).current
+    wanted += [current.version] if current and current.version > version else []
+    return {each: lists.fetch(store, session, channel, each, flavor) for each in wanted}
+
+
+def from_lists(
+    store: HistoryStore,
+    version: Version,
+    flavor: str,
+    published: Mapping[Version, bytes | None],
+    problem: str,
+) -> Knowledge:
+    """Parse the published lists, or else the stored ones. `problem` is why none were fetched.
+
+    Raises:
+        StrakeError: nothing is known about the release.
+    """
+    notes = [f"the repository was not consulted: {problem}"] if problem else []
+    own = published.get(version)
+    if own is None and (own := lists.stored(store, version, flavor)) is not None and not problem:
+        notes.append(f"the repository has no list for {version} now, so the stored one is shown")
+    if own is None:
+        cause = problem or "the repository has no advisories for it"
+        raise NotOfferedError(
+            f"the vulnerabilities of {version} are not known: {cause}",
+            "check the update server with `strakectl status`"
+            if problem
+            else "the vendor publishes them for recent releases; see: strakectl log",
+        )
+    newest, newer = max(published or lists.versions(store).values(), default=version), None
+    if newest > version:
+        with suppress(trust.MetadataError):
+            packed = published.get(newest) or lists.stored(store, newest, flavor) or b""
+            newer = newest, decode(packed, str(newest))
+        if newer is None:
+            notes.append(f"{newest} is newer, but what it fixes is not published yet")
+    return Knowledge(version, flavor, decode(own, f"the list of {version}"), newer, tuple(notes))
+
+
+def describe(
+    knowledge: Knowledge,
+    used: Collection[str],
+    now: datetime.datetime,
+    name: str | None = None,
+    *,
+    everything: bool = False,
+) -> dict[str, Any]:
+    """Return the output of `--json`. `used` are the parts of the release that the machine runs."""
+    own, newer, notes = knowledge.own, knowledge.newer, list(knowledge.notes)
+    rows = [
+        {
+            **asdict(each),
+            "applies": any(part in used for part in each.parts),
+            "fixed_in": str(newer[0])
+            if newer and newer[1].is_free_of(each.id, own.as_of)
+            else None,
+        }
+        for each in (own.by_id.get(name, ()) if name else own.vulnerabilities)
+    ]
+    shown = rows if everything or name else [row for row in rows if row["applies"]]
+    if hidden := len(rows) - len(shown):
+        notes.append(
+            f"--all shows {hidden} more, in the toolbox and in extensions that are not loaded"
+        )
+    age = max(now - own.as_of, datetime.timedelta())
+    if age > STALE_AFTER:
+        notes.append(f"this is {age.days} days old, so later vulnerabilities are missing")
+    document = {
+        "version": str(knowledge.version),
+        "flavor": knowledge.flavor,
+        "as_of": format_time(own.as_of),
+        "age": int(age.total_seconds()),
+        "vulnerabilities": shown,
+        "notes": [*notes, *own.gaps],
+    }
+    return document | ({"id": name, "status": _status(own, name, rows)} if name else {})
+
+
+def _status(own: Assessment, name: str, rows: Sequence[Mapping[str, Any]]) -> str:
+    if rows:
+        return "affected" if any(row["applies"] for row in rows) else "not-loaded"
+    return "not-affected" if own.mentions(name) else "unknown"
+
+
+_STATUSES = {
+    "affected": "applies to this release, or may",
+    "not-loaded": "is only in the toolbox, or in an extension that is not loaded",
+    "not-affected": "does not apply to this release, or is fixed in it",
+    "unknown": "is not listed: it is newer than this, or concerns no package of the release",
+}
+
+
+def lines(document: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the text of a description."""
+    rows, days = document["vulnerabilities"], document["age"] // 86400
+    age = counted(days, "day") if days else counted(document["age"] // 3600, "hour")
+    yield f"release: {document['version']}, {document['flavor']} flavor"
+    yield f"as of:   {document['as_of'][:10]}, {age} ago"
+    if "id" in document:
+        yield f"{document['id']} {_STATUSES[document['status']]}"
+        for row in rows:
+            yield from _details(row)
+        return
+    if rows:
+        table = [("ID", "SEVERITY", "PACKAGE", "FIXED IN", "SUMMARY"), *map(_cells, rows)]
+        yield from format_table(table).splitlines()
+    count = len({row["id"] for row in rows})
+    yield f"{count or 'no'} known {'vulnerability' if count == 1 else 'vulnerabilities'}"
+    if fixed := {row["id"]: row["fixed_in"] for row in rows if row["fixed_in"]}:
+        newer = next(iter(fixed.values()))
+        yield f"{newer} fixes {len(fixed)}; to see whether this machine gets it: strakectl status"
+
+
+def _cells(row: Mapping[str, Any]) -> tuple[str, ...]:
+    summary = row["summary"]
+    short = summary if len(summary) <= _SUMMARY_WIDTH else f"{summary[: _SUMMARY_WIDTH - 3]}..."
+    where = "" if IMAGE in row["parts"] else f" ({', '.join(row['parts'])})"
+    return row["id"], row["severity"], row["package"] + where, row["fixed_in"] or "-", short
+
+
+def _details(row: Mapping[str, Any]) -> Iterator[str]:
+    debian = f"; Debian has the fix in {row['package_fix']}" if row["package_fix"] else ""
+    fields = {
+        "package": f"{row['package']}, in: {', '.join(row['parts'])}",
+        "severity": row["severity"],
+        "fixed in": row["fixed_in"] or f"no known release{debian}",
+        "summary": row["summary"],
+        "note": row["note"],
+    }
+    yield from (f"  {label + ':':10}{text}" for label, text in fields.items() if text)

@@ -1,0 +1,46 @@
+"""The repository's lists of known vulnerabilities. Each replica keeps them in memory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from services.lib.trust import MetadataError
+from services.lib.trust.vulnerabilities import Assessment, decode
+
+
+@dataclass(frozen=True)
+class PackedList:
+    """The verified file about one flavor of a release. `as_of` is the date of its feeds."""
+
+    sha256: str
+    as_of: float
+    data: bytes = field(repr=False)
+
+    @cached_property
+    def assessment(self) -> Assessment | None:
+        """The content, or None if it is malformed. Only the lists in use are ever parsed."""
+        try:
+            return decode(self.data, self.sha256)
+        except MetadataError:
+            return None
+
+
+@dataclass(slots=True)
+class Advisories:
+    """The lists by version and flavor. `problem` says why some may be missing or out of date."""
+
+    lists: Mapping[str, Mapping[str, PackedList]] = field(default_factory=dict)
+    problem: str = ""
+
+    @property
+    def as_of(self) -> float | None:
+        """The date of the newest list, if there is any."""
+        found = (each.as_of for flavors in self.lists.values() for each in flavors.values())
+        return max(found, default=None)
+
+    def of(self, version: str, flavor: str = "") -> dict[str, Assessment | None]:
+        """Return the assessment of one flavor of a release, or of all that are published."""
+        found = self.lists.get(version, {})
+        return {name: each.assessment for name, each in found.items() if flavor in ("", name)}

@@ -1,0 +1,141 @@
+"""Which machines have a vulnerability, and what keeps the fix from them.
+
+A machine counts as free of a vulnerability only if the advisories say so. The server knows its
+version and usually its flavor, but not its extensions.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability
+from services.update_server.model import BUSY, FAILURES, Reason, State, version_key
+from services.update_server.model.advisories import Advisories
+from services.update_server.policy.catalog import Catalog, above
+
+
+class Exposure(enum.StrEnum):
+    """Whether a machine has a vulnerability."""
+
+    AFFECTED = "affected"
+    POSSIBLE = "possible"
+    """It depends on the machine's extensions, or on a flavor that it does not report."""
+    UNKNOWN = "unknown"
+    """Its release has no advisories, or none as new as the vulnerability."""
+    FREE = "free"
+
+
+class Build(NamedTuple):
+    """What a machine runs. `flavor` is empty if it does not report one."""
+
+    version: str
+    flavor: str = ""
+
+
+class UpdateStatus(NamedTuple):
+    """The state of a machine's update. `text` is the sentence about its last check or failure."""
+
+    state: State
+    reason: str = ""
+    target: str = ""
+    text: str = ""
+
+
+class Delay(NamedTuple):
+    """Why a machine lacks a fix. `fixed_in` is the first release with it that it could get."""
+
+    code: str
+    text: str
+    fixed_in: str | None
+
+
+def assessments(advisories: Advisories, builds: Iterable[Build]) -> list[Assessment]:
+    """Return the readable assessments of some builds."""
+    return [each for build in builds for each in advisories.of(*build).values() if each]
+
+
+def of_listed(advisories: Advisories, build: Build, name: str) -> tuple[Exposure, str] | None:
+    """Return the exposure and its condition if a build's assessments list a vulnerability."""
+    found = advisories.of(*build)
+    listing = {f: each.by_id[name] for f, each in found.items() if each and name in each.by_id}
+    if not listing:
+        return None
+    parts = {part for entries in listing.values() for each in entries for part in each.parts}
+    if IMAGE not in parts:
+        return Exposure.POSSIBLE, f"only if it uses {' or '.join(sorted(parts))}"
+    certain = [f for f, entries in listing.items() if any(IMAGE in e.parts for e in entries)]
+    if len(certain) < len(found):
+        return Exposure.POSSIBLE, f"only if it runs the {' or '.join(certain)} flavor"
+    return Exposure.AFFECTED, ""
+
+
+class Question:
+    """The answers about one vulnerability, for machines that run `builds`."""
+
+    def __init__(
+        self, advisories: Advisories, catalog: Catalog, name: str, builds: Iterable[Build]
+    ) -> None:
+        self._advisories, self._catalog, self._name = advisories, catalog, name
+        heads = (Build(catalog.head(channel) or "") for channel in catalog.channels)
+        found = assessments(advisories, {*builds, *heads})
+        if not any(each.mentions(name) for each in found):
+            found = assessments(advisories, map(Build, advisories.lists))
+        self.known_at = min((each.as_of for each in found if each.mentions(name)), default=None)
+        newest_first = sorted(found, key=lambda each: each.as_of, reverse=True)
+        self.entries: tuple[Vulnerability, ...] = next(
+            (each.by_id[name] for each in newest_first if name in each.by_id), ()
+        )
+        self._exposures: dict[Build, tuple[Exposure, str]] = {}
+        self._fixes: dict[tuple[Build, str], str | None] = {}
+
+    def exposure(self, build: Build) -> tuple[Exposure, str]:
+        """Return a build's exposure, and a phrase that qualifies it."""
+        if build not in self._exposures:
+            listed = of_listed(self._advisories, build, self._name)
+            self._exposures[build] = listed or self._of_unlisted(build)
+        return self._exposures[build]
+
+    def _of_unlisted(self, build: Build) -> tuple[Exposure, str]:
+        found = self._advisories.of(*build).values()
+        if not found or not all(found):
+            return Exposure.UNKNOWN, "its release has no advisories"
+        if self.known_at and all(e and e.is_free_of(self._name, self.known_at) for e in found):
+            return Exposure.FREE, ""
+        return Exposure.UNKNOWN, "the advisories of its release are older than the vulnerability"
+
+    def fixed_in(self, build: Build, source: str) -> str | None:
+        """Return the first later release in a channel of the repository that is free of it."""
+        if (build, source) not in self._fixes:
+            later = [
+                version
+                for version in self._advisories.lists
+                if above(version, build.version) and not self._catalog.refusal(source, version)
+            ]
+            free = (v for v in sorted(later, key=version_key) if self._is_free(v, build))
+            self._fixes[build, source] = next(free, None)
+        return self._fixes[build, source]
+
+    def delay(self, build: Build, channel: str, progress: UpdateStatus) -> Delay:
+        """Return why a machine, whose group follows `channel`, has not got the fix."""
+        source, head = self._catalog.source(channel), self._catalog.head(channel) or ""
+        fix = self.fixed_in(build, source)
+        if fix is None:
+            return Delay("no-fix", f"no later release in {source} is known to have the fix", None)
+        state, target = progress.state, progress.target
+        if state in FAILURES:
+            cause = f": {progress.text}" if progress.text else ""
+            return Delay(state, f"its update to {target} ended as {state}{cause}", fix)
+        if state in BUSY and not progress.reason:
+            lacks = "" if self._is_free(target, build) else ", which does not have the fix yet"
+            return Delay("updating", f"it is updating to {target}{lacks}", fix)
+        if self._catalog.channels.get(channel) and above(fix, head or None):
+            text = f"the channel {channel} is held at {head}, which does not have the fix"
+            return Delay("channel", text, fix)
+        if progress.reason in ("", Reason.UP_TO_DATE):
+            return Delay("next-check", f"it has not asked for an update since {fix} arrived", fix)
+        return Delay(progress.reason, progress.text, fix)
+
+    def _is_free(self, version: str, like: Build) -> bool:
+        return self.exposure(Build(version, like.flavor))[0] is Exposure.FREE

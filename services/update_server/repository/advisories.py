@@ -1,0 +1,44 @@
+"""Download the repository's lists of known vulnerabilities."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from services.lib import trust
+from services.lib.trust import vulnerabilities
+from services.lib.trust.layout import VULNERABILITIES, custom_fields, parse_time
+from services.update_server.model.advisories import Advisories, PackedList
+
+_MAX_TOTAL_BYTES = 64 << 20
+
+
+def read(session: trust.Session, channels: Iterable[str], previous: Advisories) -> Advisories:
+    """Return the newest list of each release and flavor. Unchanged ones are not downloaded again.
+
+    A file that cannot be read never keeps releases from machines: it becomes the `problem`.
+    """
+    known = {each.sha256: each for found in previous.lists.values() for each in found.values()}
+    lists: dict[str, dict[str, PackedList]] = {}
+    problem, total = "", 0
+    for channel in channels:
+        try:
+            targets = list(session.supplement(channel, VULNERABILITIES).values())
+        except trust.TrustError as error:
+            problem, targets = f"the advisories of {channel} cannot be read: {error.message}", []
+        for target in targets:
+            fields = custom_fields(target.custom)
+            version, flavor = str(fields.get("version")), str(fields.get("flavor"))
+            try:
+                as_of = parse_time(fields.get("as_of")).timestamp()
+                if (other := lists.get(version, {}).get(flavor)) and other.as_of >= as_of:
+                    continue
+                if (total := total + target.size) > _MAX_TOTAL_BYTES:
+                    return Advisories(lists, "the advisories are too large to keep them all")
+                lists.setdefault(version, {})[flavor] = known.get(target.sha256) or PackedList(
+                    target.sha256, as_of, vulnerabilities.download(session, target)
+                )
+            except trust.TrustError as error:
+                problem = f"the advisories of {version} cannot be read: {error.message}"
+                if isinstance(error, trust.UnreachableError | trust.SlowDownloadError):
+                    break  # The other files of the channel would take as long to fail.
+    return Advisories(lists, problem)
