@@ -21,6 +21,11 @@ python_tests(
         "advise_test.py": {
             "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],
         },
+        # gpg and apt come from the store.
+        "sources_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
+        },
         # The private daemon comes from the store.
         "container_test.py": {"extra_env_vars": ["HOME", "XDG_CACHE_HOME"], "timeout": 1200},
         # Deltas are generated in the sandbox, with tools from the store.

@@ -22,7 +22,7 @@ from cli.progress import Durations, Progress, log
 from cli.release_options import brand_dir, repository_dir, repository_option
 from qa.qualification.release_check import boot_problems
 from release import versions
-from release.artifacts import DEFAULT_BRAND, artifact_set
+from release.artifacts import DEFAULT_BRAND, FORMATS_FILE, artifact_set
 from release.audit import assess
 from release.audit import settings as audit_settings
 from release.audit.model import AuditError
@@ -35,6 +35,7 @@ from services.lib.proc import run
 from tools.brand import Brand
 from tools.buildsystem import pants
 from tools.debian import commands, lock
+from tools.formats import table
 from tools.workspace import cache_dir, repo_root, store_dir
 
 _BASE_TREE = "os/rootfs:tree"
@@ -140,9 +141,9 @@ def _check(root: Path, brand: Brand) -> None:
     built = artifact_set(root, brand, versions.load(root).version)
     name, every_flavor = brand.directory.name, (flavors.DEFAULT, *brand.flavors)
     # The formats only wrap the disk image.
-    wrappers = {built.addresses.get(f"metal-{each}") for each in ("ec2", "iso", "pxe")}
-    own = (each for each in built.addresses.values() if each in built.targets)
-    targets = [each for each in own if each not in wrappers]
+    formats = {each.name for each in table.load(root / FORMATS_FILE)}
+    wrappers = {flavors.qualified(each, flavor) for each in formats for flavor in every_flavor}
+    targets = [each for each in built.targets if each.partition(":")[2] not in wrappers]
     inventories: dict[tuple[str, ...], Path] = {}
     if assembled_product() is None:
         targets = list(dict.fromkeys([*targets, _BASE_TREE]))

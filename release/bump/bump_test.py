@@ -16,6 +16,7 @@ from release.sources import archive
 from tools.buildsystem.pants import BuildError
 from tools.debian import lock, sources, testkit
 from tools.debian.errors import PackageError
+from tools.debian.store import blob_path
 from tools.testing.programs import programs
 
 
@@ -94,13 +95,17 @@ def test_only_the_named_packages_and_what_they_need_move(world, names, expected)
 
 def test_deleted_packages_come_from_the_archive_of_a_cut(world):
     tree, repository = world.tree, Store(world.tree.root.parent / "repository")
+    (qemu,) = lock.load(tree.root / "os/packages/packages.lock").subset("vm")
+    blob_path(tree.store, qemu.sha256).unlink()
     assert archive.save(tree.root, tree.brand, repository, tree.store, env=world.env) == ()
     shutil.rmtree(tree.store)
     repository.directory.rename(hidden := repository.directory.with_name("hidden"))
     with pytest.raises(PackageError, match="neither the mirror nor the cache has bash 1"):
         world.bump("openssl")
     hidden.rename(repository.directory)
-    assert world.bump("openssl").report.subject() == "Update openssl"
+    report = world.bump("openssl").report
+    assert report.subject() == "Update openssl, qemu"
+    assert "qemu 1 -> 2 (the locked version is gone)" in report.text()
 
 
 def refuse_commits(world):

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from release.brand import packages as brand_packages
 from release.bump.errors import BumpError
+from release.sources import archive
 from services.lib import files, textfile
 from services.lib.debian_version import Version
 from tools.brand import Brand
@@ -121,7 +122,7 @@ def _select(
         if all(each is None for each in matches):
             raise _unknown(name, everything)
         named = named.union(*filter(None, matches))
-    required: dict[str, str] = {}
+    required = {} if frozen_base else _lost_test_tools(base, named, catalogue)
     while more := {
         name: reason
         for state in states
@@ -138,6 +139,13 @@ def _select(
                 command="./strake base update",
             )
     return named, required
+
+
+def _lost_test_tools(base: Lock, named: Collection[str], catalogue: Catalogue) -> dict[str, str]:
+    """Return the tools for tests that cannot be kept. They should not stand in the way of a fix."""
+    tools = [each for each in base.packages if archive.TEST_SETS.issuperset(each.sets)]
+    lost = set(tools) - catalogue.available_controls(tools).keys()
+    return {each.name: "the locked version is gone" for each in lost if each.name not in named}
 
 
 def _controls(packages: Sequence[LockedPackage], catalogue: Catalogue) -> dict[str, Stanza]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -17,6 +18,7 @@ from release.git import GitError, WorkTree
 from release.sources import archive
 from services.lib import files, locks, textfile
 from services.lib.errors import StrakeError
+from services.lib.proc import run
 from tools.brand import Brand, load_brand
 from tools.debian import commands, fetch
 from tools.debian.catalogue import Catalogue
@@ -97,7 +99,7 @@ def bump(request: Request, effects: SideEffects) -> Result:
         shutil.rmtree(scratch, ignore_errors=True)
         keep = False
         try:
-            clone = tree.clone(head, scratch)
+            clone = _check_out(tree, head, scratch)
             if (reviewed := _read(tree.root / reviews.FILE)) is not None:
                 files.write(clone.root / reviews.FILE, reviewed)
             found = _relock(request, effects, clone, head)
@@ -114,6 +116,17 @@ def bump(request: Request, effects: SideEffects) -> Result:
         finally:
             if not keep:
                 shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _check_out(tree: WorkTree, commit: str, target: Path) -> WorkTree:
+    """Create a clone that borrows the tree's git objects instead of copying its history."""
+    argv = ("git", "-c", "safe.directory=*", "rev-parse", "--git-path", "objects")
+    objects = tree.root / run(argv, cwd=tree.root).text.removesuffix("\n")
+    clone = WorkTree(target)
+    clone.init()
+    (target / ".git/objects/info/alternates").write_bytes(os.fsencode(objects.resolve()) + b"\n")
+    clone.check_out(commit)
+    return clone
 
 
 def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) -> Report:

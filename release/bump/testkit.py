@@ -36,6 +36,8 @@ linux-image-amd64 = ""
 "linux-source-6" = ""
 [sets.kbuild.packages]
 gcc = ""
+[sets.vm.packages]
+qemu = ""
 """
 _REVIEWS = """\
 # Reviews.
@@ -68,6 +70,7 @@ def fill(archive: Archive, n: int) -> Archive:
     archive.add("linux-image-amd64", (), depends=f"linux-image-6.{v} (= {v})", scripts={}, **signed)
     archive.add("linux-source-6", version=v, source="linux")
     archive.add("gcc", version=v)
+    archive.add("qemu", version=v)
     archive.add("htop", version=v, depends="libc6")
     for name in ("bash", "glibc", "openssl", "curl", "golang", "linux", "linux-signed-amd64"):
         archive.add_source(name, v)

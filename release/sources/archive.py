@@ -35,7 +35,8 @@ _LOCKS = (
     "3rdparty/debian/bookworm.lock",
     "3rdparty/debian/bullseye.lock",
 )
-_TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm"})
+TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm"})
+"""The package sets that no build of a release uses, and that the archive may therefore lack."""
 
 
 def locked_at(tree: WorkTree, commit: str, brand: str) -> list[LockedPackage]:
@@ -66,7 +67,7 @@ def save(
     paths = (root / path for path in _lock_paths(brand.directory.name))
     locks = {path: lock.load(path).packages for path in paths if path.exists()}
     packages = {each.sha256: each for listed in locks.values() for each in listed}
-    unused = set(_TEST_SETS)
+    unused = set(TEST_SETS)
     if flavors.METAL not in brand.flavors:
         unused.add("metal")
     if not brand.images and not (brand.directory / "Containerfile").exists():
