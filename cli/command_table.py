@@ -48,6 +48,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("promote", "channels", "Publish a release in the next channel, unchanged."),
                 ("rollout", "channels", "Set a release's signed percentage, without stages."),
                 ("withdraw", "channels", "Withdraw a release from its channels."),
+                ("advise", "advise", "Publish VEX documents and advisories; run this daily."),
                 ("refresh", "channels", "Re-sign metadata that expires soon; run this daily."),
                 ("keys", "keys", "Manage the keys that sign releases."),
                 ("package", "package", "Build Python packages of the services."),
