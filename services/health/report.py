@@ -22,7 +22,7 @@ def collect(of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT) -> l
     checks: dict[str, Callable[[], Iterable[Problem]]] = {
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),
-        "the units": lambda: system.failed_units(root),
+        "the units": lambda: system.units(root),
         "updates": of_updates,
         "the services": lambda: problems.posted(now.timestamp(), posts),
         "the certificates": lambda: certificates.expiring(root, now),

@@ -105,6 +105,39 @@ def test_a_check_that_fails_hides_no_other(tmp_path, monkeypatch):
     assert [kind for kind, _ in kinds(tmp_path)] == ["disk-full", "cluster-join", "check-failed"]
 
 
+@pytest.mark.parametrize(
+    ("state", "restarts", "seconds_ago", "is_looping"),
+    [
+        ("activating auto-restart exit-code", 3, 1, True),
+        ("activating start success", 3, 900, True),
+        ("active running success", 3, 59, True),
+        ("active running success", 3, 61, False),
+        ("activating auto-restart exit-code", 2, 1, False),
+        ("activating auto-restart success", 50, 1, False),
+        ("inactive dead success", 3, 1, False),
+    ],
+)
+def test_a_crash_loop_is_seen_in_each_of_its_phases(state, restarts, seconds_ago, is_looping):
+    values = dict(zip(("ActiveState", "SubState", "Result"), state.split(), strict=True))
+    stopped = str((1000 - seconds_ago) * 10**6)
+    values |= {"NRestarts": str(restarts), "ActiveExitTimestampMonotonic": stopped}
+    assert system.is_looping(values, 1000) == is_looping
+
+
+def test_systemd_is_asked_only_about_services_that_have_just_started(tmp_path, monkeypatch):
+    write(tmp_path, "run/systemd/system/x")
+    for name in ("new.service", "old.service", "user@1000.service", "a.scope"):
+        write(tmp_path, f"run/systemd/units/invocation:{name}")
+    os.utime(tmp_path / "run/systemd/units/invocation:old.service", (0, 0))
+    listing = SimpleNamespace(text="waiting.service loaded activating auto-restart W\n")
+    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+    looping = {"NRestarts": "5", "ActiveState": "activating", "SubState": "start"}
+    monkeypatch.setattr(system.systemctl, "show", lambda names, *_: dict.fromkeys(names, looping))
+    assert kinds(tmp_path) == [
+        ("unit-restarting", f"{name}.service") for name in ("new", "waiting")
+    ]
+
+
 def test_the_login_message(tmp_path, monkeypatch):
     assert report.at_login([]) == ""
     write(tmp_path, "run/systemd/system/x")

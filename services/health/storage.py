@@ -52,7 +52,7 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
     files, free_files = usage.f_files, usage.f_favail
     bytes_left = f"{free >> 20} MiB of {size >> 20} MiB are free"
-    files_left = f"it has inodes for only {free_files} more files"
+    files_left = f"{free_files} of {files} inodes are free, and each file needs one"
     hint = f"delete files, or enlarge the disk: sudo du -xh -d2 {shlex.quote(path)}"
     if path in ("/state", "/var", "/var/lib/containers"):
         hint = _CLEAN_UP

@@ -1,8 +1,11 @@
-"""Failed units, and the notices that programs leave in /run/motd.d."""
+"""Units that have failed or keep failing, and the notices that programs leave in /run/motd.d."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from services.lib.problems import Problem, Severity
@@ -27,20 +30,69 @@ NOTICES: dict[str, tuple[str, Severity, str]] = {
 }
 """The kind, severity and hint of each file. PAM shows the files themselves at login."""
 
+_MIN_RESTARTS, _STABLE_S = 3, 60
+_LOOP_PROPERTIES = (
+    "ActiveState",
+    "SubState",
+    "Result",
+    "NRestarts",
+    "ActiveExitTimestampMonotonic",
+)
+_PER_CLIENT = ("sshd@", "strake-metrics@", "user@", "user-runtime-dir@")
+"""These have always just started when somebody logs in or asks, and are never restarted."""
 _TIMEOUT_S = 10
 _MAX_NOTICE_CHARACTERS = 4000
 
 
-def failed_units(root: Path) -> Iterator[Problem]:
-    """Yield the failed units. Raises ProgramError if systemd does not answer."""
+def units(root: Path) -> Iterator[Problem]:
+    """Yield the failed and the looping units. Raises ProgramError if systemd does not answer."""
     if not (root / "run/systemd/system").exists():
         return
-    options = ("--state=failed", "--plain", "--no-legend", "--full")
+    options = ("--state=failed,activating", "--plain", "--no-legend", "--full")
+    suspects = set(_just_started(root))
     for line in systemctl.run("list-units", *options, timeout=_TIMEOUT_S).text.splitlines():
-        name = line.split()[0]
-        argument = f"'{name}'" if "\\" in name else name
-        hint = f"see why: systemctl status {argument}"
-        yield Problem(FAILED_UNIT, f"the unit {name} has failed", hint, "critical", name)
+        name, _, state = line.split()[:3]
+        if state == "failed":
+            hint = f"see why: systemctl status {_quoted(name)}"
+            yield Problem(FAILED_UNIT, f"the unit {name} has failed", hint, "critical", name)
+        else:
+            suspects.add(name)
+    names = sorted(
+        name for name in suspects if name.endswith(".service") and not name.startswith(_PER_CLIENT)
+    )
+    for name, values in systemctl.show(names, _LOOP_PROPERTIES, _TIMEOUT_S).items():
+        if is_looping(values, time.monotonic()):
+            message = f"the unit {name} keeps failing: it was restarted {values['NRestarts']} times"
+            hint = f"see why: journalctl -e -u {_quoted(name)}"
+            yield Problem("unit-restarting", message, hint, "critical", name)
+
+
+def is_looping(values: Mapping[str, str], now: float) -> bool:
+    """Return whether a service with `Restart=` is in a crash loop, which systemd calls no failure.
+
+    The result is the same in each phase of the loop, because an alert needs a steady condition.
+    """
+    if int(values.get("NRestarts") or 0) < _MIN_RESTARTS:
+        return False
+    if values["ActiveState"] == "activating":
+        # A service may exit successfully on purpose, to be run again after a pause.
+        return not values["SubState"].startswith("auto-restart") or values["Result"] != "success"
+    stopped = int(values["ActiveExitTimestampMonotonic"]) / 1e6
+    return values["ActiveState"] in ("active", "deactivating") and now - stopped < _STABLE_S
+
+
+def _just_started(root: Path) -> Iterator[str]:
+    """systemd makes a link at each start. Asking it about every unit would slow down a login."""
+    with suppress(OSError), os.scandir(f"{root}/run/systemd/units") as entries:
+        for entry in entries:
+            kind, _, name = entry.name.partition(":")
+            with suppress(OSError):
+                if kind == "invocation" and time.time() - os.lstat(entry).st_mtime < _STABLE_S:
+                    yield name
+
+
+def _quoted(unit: str) -> str:
+    return f"'{unit}'" if "\\" in unit else unit
 
 
 def notices(root: Path) -> Iterator[Problem]:

@@ -75,11 +75,15 @@ def posted(now: float, directory: Path = DIRECTORY) -> list[Problem]:
     found = []
     for path in sorted(directory.glob("*.json")):
         try:
-            found += [_parse(entry) for entry in json.loads(_read(path))]
+            entries = json.loads(_read(path))
+            if not isinstance(entries, list):
+                raise ValueError("it is not a JSON list")
+            found += [_parse(entry) for entry in entries]
         except FileNotFoundError:
             continue
-        except (OSError, ValueError, TypeError, KeyError, RecursionError):
-            message = f"{path} is not a readable list of problems"
+        except (OSError, ValueError, RecursionError) as error:
+            reason = getattr(error, "strerror", None) or error
+            message = f"{path} is not a readable list of problems: {reason}"
             hint = "correct the program that writes it, or delete it"
             found.append(Problem("unreadable-report", message, hint, subject=path.stem))
     return [problem for problem in found if problem.not_before <= now]
@@ -89,16 +93,18 @@ def _read(path: Path) -> bytes:
     with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
         status = os.fstat(file.fileno())
         if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_BYTES:
-            raise ValueError("not a small regular file")
+            raise ValueError(f"it is not a regular file of at most {MAX_BYTES >> 10} KiB")
         return file.read(MAX_BYTES)
 
 
-def _parse(entry: dict[str, object]) -> Problem:
+def _parse(entry: object) -> Problem:
     """Unknown fields are ignored, so that a later release can add some."""
+    if not isinstance(entry, dict) or not {"kind", "message"} <= entry.keys():
+        raise ValueError('each entry must be an object with "kind" and "message"')
     kind, message = entry["kind"], entry["message"]
     hint, subject = entry.get("hint", ""), entry.get("subject", "")
     not_before = entry.get("not_before", 0)
     if not isinstance(not_before, int | float):
-        raise TypeError("not_before is not a number")
+        raise ValueError("not_before is not a number")
     severity: Severity = "critical" if entry.get("severity") == "critical" else "warning"
     return Problem(str(kind), str(message), str(hint), severity, str(subject), not_before)

@@ -40,3 +40,12 @@ def test_an_unusable_file_is_reported_and_hides_nothing(tmp_path, text):
     else:
         (tmp_path / "a.json").write_text(text)
     assert [found.kind for found in problems.posted(0, tmp_path)] == ["unreadable-report", "quorum"]
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [("{}", "not a JSON list"), ("[{}]", '"kind" and "message"'), ("[,]", "line 1 column 2")],
+)
+def test_the_report_of_an_unusable_file_names_the_cause(tmp_path, text, cause):
+    (tmp_path / "a.json").write_text(text)
+    assert cause in problems.posted(0, tmp_path)[0].message

@@ -30,7 +30,7 @@ function view(problems) {
 }
 
 function pageFor({ kind, subject }) {
-  if (kind === "unit-failed") return unitLink(subject);
+  if (["unit-failed", "unit-restarting"].includes(kind)) return unitLink(subject);
   if (STORAGE_KINDS.includes(kind)) return link("Storage", "/storage");
   if (kind === "wrong-labels") return link("SELinux", "/selinux");
   return /^(update|reboot|extension|etc)-/.test(kind) && link("Updates", "/updates");

@@ -17,7 +17,10 @@ groups:
           summary: "{{ $labels.instance }}: {{ $labels.kind }} {{ $labels.subject }}"
           description: Run `strakectl health` on the machine for the cause and the next step.
       - alert: MachineIsSilent
-        expr: up == 0 and on (job, instance) max_over_time(machine_info[1d])
+        # In a job with another name, this alert ends a day after the machine's last response.
+        expr: >-
+          up{job="machines"} == 0
+          or (up == 0 and on (job, instance) max_over_time(machine_info[1d]))
         for: 10m
         labels: {severity: critical}
         annotations:
