@@ -13,6 +13,7 @@ import datetime
 import io
 import json
 import os
+import re
 import sys
 import tarfile
 from collections.abc import Iterable, Iterator, Sequence
@@ -45,10 +46,12 @@ _COMMANDS = {
     "containers.txt": "podman ps --all --format={{.Names}},{{.Image}},{{.Status}}",
 }
 _JOURNALS = {"journal.txt": "0", "journal-previous-boot.txt": "-1"}
-_LOGGING_UNITS = (
-    *("systemd-", "update-", "locksmith", "strake-health", "strake-mounts", "strake-relabel"),
-    *("strake-grow", "strake-extensions", "etcd.", "fleet.", "flanneld.", "ssh.", "dbus"),
+_LOGGING_UNITS = re.compile(
+    r"(systemd-(?!nspawn)[\w-]+(@.*)?|update-(engine(-check)?|reboot)|locksmith(d|-release)"
+    r"|strake-(health|mounts|grow|journal-upload|(relabel|extensions)[\w-]*)"
+    r"|etcd|fleet|flanneld|ssh|dbus(-broker)?)\.service"
 )
+"""Whole names, because the owner's `update-dns` and an nspawn container may log secrets."""
 _FIELDS = "MESSAGE,MESSAGE_ID,SYSLOG_IDENTIFIER,UNIT,JOB_RESULT,_PID,_TRANSPORT,_SYSTEMD_UNIT"
 _MATCHES = (
     *("_TRANSPORT=kernel", "+", "_PID=1", "+", "_SYSTEMD_SLICE=system.slice"),
@@ -78,8 +81,8 @@ def journal_lines(entries: Iterable[str]) -> Iterator[str]:
             # A transient unit's description is its command line.
             if "UNIT" in entry and not str(message).startswith(f"{entry['UNIT']}: "):
                 message = f"{entry['UNIT']}: {entry.get('JOB_RESULT', 'job started')}"
-        elif entry.get("_TRANSPORT") != "kernel" and not str(entry.get("_SYSTEMD_UNIT")).startswith(
-            _LOGGING_UNITS
+        elif entry.get("_TRANSPORT") != "kernel" and not _LOGGING_UNITS.fullmatch(
+            str(entry.get("_SYSTEMD_UNIT"))
         ):
             continue
         if isinstance(message, str):

@@ -55,7 +55,10 @@ def test_only_the_systems_own_messages_are_taken():
             "JOB_RESULT": "done",
             "MESSAGE": "Started db -phush",
         },
-        {"_SYSTEMD_UNIT": "db.service", "MESSAGE": "hush"},
+        *(
+            {"_SYSTEMD_UNIT": f"{name}.service", "MESSAGE": "hush"}
+            for name in ("db", "update-dns", "systemd-nspawn@db", "dbus-exporter")
+        ),
         {"_SYSTEMD_UNIT": "session-1.scope", "MESSAGE": "sudo: COMMAND=hush"},
     ]
     lines = [json.dumps({"__REALTIME_TIMESTAMP": "0", **entry}) for entry in entries]
