@@ -27,7 +27,7 @@ from services.etcd.member.replication.interfaces import Hooks, StopReason, Timin
 from services.etcd.member.replication.keepalive import Keepalive
 from services.etcd.member.replication.replica import Replica
 from services.etcd.member.snapshotter import Snapshotter
-from services.etcd.member.startup import lost_data
+from services.etcd.member.startup import lost_data, second_founding
 from services.etcd.member.startup.bootstrap import StartState
 from services.etcd.peers.hub import Hooks as HubHooks
 from services.etcd.peers.hub import Hub, TlsContexts
@@ -49,6 +49,8 @@ _PERIOD_SECONDS = 0.25
 _POLL_SECONDS = 0.02
 _SLOW_SYNC = 1.0
 _WARN_EVERY = 10.0
+_ELECTIONS_BEFORE_CHECK = 5
+"""After this many election timeouts without a leader, the peers may have founded a new cluster."""
 
 
 _REMOVED = StopReason("the member has been permanently removed from the cluster", removed=True)
@@ -174,6 +176,17 @@ class Node:
             "lease": self.leases.handle_view,
             "promote": self.membership.handle_promote,
         }
+        self._gate = second_founding.Gate(
+            self.member_id,
+            lambda peer, current: self.hub.call(peer, {"ask": "members", "linearizable": current}),
+            self._has_published,
+            self.replica.receive,
+            self._stop_refused,
+            timing.request_timeout,
+            _ELECTIONS_BEFORE_CHECK * config.election,
+        )
+        self._gated_from = -math.inf
+        """When the gate starts to apply, as long as there is no leader."""
         self._periodic_timer: asyncio.TimerHandle | None = None
         self.replica.wal_writer.on_synced = self._synced
         self.observe_sync: Callable[[float], None] = lambda seconds: None
@@ -227,14 +240,28 @@ class Node:
 
     def _refuse(self, error: lost_data.LostDataError) -> None:
         """End an unconfirmed member, and leave nothing that would block a correct start."""
-        self.refusal = error
         with contextlib.suppress(OSError):
             self._data.discard_unconfirmed()
+        self._stop_refused(error)
+
+    def _stop_refused(self, error: ServerError) -> None:
+        self.refusal = error
         self._request_stop(StopReason(error.message))
 
     def _receive(self, messages: list[Message]) -> None:
-        if not self._unconfirmed:
+        if self._unconfirmed:
+            return
+        if self.replica.leader or not messages or self.now() < self._gated_from:
             self.replica.receive(messages)
+        else:
+            self._gate.receive(messages[0].sender, messages)
+
+    async def _has_published(self) -> bool:
+        before = self._committed_before
+        while self.replica.applied < before:
+            await asyncio.sleep(_POLL_SECONDS)
+        own = self.machine.cluster.get(self.member_id)
+        return bool(own and own.client_urls)
 
     def _on_removed(self) -> None:
         if self._unconfirmed:
@@ -290,6 +317,7 @@ class Node:
             self._periodic_timer.cancel()
         if self._confirming is not None:
             await tasks.cancel(self._confirming)
+        await self._gate.stop()
         await self.corruption.stop()
         await self.snapshotter.stop()
         self.replica.stop()
@@ -342,11 +370,15 @@ class Node:
         return await peer_rpc.dispatch(request, self._rpc_handlers)
 
     async def _handle_members(self, request: dict[str, Any]) -> dict[str, Any]:
+        is_current = bool(request.get("linearizable") and self.replica.leader)
+        if is_current:
+            await wait_for_callback(self.replica.read_barrier)
         # Before the first election, a member has cast no vote and holds no entry to lose.
         heard = self.hub.received_bytes if self.replica.term > 1 else {}
         return {
             "cluster": f"{self.cluster_id:x}",
             "index": self.machine.index,
+            "linearizable": is_current,
             "heard": [f"{member:x}" for member in heard],
             "members": [
                 {
@@ -364,6 +396,7 @@ class Node:
 
     def _leader_changed(self) -> None:
         self.leader_since = time.time_ns()
+        self._gated_from = self.now() + _ELECTIONS_BEFORE_CHECK * self.config.election
         self.periodic_tasks.leader_changed(self.config.election)
         if self.replica.leader:
             self.periodic_tasks.tick()

@@ -66,6 +66,45 @@ def test_a_peer_that_comes_later_refuses_it_before_it_votes(tmp_path, restarts):
     in_group(tmp_path, test)
 
 
+def have_published(group):
+    nodes = group.nodes.values()
+    return all(n.machine.cluster.get(each.member_id).client_urls for n in nodes for each in nodes)
+
+
+def test_a_peer_that_never_saw_a_member_run_does_not_keep_it_out(tmp_path):
+    async def test(group):
+        await stop(group, "a", "b", "c")
+        for name in "abc":
+            shutil.rmtree(tmp_path / name)
+        for running, lost in (("ab", "b"), ("c", "a")):
+            for name in running:
+                await group.start(name)
+            await until(lambda: have_published(group))
+            await stop(group, lost)
+        await group.start("b")
+        assert await group.nodes["b"].joined() and not group.nodes["c"].refusal
+
+    in_group(tmp_path, test)
+
+
+def test_a_survivor_stays_out_of_a_cluster_that_was_founded_again(tmp_path):
+    async def test(group):
+        await until(lambda: have_published(group))
+        await until(lambda: len({n.machine.index for n in group.nodes.values()}) == 1)
+        await stop(group, "a", "b", "c")
+        for name in "ab":
+            shutil.rmtree(tmp_path / name)
+            await group.start(name, fetch)
+        await until(lambda: have_published(group))
+        await group.start("c")
+        survivor = group.nodes["c"]
+        await survivor.ended
+        assert "founded under the old IDs" in survivor.refusal.message
+        assert DataDir(tmp_path / "c").exists and not survivor.replica.leader
+
+    in_group(tmp_path, test)
+
+
 def test_a_mark_that_an_older_release_ignored_discards_nothing(tmp_path):
     async def test(group):
         own = group.nodes["b"].member_id

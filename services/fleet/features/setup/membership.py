@@ -54,8 +54,9 @@ def enter(address: str, hosts: Sequence[str], token: str, paths: Paths) -> Initi
     if seen.quorum:
         etcd, members = seen.quorum
         own = _at(address, members)
-        if own and own.has_started:
-            # It has lost its votes and its log, so it must come back under a new ID.
+        if own and (own.has_started or (own.is_founder and not may_found)):
+            # It has lost its votes and its log, so it must come back under a new ID. So must a
+            # survivor of an earlier cluster with the same IDs, which the members have heard from.
             etcd.remove(own)
             members.remove(own)
             own = None

@@ -1,6 +1,7 @@
 import random
 import time
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -45,6 +46,14 @@ def test_two_blank_machines_found_nothing_beside_a_survivor(cluster, sign):
     with pytest.raises(MembershipError) as raised:
         enter(ONE)
     assert ("certificates" if sign == "other_ca" else "member recover") in raised.value.render()
+
+
+def test_only_a_founder_takes_the_unused_id_of_a_founder(cluster):
+    cluster.found(*MEMBERS)
+    cluster.up.discard(THREE)
+    unused = cluster.entries[2] = replace(cluster.entries[2], has_started=False)
+    assert not enter(THREE).existing and unused in cluster.entries
+    assert enter(THREE, "").existing and unused.id not in {m.id for m in cluster.entries}
 
 
 def test_a_machine_that_cannot_reach_a_peer_port_is_not_added(cluster):

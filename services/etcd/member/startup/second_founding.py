@@ -1,0 +1,100 @@
+"""The check that keeps a member with data out of a cluster that was founded again without it.
+
+Founders with the same flags get the same IDs. If a majority loses its data while the other members
+are away, it founds a new cluster under the old IDs, and raft would take the two logs for one. The
+member that returns can tell: it has published its client URLs, which is a committed write, and yet
+a peer with a quorum does not know them.
+
+The check lasts one request, and is made only by a member that has been without a leader since its
+start or for a long time. If a peer gives no proof, its messages pass.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from services.etcd.daemon.errors import BootstrapError, PeerError
+from services.etcd.member.startup.lost_data import Response
+from services.etcd.raft.model import Message
+from services.lib import tasks
+
+
+class SecondFoundingError(BootstrapError):
+    """The peers have the IDs of this member's cluster, but another history."""
+
+    def __init__(self, peer: int) -> None:
+        super().__init__(
+            f"member {peer:x} belongs to a new cluster that was founded under the old IDs, so this"
+            " member may have the only copy of the earlier data",
+            "to return to that data, stop etcd on the others, and run `sudo fleetctl member recover"
+            " --force` here; to give it up, run `sudo fleetctl member rejoin` (without fleet: start"
+            " with --force-new-cluster, or replace this member)",
+        )
+
+
+class Gate:
+    """Holds a peer's raft messages back until that peer has been checked.
+
+    Args:
+        ask: requests a peer's members. With True, the peer first catches up with its quorum.
+        has_published: tells whether the member's own committed log has its client URLs.
+        timeout: the time in seconds for one check.
+        valid_for: how long a peer that has passed is not checked again.
+    """
+
+    def __init__(
+        self,
+        own: int,
+        ask: Callable[[int, bool], Awaitable[Response]],
+        has_published: Callable[[], Awaitable[bool]],
+        deliver: Callable[[list[Message]], None],
+        refuse: Callable[[SecondFoundingError], None],
+        timeout: float,
+        valid_for: float,
+    ) -> None:
+        self._own, self._ask, self._has_published = own, ask, has_published
+        self._deliver, self._refuse = deliver, refuse
+        self._timeout, self._valid_for = timeout, valid_for
+        self._held: dict[int, list[Message]] = {}
+        self._passed: dict[int, float] = {}
+        self._tasks = tasks.Owner()
+
+    def receive(self, sender: int, messages: list[Message]) -> None:
+        if sender in self._held:
+            self._held[sender] += messages
+        elif time.monotonic() < self._passed.get(sender, -math.inf) + self._valid_for:
+            self._deliver(messages)
+        else:
+            self._held[sender] = list(messages)
+            self._tasks.start(self._check(sender))
+
+    async def stop(self) -> None:
+        await self._tasks.cancel()
+
+    async def _check(self, peer: int) -> None:
+        with suppress(PeerError, OSError, TimeoutError):
+            async with asyncio.timeout(self._timeout):
+                if await self._has_other_history(peer):
+                    self._refuse(SecondFoundingError(peer))
+                    return
+        self._passed[peer] = time.monotonic()
+        self._deliver(self._held.pop(peer))
+
+    async def _has_other_history(self, peer: int) -> bool:
+        if not (self._says_never_ran(await self._members(peer)) and await self._has_published()):
+            return False
+        response = await self._ask(peer, True)  # The peer may just be behind.
+        return response.get("linearizable") is True and self._says_never_ran(response)
+
+    async def _members(self, peer: int) -> Response:
+        with suppress(PeerError, OSError):  # The connection may be from before the peer's restart.
+            return await self._ask(peer, False)
+        return await self._ask(peer, False)
+
+    def _says_never_ran(self, response: Response) -> bool:
+        listed = response.get("members", ())
+        return any(int(m["id"], 16) == self._own and not m.get("clientURLs") for m in listed)
