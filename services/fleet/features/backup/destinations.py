@@ -6,7 +6,7 @@ import hashlib
 import time
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote
 
@@ -14,11 +14,13 @@ from services.fleet.features.backup import s3
 from services.fleet.features.backup.archive import BackupError
 from services.fleet.features.backup.settings import PASSWORD, USER
 from services.lib import files
-from services.lib.http.client import Body, Client
-from services.lib.http.errors import StatusError
+from services.lib.errors import StrakeError
+from services.lib.http.client import Body, Client, refusal
+from services.lib.http.errors import HttpError, StatusError
 from services.lib.http.route import Response
 
 _TIMEOUT_S, _CONNECT_TIMEOUT_S, _BLOCK = 300.0, 20.0, 1 << 16
+_MAX_ERROR_BYTES = 1 << 16
 _EMPTY = hashlib.sha256().hexdigest()
 
 
@@ -30,7 +32,7 @@ class Remote:
         self._client = Client(_TIMEOUT_S, connect_timeout=_CONNECT_TIMEOUT_S, redirects=False)
 
     def store(self, name: str, path: Path) -> None:
-        """Upload a file, and download it again to compare it."""
+        """Upload a file, and download it again to compare it. An unverified one is deleted."""
 
         def blocks() -> Iterator[bytes]:
             with path.open("rb") as file:
@@ -39,11 +41,16 @@ class Remote:
         expected, found = files.sha256(path), hashlib.sha256()
         with self._request("PUT", name, Body(path.stat().st_size, blocks), expected):
             pass
-        with self._request("GET", name) as response:
-            for chunk in response.chunks():
-                found.update(chunk)
-        if found.hexdigest() != expected:
-            raise BackupError(f"{self._destination} returns other contents than it was sent")
+        try:
+            with self._request("GET", name) as response:
+                for chunk in response.chunks():
+                    found.update(chunk)
+            if found.hexdigest() != expected:
+                raise BackupError(f"{self._destination} returns other contents than it was sent")
+        except StrakeError:
+            with suppress(StrakeError):  # Otherwise each retry would leave another file.
+                self.delete(name)
+            raise
 
     def delete(self, name: str) -> None:
         try:
@@ -66,5 +73,19 @@ class Remote:
             if credentials:
                 login = f"{credentials[USER]}:{credentials[PASSWORD]}".encode()
                 headers["Authorization"] = f"Basic {b64encode(login).decode()}"
-        with self._client.open(url, method=method, secret_headers=headers, body=body) as response:
+        with self._client.open(
+            url, method=method, secret_headers=headers, body=body, any_status=True
+        ) as response:
+            if not 200 <= response.status < 300:
+                raise self._refusal(response)
             yield response
+
+    def _refusal(self, response: Response) -> StatusError:
+        error = refusal(response)
+        if self._destination.startswith("s3://"):
+            with suppress(HttpError):
+                code, error.hint = s3.explain(response.read_all(_MAX_ERROR_BYTES))
+                error.message += f", {code}" if code else ""
+        elif error.status in (401, 403):
+            error.hint = f"check {USER} and {PASSWORD}, and that the server allows PUT"
+        return error

@@ -6,6 +6,7 @@ import pytest
 from services.fleet.features.backup import s3
 from services.fleet.features.backup.archive import BackupError
 from services.fleet.features.backup.destinations import Remote
+from services.lib.errors import StrakeError
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -15,7 +16,10 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(200)
 
     def do_GET(self):
-        self.answer(200, self.server.files[self.path][: self.server.capacity])
+        if self.server.refusal:
+            self.answer(403, self.server.refusal)
+        else:
+            self.answer(200, self.server.files[self.path][: self.server.capacity])
 
     def do_DELETE(self):
         self.answer(200 if self.server.files.pop(self.path, None) else 404)
@@ -31,6 +35,7 @@ class Handler(BaseHTTPRequestHandler):
 def server():
     with HTTPServer(("127.0.0.1", 0), Handler) as made:
         made.files, made.logins, made.capacity = {}, [], 99
+        made.refusal = b""
         made.url = f"http://127.0.0.1:{made.server_port}"
         thread = threading.Thread(target=made.serve_forever, args=(0.01,))
         thread.start()
@@ -52,3 +57,14 @@ def test_uploads_are_compared_and_deleting_twice_is_harmless(server, tmp_path):
     server.capacity = 3
     with pytest.raises(BackupError, match="other contents"):
         remote.store("two", tmp_path / "file")
+    assert not server.files
+
+
+def test_an_object_store_says_why_it_refuses(server, tmp_path):
+    (tmp_path / "file").write_bytes(b"backup")
+    server.refusal = b"<Error><Code>AccessDenied</Code><AWSAccessKeyId>id</AWSAccessKeyId></Error>"
+    remote = Remote("s3://bucket", {s3.KEY_ID: "id", s3.SECRET: "secret", s3.ENDPOINT: server.url})
+    with pytest.raises(StrakeError) as raised:
+        remote.store("one", tmp_path / "file")
+    assert raised.value.message.endswith("403 Forbidden, AccessDenied") and not server.files
+    assert "put, get and delete" in raised.value.hint

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import re
 import time
 from collections.abc import Mapping
 from urllib.parse import quote, urlsplit
@@ -11,6 +12,15 @@ from urllib.parse import quote, urlsplit
 KEY_ID, SECRET = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
 REGION, ENDPOINT = "AWS_REGION", "AWS_ENDPOINT_URL"
 _DEFAULT_REGION = "us-east-1"
+_HINTS = {
+    "AccessDenied": "allow the key to put, get and delete objects there",
+    "AuthorizationHeaderMalformed": f"set {REGION} to the bucket's region",
+    "InvalidAccessKeyId": f"check {KEY_ID}, and {ENDPOINT} for a service other than Amazon's",
+    "NoSuchBucket": "create the bucket",
+    "PermanentRedirect": f"set {REGION} to the bucket's region",
+    "RequestTimeTooSkewed": "set the member's clock",
+    "SignatureDoesNotMatch": f"check {SECRET}",
+}
 
 
 def url(destination: str, name: str, variables: Mapping[str, str]) -> str:
@@ -22,6 +32,13 @@ def url(destination: str, name: str, variables: Mapping[str, str]) -> str:
     host = f"s3.{variables.get(REGION, _DEFAULT_REGION)}.amazonaws.com"
     # Amazon's certificate does not cover a bucket with a dot as a subdomain.
     return f"https://{host}/{bucket}/{key}" if "." in bucket else f"https://{bucket}.{host}/{key}"
+
+
+def explain(body: bytes) -> tuple[str, str]:
+    """Return the code in an error response and a hint. The rest may quote the request's key."""
+    found = re.search(rb"<Code>([\w.]{1,64})</Code>", body)
+    code = found[1].decode() if found else ""
+    return code, _HINTS.get(code, "")
 
 
 def headers(

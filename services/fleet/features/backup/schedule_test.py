@@ -38,6 +38,11 @@ def test_retention_never_deletes_the_new_backup():
     assert job.surplus(["1"], "1", 7) == []
 
 
+def test_retention_remembers_a_destination_with_or_without_its_slash():
+    stored = status.Stored("s3://bucket/prod", ("1", "2"))
+    assert (stored.at("s3://bucket/prod/"), stored.at("s3://bucket/prod2")) == (("1", "2"), ())
+
+
 @pytest.mark.parametrize(
     ("fields", "cause"),
     [

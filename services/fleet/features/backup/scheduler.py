@@ -64,6 +64,9 @@ class Scheduler:
             else:
                 await self._put(replace(schedule, mounted=outcome.mounted))
                 await self._record(schedule, outcome)
+                if (old := report.stored) and old.names and not old.at(schedule.destination):
+                    left = f"the schedule no longer deletes its backups in {old.destination}"
+                    return replace(outcome, warning=outcome.warning or left)
             return outcome
 
     async def remove_schedule(self) -> None:
@@ -86,11 +89,10 @@ class Scheduler:
         return outcome
 
     async def _job(self, schedule: Schedule, report: Report) -> Outcome:
-        stored = report.stored or Stored()
         arguments = {
             "schedule": schedule.to_json(),
             "cluster": self._own.name,
-            "stored": stored.names if stored.destination == schedule.destination else (),
+            "stored": (report.stored or Stored()).at(schedule.destination),
             "endpoint": member_url("127.0.0.1", API_PORT),
             "paths": str(self._own.paths.directory),
         }

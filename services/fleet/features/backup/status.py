@@ -85,6 +85,10 @@ class Stored(Record):
     destination: str = ""
     names: tuple[str, ...] = ()
 
+    def at(self, destination: str) -> tuple[str, ...]:
+        """Return the names, if they are at this destination, however its final slash is written."""
+        return self.names if self.destination.rstrip("/") == destination.rstrip("/") else ()
+
 
 @dataclass(frozen=True, slots=True)
 class Report:
