@@ -31,10 +31,12 @@ from services.fleet.features.ca import certificate, grants, wire
 from services.fleet.features.health import diagnosis
 from services.fleet.features.health.diagnosis import decode, encode
 from services.fleet.features.health.survey import EtcdMember, State, Surveyor
+from services.fleet.features.setup import markers
+from services.fleet.features.setup.markers import Stage
 from services.lib import identity, tasks
 from services.lib.cli.table import printable, table_lines
 from services.lib.errors import StrakeError
-from services.lib.identity import API_PORT, CLIENT_PORT, member_url
+from services.lib.identity import API_PORT, CLIENT_PORT, PATHS, member_url
 from services.lib.problems import Problem
 
 _T = TypeVar("_T")
@@ -116,6 +118,8 @@ def _ask_all(options: Options, cleanup: ExitStack) -> list[_Server]:
 
 def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     best, found = servers[0], _Health()
+    if best.error and not best.is_older and is_local(options) and (outside := _outside()):
+        return _Health(problems=[outside])
     if best.report:
         found.facts, found.problems = best.report, decode(best.report["problems"])
         found.members = list(map(EtcdMember.from_json, best.report["members"]))
@@ -134,6 +138,18 @@ def _examine(options: Options, servers: Sequence[_Server]) -> _Health:
     if best.client and responds and is_readable:
         _examine_registry(best.client, found, best.is_older)
     return found
+
+
+def _outside() -> Problem | None:
+    """Return why this machine has no cluster, if it has left one or is waiting to join one."""
+    with suppress(OSError):
+        if markers.LEFT.get(PATHS):
+            hint = "run `fleetctl health` on another machine, or see `fleetctl help join`"
+            return Problem("not-joined", "this machine has left its cluster", hint, "critical")
+        if not PATHS.settings.exists() or markers.JOINING.get(PATHS) in (Stage.FOUNDER, Stage.NEW):
+            message = PATHS.problem.read_text().strip()
+            return Problem("not-joined", message, "see `journalctl -u fleet-join`", "critical")
+    return None
 
 
 def _examine_without_report(options: Options, server: _Server, found: _Health) -> None:

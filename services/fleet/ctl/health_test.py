@@ -10,11 +10,14 @@ from services.fleet.api.handler import Api
 from services.fleet.api.inprocess import serving
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.routes import Route, reply
+from services.fleet.ctl import health
 from services.fleet.ctl.__main__ import main
 from services.fleet.features.health import diagnosis
 from services.fleet.features.health.survey import EtcdMember, State
+from services.fleet.features.setup import markers
 from services.fleet.model import FleetMachine
 from services.fleet.registry.members import MemberHealth
+from services.lib.identity import Paths
 
 MACHINES = [FleetMachine(str(n) * 32, f"10.0.0.{n}") for n in (1, 2, 3)]
 GOOD, LOST, DOWN = State.HEALTHY, State.NO_QUORUM, State.DOWN
@@ -74,6 +77,19 @@ def test_the_endpoint_with_a_quorum_is_believed(run, tmp_path):
 def test_no_server_is_not_healthy(run, tmp_path):
     status, out, _ = run(f"unix://{tmp_path}/gone", "health", "--json")
     assert (status, json.loads(out)["quorum"]) == (1, None)
+
+
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [(markers.LEFT.path, "has left"), (lambda paths: paths.problem, "is still trying to join")],
+)
+def test_a_machine_outside_its_cluster_says_so(run, tmp_path, monkeypatch, file, text):
+    monkeypatch.setattr(health, "PATHS", paths := Paths(tmp_path))
+    monkeypatch.setattr(health, "is_local", lambda _: True)
+    file(paths).write_text("This machine is still trying to join its cluster")
+    status, out, _ = run(f"unix://{tmp_path}/gone", "health", "--json")
+    (problem,) = json.loads(out)["problems"]
+    assert (status, problem["kind"]) == (1, "not-joined") and text in problem["message"]
 
 
 @pytest.mark.parametrize(

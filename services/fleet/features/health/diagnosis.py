@@ -197,6 +197,10 @@ def of_enrolled(rows: Iterable[Json]) -> Iterator[Problem]:
             yield Problem(
                 "machine-down", message, hint, "critical" if is_member else "warning", row["id"]
             )
+        elif row["state"] in ("removed", "replaced"):
+            message = f"the former member {label} is not evicted, so its disk controls the cluster"
+            hint = f"run `sudo fleetctl member rejoin` on it, or `fleetctl evict {row['id'][:8]}`"
+            yield Problem("former-member", message, hint, subject=row["id"])
         elif row["state"] == "up" and row["problem"]:
             hint, is_over = "see `journalctl -u fleet` there", "expired" in row["problem"]
             message = f"the certificate of {label} needs attention: {row['problem']}"

@@ -79,6 +79,13 @@ def test_a_cluster_that_takes_no_writes_always_has_a_critical_problem_with_a_hin
         assert [EtcdMember.from_json(each.to_json()) for each in found] == found
 
 
+def test_a_former_member_is_a_warning_until_it_is_evicted():
+    row = {"id": "a" * 32, "address": "10.0.0.1", "role": "member", "problem": ""}
+    rows = [row | {"state": state} for state in ("up", "removed", "replaced", "evicted")]
+    found = [(each.kind, each.severity) for each in diagnosis.of_enrolled(rows)]
+    assert found == [("former-member", "warning")] * 2
+
+
 def test_scheduling():
     machines = [{"id": "a" * 32, "cordoned": True, "kept": ["db.service"]}]
     assert [p.kind for p in diagnosis.of_machines(machines)] == ["all-cordoned", "kept-units"]
