@@ -12,7 +12,10 @@ from services.lib.http.http1 import ProtocolError, Response, read_response
 Dial = Callable[[], socket.socket]
 """Opens a socket to the API. Raises ApiError."""
 
-ROTATION_HINT = "check the credentials, or run `fleetctl user renew` if the CA was rotated"
+ROTATION_HINT = (
+    "check the credentials, or run `fleetctl user renew` if the CA was rotated; after a restore to"
+    " an earlier CA, get new ones with `sudo fleetctl user add NAME` on a member"
+)
 _TLS_HINTS = {
     "SSLV3_ALERT_CERTIFICATE_EXPIRED": "check the clocks, or get a new one: `fleetctl user add`",
     "TLSV1_ALERT_UNKNOWN_CA": ROTATION_HINT,

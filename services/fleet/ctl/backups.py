@@ -92,7 +92,7 @@ def save(client: Client, flags: Arguments) -> int:
     path = Path(name).expanduser().resolve()
     if name == "-" or (path.exists() and not path.is_file()):
         raise UsageError(f"{name} is not a regular file", "a backup is read back to verify it")
-    with local.reporting("save the backup"):
+    with local.reporting(f"save the backup {name}"):
         manifest = saving.save(flags.options, path, passphrase)
     size = f"{path.stat().st_size / 1e6:.2f} MB"
     local.say(f"Saved and verified {name}, a backup of the cluster {manifest.seed.name} ({size})")

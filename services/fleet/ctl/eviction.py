@@ -61,8 +61,9 @@ def evict(client: Client, flags: Arguments) -> int:
     text = arguments.expect(flags, "machine")
     listing = arguments.call(client, "GET", "machines")
     machine = find(listing["machines"], text)
+    given = {urlsplit(url.strip()).hostname for url in flags.options.endpoint.split(",")}
     with another_member(client, flags, listing, machine) as other:
-        return _evict(other, flags, machine)
+        return _evict(other, flags, machine, machine["address"] in given)
 
 
 @contextmanager
@@ -83,7 +84,7 @@ def another_member(
         yield client
 
 
-def _evict(client: Client, flags: Arguments, machine: Json) -> int:
+def _evict(client: Client, flags: Arguments, machine: Json, is_endpoint: bool) -> int:
     from services.fleet.ctl import rotation
 
     label, is_member = machine_label(machine["id"], machine["address"]), machine["role"] == "member"
@@ -115,8 +116,8 @@ def _evict(client: Client, flags: Arguments, machine: Json) -> int:
     _name_units_that_stay(client, machine["id"])
     if is_member:
         rotation.await_rotation(client, flags)
-        if machine["address"] not in arguments.call(client, "GET", "machines")["members"]:
-            address = machine["address"]
+        address = machine["address"]
+        if is_endpoint and address not in arguments.call(client, "GET", "machines")["members"]:
             print(f"Remove {address} from your `env` file with `fleetctl member refresh`")
     return 0
 

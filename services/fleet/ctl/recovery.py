@@ -100,10 +100,10 @@ def recover(flags: Arguments) -> int:
         found = _own_seed()
         data, wal = (Path(flags.data_dir), None) if flags.data_dir else system.etcd_directories()
         if not (data / "member/identity").exists():
-            raise BackupError(
-                f"{data} has no data of an etcd member",
-                "run this on a member that has its data, or use `fleetctl backup restore`",
-            )
+            hint = "run this on a member that has its data, or use `fleetctl backup restore`"
+            if flags.data_dir:
+                hint = "name a whole copy of /var/lib/etcd, which has the directory `member`"
+            raise BackupError(f"{data} has no data of an etcd member", hint)
         address, found = _place(found, given)
         alive = _require_lost_quorum(found, address, flags.force)
         with restoring.workspace() as work:
@@ -232,6 +232,9 @@ def _advise(findings: Findings, address: str, grace: str) -> None:
     if address not in findings.trust.members:
         say(f"With your own credentials, run: fleetctl member refresh {address}")
     say("`fleetctl recover` lists the units that keep running although the data lacks them")
+    if findings.backups_to:
+        say(f"Scheduled backups to {findings.backups_to} go on, and replace the oldest there")
+        say("If this is only a drill, end them now: fleetctl backup schedule --off")
     if findings.other_members:
         print(
             f"WARNING: the earlier members {', '.join(findings.other_members)} have the CA's key."

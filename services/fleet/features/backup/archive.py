@@ -123,6 +123,8 @@ def read(
             f"{name} is a snapshot of etcd, and lacks the key of the cluster's CA",
             "it can be restored on a member, or on a machine with a member's config of that time",
         )
+    elif not start:
+        raise BackupError(f"{name} is empty", "copy it again, or use another")
     else:
         raise BackupError(f"{name} is not a backup", "`fleetctl backup save` writes one")
     try:

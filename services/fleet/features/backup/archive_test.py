@@ -70,7 +70,8 @@ def test_errors_name_the_cause():
         (write(snapshot(512), "other"), "passphrase is wrong"),
         (write(bytes(544)), "checksum of its snapshot"),
         (bytes(16) + b"\xed\xda\x0c\xed" + bytes(99), "snapshot of etcd"),
-        (b"", "not a backup"),
+        (b"", "is empty"),
+        (b"text", "not a backup"),
     ):
         with pytest.raises(BackupError, match=cause):
             read(data, "p")

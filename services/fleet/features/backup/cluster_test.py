@@ -5,8 +5,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from services.fleet.api.routes import RequestError
 from services.fleet.features.backup import aftercare, archive, scheduler
 from services.fleet.features.backup.routes import Backups
+from services.fleet.features.ca import admission, records, token
+from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.testkit import MEMBER_ID, SecureCluster
 from services.fleet.registry import Change
 from services.fleet.registry.store import PREFIX
@@ -78,3 +81,16 @@ def test_workers_that_do_not_know_the_new_address_keep_their_registration(backed
     assert len(found.stranded) == 1 and not backed_up.run(store.get([marker]))
     backed_up.run(backed_up.etcd.call("lease/revoke", {"ID": str(lease)}))
     assert backed_up.run(store.get([key]))
+
+
+def test_a_worker_with_a_newer_key_takes_the_place_that_a_restore_keeps_for_it(backed_up):
+    worker, store = backed_up.join(text := backed_up.token()), backed_up.store
+    backed_up.register(worker.id)
+    with pytest.raises(JoinError, match="running machine"):
+        backed_up.join(text, worker.id)
+    backed_up.run(aftercare.run(store, MEMBER_ID, "192.0.2.9", 900))
+    state, given = backed_up.run(records.read(store)), token.parse(text)
+    state.apply(backed_up.run(store.get([f"machines/{worker.id}"])).values())
+    with pytest.raises(RequestError, match="waits for this machine's ID at"):
+        admission.check_join(state, worker.id, given.id, given.secret, "", 0, "192.0.2.66")
+    backed_up.join(text, worker.id)

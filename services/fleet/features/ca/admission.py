@@ -11,6 +11,7 @@ import logging
 import re
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 from services.fleet.api.routes import Json, Request, RequestError, reply
@@ -80,14 +81,14 @@ class Admissions:
         state = await records.read(member.store, *keys)
         if (old := _holder(state, name, proof)) and old.token == token_id and not old.revoked:
             return await self._renew(name, proof, address)  # The first answer was lost.
-        check_join(state, machine_id, token_id, secret, proof, time.time())
+        check_join(state, machine_id, token_id, secret, proof, time.time(), address)
         hostname = "".join(filter(str.isprintable, str(fields.get("hostname", ""))[:253]))
         new = Enrollment(WORKER, public_key, token.hash_secret(proof), token=token_id)
         new = replace(new, hostname=hostname, address=address)
         issued, new = await member.issue(name, new, member.identity.certificate_lifetime)
         async with self._committing:
             async for state in member.attempts(*keys):
-                used = check_join(state, machine_id, token_id, secret, proof, time.time())
+                used = check_join(state, machine_id, token_id, secret, proof, time.time(), address)
                 new, old = replace(new, metadata=used.metadata), state.enrollment(name)
                 values = {key: new, token_key: replace(used, used=used.used + 1)}
                 change = state.change(values, live, overrides, records.ROTATION)
@@ -164,7 +165,7 @@ def user_lifetime(holder: Enrollment, now: float) -> float:
 
 
 def check_join(
-    state: State, machine_id: str, token_id: str, secret: str, proof: str, now: float
+    state: State, machine_id: str, token_id: str, secret: str, proof: str, now: float, address: str
 ) -> JoinToken:
     """Return the token if it admits the machine. Raises RequestError."""
     found, old = _token(state, token_id, secret), state.machines.get(machine_id)
@@ -189,9 +190,20 @@ def check_join(
         hint = "give this machine its own /etc/machine-id, or evict that member"
         raise RequestError(NOT_ENROLLED, "this machine's ID belongs to a member", hint)
     elif state.has(f"machines/{machine_id}") and not token.matches(proof, old.proof):
-        hint = "after a reset, this ends within a minute; a clone needs its own /etc/machine-id"
-        raise RequestError(409, "a running machine has this machine's ID", hint)
+        if not _is_awaited(state.others.get(f"machines/{machine_id}", b"")):
+            hint = "after a reset, this ends within a minute; a clone needs its own /etc/machine-id"
+            raise RequestError(409, "a running machine has this machine's ID", hint)
+        if address != old.address:
+            message = f"since a restore, the cluster waits for this machine's ID at {old.address}"
+            hint = f"run `fleetctl evict --keep-token {machine_id[:8]}`, and use a new token"
+            raise RequestError(409, message, hint)
     return found
+
+
+def _is_awaited(registration: bytes) -> bool:
+    with suppress(ValueError):
+        return changes.load(registration).get(records.AWAITED) is True
+    return False
 
 
 def check_renewal(state: State, name: str, proof: str, now: float) -> Enrollment:

@@ -32,6 +32,8 @@ BOOTSTRAPPED, TRUST, ROTATION = "cluster/bootstrapped", "cluster/trust", "cluste
 TOKENS, MACHINES = "cluster/tokens/", "cluster/machines/"
 USERS, STATUS = "cluster/users/", "cluster/status/"
 BOUND_GROUPS = "cluster/bound-groups"
+AWAITED = "awaited"
+"""The field in a worker's registration by which a restore says that it only keeps the place."""
 MEMBER, WORKER = "member", "worker"
 USER_ROLES = ("viewer", "operator", "admin")
 USER_LIFETIME_S = 365 * 86400
