@@ -236,7 +236,6 @@ def brand_image(
         sources=[
             "brand.toml",
             "logo.svg",
-            "notices.json",
             "keys/*",
             "trust/*.root.json",
             "overlay/**",

@@ -39,6 +39,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("new", "product", "Create a product in its own git repository."),
                 ("base", "product", "Show or update the base version of a product."),
                 ("lock", "packages", "Resolve the Debian packages and lock them."),
+                ("bump", "bump", "Update the Debian packages, check them, and commit."),
                 ("mirror", "packages", "Maintain a local mirror of the locked packages."),
             ),
             "Releases": (
@@ -58,6 +59,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("log", "log", "Show the releases of each channel with their notes."),
                 ("diff", "diff", "Show the changes between two releases."),
                 ("audit", "audit", "List the known vulnerabilities of releases."),
+                ("sources", "sources", "Collect or publish the source code of a release."),
                 ("reproduce", "reproduce", "Check that a target or a release is reproducible."),
             ),
             "Development": (

@@ -29,6 +29,7 @@ from release.brand import (
     replace_test_key,
 )
 from release.brand.packages import load_brand_lock
+from release.sources.brand_lock import lock_brand_sources
 from release.versions import load
 from services.lib.plural import counted
 from tools.brand import Brand, load_brand
@@ -120,6 +121,9 @@ def lock_brand(selected: Brand, as_json: bool = False) -> None:
     before = load_brand_lock(selected)
     with spinner("resolving packages"):
         found = lock_packages(repo_root(), store_dir(), selected, lambda _: None)
+        warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
+    for line in warnings:
+        click.echo(f"warning: {line}", err=True)
     changed = [str(each) for each in changes(before, found)]
     if as_json:
         click.echo(json.dumps({"packages": len(found.packages), "changes": changed}, indent=2))

@@ -58,3 +58,11 @@ def test_the_support_bundle_leaves_secrets_out(system):
     tar -xzOf "$(strakectl support-bundle)" """
     content = output(system, script)
     assert "broken.service" in content and "hunter2" not in content
+
+
+def test_the_notices_are_complete_and_small(system):
+    found = json.loads(output(system, f"{AS_CORE} strakectl licences --json"))
+    assert [each["name"] for each in found if not each["text"] and not each["linked_into"]] == []
+    names = {each["name"] for each in found if each["text"]}
+    assert {"bash", "golang-1.24", "linux", "grub2", "tuf", "mypyc", "GPL-2"} <= names
+    assert int(output(system, "cat /usr/share/licenses/*.xz | wc -c")) <= 400_000
