@@ -244,7 +244,7 @@ def _exit_if_failed(result: output.Result, brand: str) -> None:
     click.echo(
         f"error: {what} the audit (--fail-on {limit.fail_on} --severity {limit.severity})\n"
         "hint: update the packages that Debian has fixed, or record a decision in "
-        f"{shell_path(brand_dir(brand) / settings.FILE)}; --all explains each finding",
+        f"{shell_path(brand_dir(brand) / settings.FILE)}",
         err=True,
     )
     sys.exit(FAILED_STATUS)

@@ -62,7 +62,7 @@ def test_a_channel_with_a_fixable_vulnerability_fails(audit):
     assert done.exit_code == 3, done.output
     lines = done.stdout.splitlines()
     assert lines[0].startswith("Debian feed: ")
-    assert lines[3:] == [
+    assert lines[3:8] == [
         "324.0.0 (beta), default flavor: 1 fixable, 1 open, 1 not affected, 0 fixed",
         "  openssl 3.5-1, in libssl3 (image)",
         f"    {FIXED}  fixable with 3.5-2  unrated  \ufffd[2Jflaw forged",

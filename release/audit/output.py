@@ -94,15 +94,32 @@ def as_text(result: Result, *, everything: bool, detailed: bool = False) -> Iter
         channels = f" ({', '.join(audit.channels)})" if audit.channels else ""
         yield ""
         yield printable(f"{audit.title}{channels}, {report.flavor} flavor: {_summary(report)}")
-        for findings in _by_source(report.findings):
-            yield from _source_lines(findings, everything or detailed, detailed)
-        if not (everything or detailed):
-            yield from _exclusions(report)
+        if everything or detailed:
+            for findings in _by_source(report.findings):
+                yield from _source_lines(findings, True, detailed)
+        else:
+            yield from _short_lines(report, result.threshold)
         for gap in report.gaps:
             yield from _wrapped(f"Not known: {gap}", "  ", "    ")
+    if not (everything or detailed):
+        yield from ("", "--all lists every finding with its reason, and --cve ID explains one.")
     for note in result.notes:
         yield ""
         yield from _wrapped(note, "", "")
+
+
+def _short_lines(report: Report, threshold: Threshold) -> Iterator[str]:
+    applying = [each for each in report.findings if each.status.applies]
+    listed = [
+        each
+        for each in applying
+        if each.severity is not Severity.UNIMPORTANT or threshold.counts(each)
+    ]
+    for findings in _by_source(listed):
+        yield from _source_lines(findings, False, False)
+    if unlisted := {each.id for each in applying} - {each.id for each in listed}:
+        yield f"  Not listed: {len(unlisted):,} that Debian rates as unimportant."
+    yield from _exclusions(report)
 
 
 def _counts(report: Report) -> Counter[Status]:
@@ -152,7 +169,7 @@ def _source_lines(findings: Sequence[Finding], everything: bool, fixed: bool) ->
     shown.sort(key=_urgency)
     binaries, first = _binaries(findings), findings[0]
     names = list(dict.fromkeys(each.name for each in binaries))
-    if len(names) > _NAMES and not everything:
+    if len(names) > _NAMES + 1 and not everything:
         names[_NAMES:] = [f"{len(names) - _NAMES} more"]
     parts = ", ".join(dict.fromkeys(part for each in binaries for part in each.parts))
     how = "linked into" if _is_static(first) else "in"
