@@ -44,11 +44,15 @@ def test_openvex_has_what_scanners_cannot_know_and_what_a_release_has_fixed():
 
 
 def test_a_package_with_two_copies_of_some_code_gets_the_worse_status_only():
+    code = "pkg:deb/debian/runc@1.0-1?arch=source"
     linked = replace(
-        finding(A), source="runc", binaries=(replace(OLD[1].binaries[0], static=True),)
+        finding(A),
+        source="runc",
+        binaries=(replace(OLD[1].binaries[0], static=True, code_purl=code),),
     )
     (draft,) = drafts([report(ONE, [replace(OLD[1], id=A), linked], NOW)], NOW)
     (statement,) = draft.statements
+    assert [each.purl for each in statement.products] == [OLD[1].binaries[0].purl, code]
     assert (statement.verdict, statement.reason) == (
         "affected",
         "The code of runc is linked into linux.",

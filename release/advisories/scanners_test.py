@@ -25,6 +25,14 @@ KERNEL = package("linux-source-6.12", "6.12.122-1", "linux", "6.12.122-1", Role.
 LIBSSL = package("libssl3t64", "3.5.1-1+deb13u1", "openssl", "3.5.1-1+deb13u1")
 LEGACY = package("openssl-provider-legacy", "3.5.1-1+deb13u1", "openssl", "3.5.1-1+deb13u1")
 REBUILT = package("libcap2", "1:2.75-10+b1", "libcap", "2.75-10")
+CARRIER = package("podman", "5.4.2-1", "libpod", "5.4.2-1")
+CODE = Component(
+    "runc",
+    "1.1-1",
+    Role.STATIC,
+    "pkg:deb/debian/runc@1.1-1?arch=source&distro=debian-13",
+    source=("runc", "1.1-1"),
+)
 CLEARED = {"justification": "vulnerable_code_not_present", "evidence": "It is not compiled."}
 
 
@@ -44,7 +52,11 @@ FINDINGS = (
     finding("CVE-2026-1008", Status.NOT_AFFECTED, LEGACY, basis=Basis.DECISION, **CLEARED),
     finding("CVE-2026-1008", Status.OPEN, LIBSSL),
 )
-METAL = (finding("CVE-2026-1001", Status.OPEN, KERNEL), *FINDINGS[1:])
+LINKED = Binary(CARRIER.name, CARRIER.version, CARRIER.purl, static=True, code_purl=CODE.purl)
+STATIC = Finding(
+    "CVE-2026-1009", *CODE.source, (LINKED,), Status.NOT_AFFECTED, Basis.DECISION, **CLEARED
+)
+METAL = (finding("CVE-2026-1001", Status.OPEN, KERNEL), *FINDINGS[1:], STATIC)
 
 
 def pairs(findings):
@@ -55,20 +67,29 @@ def pairs(findings):
 def test_a_scanner_hides_exactly_what_does_not_apply(kind, tmp_path):
     repository, work = make_repository(tmp_path), tmp_path / "work"
     publish(repository, tmp_path, ONE)
-    advise(repository, {ONE: FINDINGS, (ONE, "metal"): METAL}, NOW)
+    advise(repository, {ONE: (*FINDINGS, STATIC), (ONE, "metal"): METAL}, NOW)
     work.mkdir()
     for name, file in supplements.listed(repository.state(), "alpha", ADVISORIES).items():
         (work / name).write_bytes(supplements.read(repository.store, file))
-    components = (Component("debian", "13", Role.DISTRIBUTION), KERNEL, LIBSSL, LEGACY, REBUILT)
+    components = (
+        Component("debian", "13", Role.DISTRIBUTION),
+        KERNEL,
+        LIBSSL,
+        LEGACY,
+        REBUILT,
+        CARRIER,
+        CODE,
+    )
     bom = Bom("os", "OS", str(ONE), "Vendor", "https://example.org", 0, components)
     (work / "cdx.json").write_text(cyclonedx.render(bom))
     (work / "spdx.json").write_text(spdx.render(bom))
     sources = {each.source for each in FINDINGS}
-    scanner = kind(work, {s: sorted({e.id for e in FINDINGS if e.source == s}) for s in sources})
+    database = {s: sorted({e.id for e in FINDINGS if e.source == s}) for s in sources}
+    scanner = kind(work, database | {CODE.name: [STATIC.id]})
 
     applying = pairs(each for each in FINDINGS if each.status.applies)
     for sbom in ("cdx.json", "spdx.json"):
-        assert scanner.scan(sbom) == pairs(FINDINGS)
+        assert scanner.scan(sbom) == pairs(FINDINGS) | {(STATIC.id, CODE.name)}
         for vex in ("strake-324.0.0-default.openvex.json", "strake-324_0_0-default.json"):
             assert scanner.scan(sbom, vex) == applying, (sbom, vex)
     on_metal = scanner.scan("cdx.json", "strake-324.0.0-metal.openvex.json")

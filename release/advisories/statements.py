@@ -33,7 +33,7 @@ class Verdict(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Product:
-    """A binary package. Scanners apply a statement only if `purl` is exactly that of the SBOM."""
+    """A component of the SBOM. Scanners apply a statement only if `purl` is exactly the same."""
 
     purl: str
     name: str
@@ -114,19 +114,19 @@ def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
     chosen = by_product(each for each in report.findings if each.id in news)
     purls: dict[Finding, set[str]] = {}
     for (_, purl), finding in chosen.items():
-        if purl:
-            purls.setdefault(finding, set()).add(purl)
+        purls.setdefault(finding, set()).add(purl)
     for finding in sorted(purls, key=lambda each: (each.id, each.source, each.source_version)):
-        products = {
-            each.purl: Product(each.purl, _line(f"{each.name} {each.version}", MAX_TEXT))
+        labels = {
+            each.code_purl: f"{finding.source} {finding.source_version}"
             for each in finding.binaries
-            if each.purl in purls[finding]
         }
+        labels |= {each.purl: f"{each.name} {each.version}" for each in finding.binaries}
+        products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls[finding])
         fix = finding.fixed_version if finding.status.applies else ""
         yield Statement(
             finding.id,
             _verdict(finding),
-            tuple(sorted(products.values())),
+            tuple(sorted(products)),
             _line(finding.summary, _MAX_STATEMENT_TEXT),
             finding.justification,
             _line(_reason(finding), _MAX_STATEMENT_TEXT),

@@ -61,7 +61,7 @@ def _fill(db: sqlite3.Connection, database: Database) -> None:
 
     def add(table: str, **row: Any) -> int | None:
         types = {name: "integer" if isinstance(v, int) else "text" for name, v in row.items()}
-        types = {"id": "integer PRIMARY KEY AUTOINCREMENT"} | types
+        types["id"] = "text PRIMARY KEY" if "id" in row else "integer PRIMARY KEY AUTOINCREMENT"
         types |= {name: "datetime" for name, value in row.items() if value == _TIME}
         columns = ",".join(f"`{name}` {kind}" for name, kind in types.items())
         db.execute(f"CREATE TABLE IF NOT EXISTS `{table}` ({columns})")

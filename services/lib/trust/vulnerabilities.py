@@ -20,7 +20,7 @@ from services.lib.trust.session import Session, Target
 from services.lib.version import Version
 
 IMAGE = "image"
-"""The part of a release that every machine has. The other parts are extensions and the toolbox."""
+"""The part of a release that every machine has. The others are extensions and container images."""
 SEVERITIES = ("critical", "high", "unrated", "medium", "low", "unimportant")
 """In the order of lists. What nobody has rated may be serious."""
 STALE_AFTER = datetime.timedelta(days=7)
@@ -40,7 +40,7 @@ class Vulnerability:
 
     Attributes:
         package_fix: the version of the package in which Debian has fixed it, or empty.
-        parts: `IMAGE`, `toolbox`, or the names of the extensions that have the package.
+        parts: `IMAGE`, or the names of the extensions and container images that have the package.
         since: the time at which the vendor first published it, in TUF's format.
         note: what else is known, such as the vendor's reason to ship it.
     """

@@ -24,6 +24,7 @@ from services.update.history import vulnerabilities as lists
 from services.update.history.store import HistoryStore
 from services.update.machine.boot import running, utc_now
 
+_TOOLBOX = "toolbox"
 _SUMMARY_WIDTH = 60
 
 
@@ -51,8 +52,8 @@ def run(name: str | None, *, everything: bool, as_json: bool) -> None:
         knowledge = from_lists(store, version, flavor, found, "")
     except StrakeError as error:
         knowledge = from_lists(store, version, flavor, {}, error.message)
-    used = {IMAGE, *(each.name for each in extensions.read().entries if each.loaded)}
-    document = describe(knowledge, used, utc_now(), name, everything=everything)
+    unused = {_TOOLBOX, *(each.name for each in extensions.read().entries if not each.loaded)}
+    document = describe(knowledge, unused, utc_now(), name, everything=everything)
     if as_json:
         print(json.dumps(document, indent=1))
         return
@@ -107,18 +108,18 @@ def from_lists(
 
 def describe(
     knowledge: Knowledge,
-    used: Collection[str],
+    unused: Collection[str],
     now: datetime.datetime,
     name: str | None = None,
     *,
     everything: bool = False,
 ) -> dict[str, Any]:
-    """Return the output of `--json`. `used` are the parts of the release that the machine runs."""
+    """Return the output of `--json`. `unused` are the parts of the release that do not run here."""
     own, newer, notes = knowledge.own, knowledge.newer, list(knowledge.notes)
     rows = [
         {
             **asdict(each),
-            "applies": any(part in used for part in each.parts),
+            "applies": any(part not in unused for part in each.parts),
             "fixed_in": str(newer[0])
             if newer and newer[1].is_free_of(each.id, own.as_of)
             else None,

@@ -44,7 +44,7 @@ def test_a_machine_knows_its_vulnerabilities_and_remembers_them(tmp_path):
     advise(repository, {ONE: [finding(A), *STILL, finding(D, Status.FIXED)], TWO: STILL}, NOW)
     known = online()
     assert not [path for path, _ in mirror.fetched if "advisories" in path]
-    document = command.describe(known, {"image"}, NOW + DAY)
+    document = command.describe(known, {"docker"}, NOW + DAY)
     assert {row["id"]: row["fixed_in"] for row in document["vulnerabilities"]} == {
         A: str(TWO),
         B: None,
@@ -52,10 +52,10 @@ def test_a_machine_knows_its_vulnerabilities_and_remembers_them(tmp_path):
     text = list(command.lines(document))
     assert text[1] == "as of:   2026-11-21, 1 day ago" and all(map(str.isprintable, text))
     assert text[-2] == "2 known vulnerabilities" and "--all shows 1 more" in document["notes"][0]
-    assert len(command.describe(known, {"image", "docker"}, NOW)["vulnerabilities"]) == 3
+    assert len(command.describe(known, (), NOW)["vulnerabilities"]) == 3
     statuses = {A: "affected", C: "not-loaded", D: "not-affected", "CVE-2026-100": "unknown"}
     for name, status in statuses.items():
-        document = command.describe(known, {"image"}, NOW, name)
+        document = command.describe(known, {"docker"}, NOW, name)
         assert document["status"] == status and name in list(command.lines(document))[2]
 
     promote(repository, TWO, "alpha", "beta", NOW)
@@ -63,7 +63,7 @@ def test_a_machine_knows_its_vulnerabilities_and_remembers_them(tmp_path):
     assert not [path for path, _ in mirror.fetched if path.startswith("targets/")]
     offline = command.from_lists(store, ONE, "default", {}, "no route")
     assert replace(offline, notes=()) == known
-    notes = " ".join(command.describe(offline, {"image"}, NOW + 30 * DAY)["notes"])
+    notes = " ".join(command.describe(offline, {"docker"}, NOW + 30 * DAY)["notes"])
     assert "no route" in notes and "30 days old" in notes
     with pytest.raises(StrakeError, match="not known: no route"):
         command.from_lists(store, ONE, "metal", {}, "no route")

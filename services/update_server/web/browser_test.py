@@ -10,21 +10,25 @@ import httpx
 import pytest
 from oidc_provider_mock import User, run_server_in_thread
 
+from release.advisories.testkit import advise, finding
 from services.lib import omaha
 from services.lib.omaha import OS_APP_ID, Event, EventKind
 from services.lib.zincati import node_id
 from services.update.locksmith.fleet_lock import FleetLock
-from services.update_server.testkit import running, signed_repository
+from services.update_server.testkit import now, running, signed_repository
 from tools.testing.browser import chromium
 
 MARKUP = "<img src=x onerror=alert(1)>"
+CVE = "CVE-2026-1000"
 KEYS = {"Enter": 13, "Tab": 9, "Escape": 27, "Home": 36, "/": 191}
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     directory = tmp_path_factory.mktemp("site")
-    repository = signed_repository(directory, "1.0.0", "2.0.0").store.directory
+    signed = signed_repository(directory, "1.0.0", "2.0.0")
+    advise(signed, {"1.0.0": [finding(CVE, summary=MARKUP)], "2.0.0": []}, now())
+    repository = signed.store.directory
     users = [User(sub="ops", claims={"email": "ops@example.com", "groups": ["ops"]})]
     with ExitStack() as stack:
         provider = stack.enter_context(run_server_in_thread(user_claims=users))
@@ -313,6 +317,9 @@ def test_every_page_fits_a_phone_and_shows_text_as_text(page):
         (f"machines/{OS_APP_ID}/{quote(f'{page.group}-{name}', safe='')}", "Timeline"),
         (f"rollouts/{rollout}", "Failures by cause"),
         ("releases", "Packages"),
+        ("vulnerabilities", MARKUP),
+        ("vulnerabilities?search=cve-2026-9", "Look up CVE-2026-9"),
+        (f"vulnerabilities/{CVE}?group_id={page.group}", "Its update to 2.0.0 ended as failed"),
         ("audit", "Audit log"),
         ("tokens", "New token"),
         ("locks", "Reboot locks"),
