@@ -26,6 +26,18 @@ from tools.workspace import repo_root
 _DIRECTORY = "/var/lib/trial"
 _CONFIRMED = f"{_DIRECTORY}/confirmed"
 _PEM = "-----BEGIN KEY-----\nQUJD=\n-----END KEY-----"
+_UDP_SERVER = """import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("", 514))
+while True: server.sendto(*server.recvfrom(9))"""
+_UDP_CLIENT = """import select, socket, sys, time
+client = socket.socket(type=socket.SOCK_DGRAM)
+while True:
+    client.sendto(b"x", (sys.argv[1], 5514))
+    time.sleep(0.5)
+    if select.select([client], [], [], 0)[0]:
+        print(client.recv(9))
+"""
 
 
 @dataclass
@@ -145,9 +157,28 @@ def proxy(trial: Trial) -> None:
     address = output(trial.one, f"podman inspect -f '{template}' ctr-shop-db-1")
     connect = f'import socket; socket.create_connection(("{address}", 5432), 3)'
     trial.refused(f"exec blog -- python3 -c '{connect}'", "timed out")
+    outsider = "podman run --rm --no-healthcheck --entrypoint=python3 shop -c"
+    fail(trial.one, f"{outsider} '{connect}'", reason="timed out")
+    published = f'import socket; socket.create_connection(("{trial.one.address}", {shop.PORT}), 20)'
+    trial.gear(f"exec blog -- python3 -c '{published}'")
     trial.gear("delete blog")
     trial.gear("deploy --remove proxy/compose.yaml")
     trial.log("a stock proxy serves two applications by name with TLS, and the database is private")
+
+
+def udp(trial: Trial) -> None:
+    """A client keeps one socket, as one of syslog does, while the server starts and restarts."""
+    answers = f"{_DIRECTORY}/answers"
+    trial.write("udp.py", _UDP_CLIENT)
+    client = f"python3 -u {_DIRECTORY}/udp.py {trial.one.address}"
+    succeed(trial.one, f"systemd-run --unit=udp -p StandardOutput=append:{answers} {client}")
+    options = f"--start --stop-signal KILL -p 514:5514/udp -- python3 -c '{_UDP_SERVER}'"
+    for command in (f"install shop echo {options}", "restart echo"):
+        trial.gear(command)
+        succeed(trial.one, f": >{answers}")
+        retry(trial.one, f"test -s {answers}", 120)
+    succeed(trial.one, "systemctl stop udp; gear delete echo")
+    trial.log("a UDP client that keeps sending reaches a container after a start and a restart")
 
 
 def update(trial: Trial) -> None:
@@ -241,4 +272,4 @@ def worst_sequences(trial: Trial) -> None:
     trial.check("it is removed, and deployed again with the other host first")
 
 
-STEPS = (deploy, proxy, update, move, restore, worst_sequences)
+STEPS = (deploy, proxy, udp, update, move, restore, worst_sequences)

@@ -14,6 +14,7 @@ from services.containers.api.errors import Invalid
 from services.containers.api.messages import Progress
 from services.containers.build import (
     buildkit,
+    cache_keys,
     engine,
     history,
     own_store,
@@ -110,14 +111,15 @@ def _built(
     options += [f"--build-arg={name}={value}" for name, value in plan.arguments.items()]
     options += [f"--target={spec.target}"] if spec.target else []
     uncached = ["--layers=false", "--no-cache"]
+    file = plan.containerfile
+    if not plan.builder_id:
+        file = cache_keys.keyed_copy(file, plan.context, plan.arguments, work / "keyed")
     if own_store.is_needed(spec):
         # A clean build has an empty store. It needs the cache to continue after each new image.
         options += uncached if plan.builder_id else ["--layers"]
-        return own_store.built(
-            spec, steps, plan.containerfile, plan.context, work, options, plan.builder_id
-        )
+        return own_store.built(spec, steps, file, plan.context, work, options, plan.builder_id)
     options += ["--layers"] if plan.uses_cache else uncached
-    return engine.built(steps, plan.containerfile, plan.context, work, options)
+    return engine.built(steps, file, plan.context, work, options)
 
 
 def _plan(spec: Spec, steps: Steps, context: Path) -> _Plan:

@@ -19,6 +19,7 @@ from services.containers.api.messages import Progress
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import paths
 from services.lib import files, podman, proc
+from services.lib.systemd import systemctl
 
 NETWORK = "gear-build"
 SLICE = "gear-build.slice"
@@ -158,8 +159,7 @@ class Sandbox:
         try:
             self.steps.run(what, command, on_line=on_line)
         except StepFailed:
-            result = proc.run(["systemctl", "show", "--value", "--property=Result", unit]).text
-            if result.strip() == "oom-kill":
+            if systemctl.value(unit, "Result") == "oom-kill":
                 raise ApiError(
                     f"{what} ran out of memory",
                     "the host's administrator can raise the limit",
@@ -168,7 +168,7 @@ class Sandbox:
             raise
         finally:
             for verb in ("stop", "reset-failed"):
-                proc.run(["systemctl", verb, unit], check=False)
+                systemctl.run(verb, unit, check=False)
 
 
 @contextmanager
@@ -202,5 +202,5 @@ def _remove_abandoned() -> None:
     for name, _, directory in (line.partition(" ") for line in listed.splitlines()):
         # An image can give its containers the label, but not the name.
         if name.startswith("gear-build-") and not os.path.exists(directory):
-            proc.run(["systemctl", "stop", f"{name}-*.service"], check=False)
+            systemctl.run("stop", f"{name}-*.service", check=False)
             podman.run("rm", "--force", "--time=0", "--ignore", name, check=False)

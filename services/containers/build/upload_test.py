@@ -4,7 +4,6 @@ from services.containers.api import routes
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import Request
 from services.containers.build.testkit import FakeEngine, call, write
-from services.containers.build.upload import with_cache_keys
 from services.containers.deploy.builds import archive
 from services.containers.host import paths
 
@@ -45,8 +44,8 @@ def test_what_a_build_passes_over_is_named(engine, tmp_path):
     assert "not release, worker" in warnings[1]
 
 
-def test_an_argument_changes_the_cache_key_where_a_stage_declares_it():
-    text = b"ARG A\nFROM x\nARG OTHER\narg B \\\r\n  A=0\r\nENV A=$A\n"
-    one, two = (with_cache_keys(text, {"A": value}).splitlines(True) for value in "12")
-    assert one.pop(5) != two.pop(5)
-    assert b"".join(one) == b"".join(two) == text
+def test_every_cached_build_is_keyed_by_its_arguments(engine, tmp_path):
+    source = write(tmp_path / "app", {"Dockerfile": "FROM scratch\nARG A\n"})
+    upload(archive(source), tag="app")
+    call("POST", "/build-image", {"Source": str(source), "Tag": "app"})
+    assert ["LABEL gear.arguments=" in text for text, *_ in engine.builds] == [True, True]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, Protocol, Self, TypeVar
 from urllib.parse import quote
 
-from services.containers.api import routes
+from services.containers.api import interrupts, routes
 from services.containers.api.messages import Progress, Request, Response
 from services.containers.client.locator import Host
 from services.lib.errors import StrakeError
@@ -88,6 +88,8 @@ class Client:
             StrakeError: the handler's error. From another process it arrives as the `ApiError`
                 with the same `http_status`, and from another host it starts with the host's name.
         """
+        # A request in this process may have held back Ctrl-C. The next step must not begin.
+        interrupts.resume()
         prefix = "" if host.is_local else f"{host}: "
         request = Request(
             method,

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 
+from services.containers.api.interrupts import uninterrupted
 from services.containers.client import Client, Host
 
 LEASE_S = 20
@@ -42,4 +43,5 @@ def held(client: Client, name: str, serials: Mapping[Host, int]) -> Iterator[Non
         yield
     finally:
         done.set()
-        client.each(list(renewals), release)
+        with uninterrupted():
+            client.each(list(renewals), release)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from services.containers.api.errors import ApiError, Conflict, Invalid
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.deploy import fleet_unit, placement, plan, wiring
 from services.containers.deploy import record as records
@@ -16,7 +17,6 @@ from services.containers.deploy.plan import Action
 from services.containers.deploy.record import Record, Revision
 from services.containers.deploy.request import DeployRequest, Report, explain_rollback
 from services.containers.deploy.result import FLEET
-from services.containers.lifecycle.transaction import uninterrupted
 from services.fleet.client import Cluster, FleetError, Unit, normalized
 from services.lib.errors import StrakeError
 

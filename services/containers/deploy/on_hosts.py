@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from services.containers.api.errors import ApiError, Conflict
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.client import Client, Host
 from services.containers.deploy import builds, file_format, images, lease, placement, plan, wiring
@@ -23,7 +24,6 @@ from services.containers.deploy.rollout import Rollout
 from services.containers.deploy.scope import Scope, find_scope
 from services.containers.deploy.survey import SurveyedHost, each, volumes_of
 from services.containers.lifecycle import guards
-from services.containers.lifecycle.transaction import uninterrupted
 from services.containers.model import documents
 from services.containers.model.link import is_ipv4
 from services.containers.model.names import volume_owner
@@ -176,6 +176,8 @@ class _Deployment:
     def _warnings(self, steps: Sequence[Step]) -> Iterator[str]:
         """Yield the warnings about a plan. Raises Conflict if it would lose data."""
         yield from (*self._scope.warnings, *self._order.ignored_images(self._record))
+        if self._order.pull and any(it.build for it in self._wanted.components.values()):
+            yield "--pull leaves out the base images of builds; pull those on the host with podman"
         requested = set(self._order.moves)
         if self._wanted.one_host and requested:
             requested = {step.name for step in steps}

@@ -1,7 +1,7 @@
 """The host that gear runs on: its directories, its systemd and its podman.
 
 `paths` says where things are, and `files` lists what gear needs besides its own code. `systemd`,
-`podman` and `network` drive and observe the host.
+`local_images`, `network` and `conntrack` drive and observe the host.
 """
 
 from __future__ import annotations

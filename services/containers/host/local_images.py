@@ -72,7 +72,7 @@ def obtain_image(name: str, progress: Progress, *, pull: bool = False) -> Image:
             "pull", "--quiet", f"docker://docker.io/{name}", check=False, timeout=None
         )
     if done.returncode or not (image := find_image(done.text.split()[-1])):
-        raise _pull_error(name, done)
+        raise _pull_error(name, done, is_missing=not pull)
     progress(f"Pulled {name}")
     return image
 
@@ -115,12 +115,13 @@ def _pin_name(image_id: str) -> str:
     return f"{PINNED}:{image_id[:16]}"
 
 
-def _pull_error(name: str, done: proc.Completed) -> ApiError:
+def _pull_error(name: str, done: proc.Completed, *, is_missing: bool) -> ApiError:
     reason = podman.reason(done)
     if refused := admission.refusal(name, done.stderr.decode(errors="replace")):
         return refused
     if "no space left" in reason:
         return ApiError(f"cannot pull the image {name}: the disk is full")
     reason = re.sub(r"^(copying system image.*?: |initializing source \S+: )+", "", reason)
-    message = f"the image {name} is not on this host and cannot be pulled: {reason}"
+    missing = "is not on this host and " if is_missing else ""
+    message = f"the image {name} {missing}cannot be pulled: {reason}"
     return NotFound(message, "check the name, and log in with `podman login` if it is private")

@@ -46,3 +46,5 @@ def test_a_short_name_means_docker_hub_if_the_host_names_no_registry(monkeypatch
     monkeypatch.setattr(proc, "run", run)
     with pytest.raises(NotFound, match=r"redis is not on this host .*: manifest unknown$"):
         local_images.obtain_image("redis", print)
+    with pytest.raises(NotFound, match="the image redis cannot be pulled"):
+        local_images.obtain_image("redis", print, pull=True)

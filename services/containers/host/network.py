@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -80,3 +81,14 @@ def address_of(container: str) -> str:
     template = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"
     found = podman.run("container", "inspect", template, container, check=False).text.split()
     return found[0] if found else ""
+
+
+def is_internal(name: str) -> bool | None:
+    """Return whether a podman network has no route to others, or None if it does not exist."""
+    shown = podman.run("network", "inspect", "--format={{.Name}} {{.Internal}}", name, check=False)
+    # podman also finds a network by the start of its ID.
+    return {f"{name} true": True, f"{name} false": False}.get(shown.text.strip())
+
+
+def has_nftables() -> bool:
+    return bool(shutil.which("nft", path="/usr/sbin:/usr/bin:/sbin:/bin"))

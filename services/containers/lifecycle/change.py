@@ -8,12 +8,13 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 
 from services.containers import units
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import network, paths, systemd
 from services.containers.host.files import provide
 from services.containers.lifecycle import allocation, guards, health, inventory, one_off, store
 from services.containers.lifecycle.store import Record
-from services.containers.lifecycle.transaction import Transaction, read, uninterrupted
+from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as links
 from services.containers.model.container import Container, Health
 from services.containers.model.environment import Variables

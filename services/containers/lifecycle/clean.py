@@ -16,7 +16,7 @@ from typing import NamedTuple
 from services.containers import units
 from services.containers.api.messages import Progress
 from services.containers.host import local_images, paths, systemd
-from services.containers.lifecycle import holds, inventory, operations, store
+from services.containers.lifecycle import holds, inventory, one_off, operations, store
 from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import BACKUP_SUFFIX, Transaction, read
 from services.containers.model.container import Container
@@ -64,6 +64,9 @@ def clean(progress: Progress, *, dry_run: bool, repair: bool) -> list[dict[str, 
 
 def _findings(progress: Progress) -> Iterator[Finding]:
     yield from _temporary_files()
+    for name in one_off.abandoned():
+        problem = f"the container {name} is left from a `gear run` that was killed"
+        yield Finding(problem, partial(one_off.remove_abandoned, name), needs_repair=True)
     names, derived = store.names(), inventory.files_by_owner()
     for name, files in derived.items():
         if name not in names:

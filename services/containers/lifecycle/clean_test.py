@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from services.containers.lifecycle import clean
+from services.containers.lifecycle import clean, one_off, store
 
 
 @pytest.fixture(autouse=True)
@@ -72,3 +72,14 @@ def test_volumes_are_only_reported(host):
     host.gear("delete web")
     assert "gear delete --volumes web" in host.gear("clean --repair")
     assert host.volumes
+
+
+def test_only_the_container_of_a_killed_run_is_removed(host):
+    host.gear("install web:1 web --start")
+    (left := host.root / "run/gear-run-web-00000000.env").touch()
+    with one_off.prepared(store.get("web").container, {}, ["sh"]):
+        (found,) = clean.clean(print, dry_run=False, repair=False)
+        assert (found["Outcome"], left.stem in found["Problem"]) == ("needs-repair", True)
+        host.gear("clean --repair")
+        assert not left.exists() and len(list(left.parent.glob("*.env"))) == 1
+    assert not list(left.parent.glob("*.env"))

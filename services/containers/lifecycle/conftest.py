@@ -31,6 +31,7 @@ class Host:
         self.images, self.registry, self.pinned, self.volumes = {}, {}, set(), set()
         self.loaded, self.active, self.running, self.busy_ports = {}, set(), {}, set()
         self.events, self.configs, self.holds, self.journal = [], {}, {}, ""
+        self.networks = {}
         self.before_start = lambda unit: None
         for name in ("web:1", "web:2", "crash", "deaf", "sick"):
             self.images[name] = sha256(name.encode()).hexdigest()
@@ -146,6 +147,8 @@ class Host:
                 if self.held().intersection(names):
                     return None
                 self.volumes.difference_update(names)
+            case "network", "inspect", _, name:
+                return f"{name} {self.networks[name]}" if name in self.networks else None
             case "container", "inspect", *_:
                 return "10.88.0.2"
             case "healthcheck", "run", name:
@@ -180,6 +183,7 @@ def host(tmp_path, monkeypatch, capsys):
         (network, "process_of", process_of),
         (network, "listening_ports", lambda pid: set() if host.image_of(pid) == "deaf" else {80}),
         (network, "is_port_free", lambda port, *_: port not in host.busy_ports),
+        (network, "has_nftables", lambda: True),
         (systemd, "states", states),
         (health, "SETTLE_S", 0),
         (handover, "DRAIN_S", 0),

@@ -8,9 +8,10 @@ from contextlib import contextmanager
 
 from services.containers.api.errors import Conflict
 from services.containers.api.messages import Progress
-from services.containers.host import local_images, systemd
+from services.containers.host import local_images, network, paths, systemd
 from services.containers.lifecycle import deployments
 from services.containers.lifecycle.store import Record
+from services.containers.lifecycle.transaction import read
 from services.containers.model.container import UNLIMITED_SLICE, Container
 from services.containers.model.environment import Variables
 from services.containers.model.settings import format_size
@@ -24,6 +25,19 @@ def require_volumes(record: Record, new: Container, existing: Collection[str]) -
             f"bring it back with `gear restore {new.name} FILE`, or start with an empty one",
             command=f"sudo podman volume create {gone[0]}",
         )
+
+
+def check_networks(container: Container) -> None:
+    """Raise Conflict if the host cannot keep a container's networks as closed as they should be."""
+    if container.settings.networks and not network.has_nftables():
+        raise Conflict("networks need the program nft", "install the package nftables")
+    for it in container.settings.networks:
+        if it.internal and network.is_internal(it.name) is False:
+            raise Conflict(
+                f"the network {it.name} exists, and podman cannot make it internal",
+                "give the network another name, or stop its containers and remove it",
+                command=f"sudo podman network rm {it.name}",
+            )
 
 
 def check_variables(
@@ -74,6 +88,17 @@ def surprises(
                 f"the image exposes port {port.external}, but not {port.internal}; ports are"
                 f" written INTERNAL:EXTERNAL, so you may mean {port.external}:{port.internal}"
             )
+    closed = [it for it in new.settings.networks if network.is_internal(it.name) or it.internal]
+    for name in (it.name for it in closed if not it.internal):
+        yield (
+            f"the network {name} was created as internal, so it leads nowhere else; to change that,"
+            f" stop its containers and run `sudo podman network rm {name}`"
+        )
+    if new.ports and closed and len(closed) == len(new.settings.networks):
+        yield f"{new.name} has only internal networks, so its published ports do not work"
+    is_new_image = before and before.container.image_id != new.image_id
+    if is_new_image and read(paths.rejected_image(new.name)) == new.image_id:
+        yield f"{new.image} is now {new.image_id[:12]}, with which an update has failed"
     old_mounts = before.container.mounts if before else ()
     for mount in new.mounts:
         if mount.path in new.image_volumes and mount not in old_mounts:

@@ -2,10 +2,15 @@
 
 import itertools
 import json
+import signal
 from types import SimpleNamespace
 
 import pytest
 
+from services.containers.api import routes
+from services.containers.api.errors import Conflict
+from services.containers.api.messages import Request
+from services.containers.host import systemd
 from services.containers.lifecycle import guards, store
 
 DB = "install web:1 db --start"
@@ -161,3 +166,46 @@ def test_an_older_gear_can_read_every_record_that_it_would_obey(host):
     host.gear(DB)
     assert stored() == (1, None)
     assert store.get("db").previous.settings.command == ("serve",)
+
+
+def test_an_open_network_is_not_taken_for_an_internal_one(host):
+    body = {"Image": "web:1", "Networks": [{"Name": "back", "Internal": True}]}
+    host.networks["back"] = "false"
+    with pytest.raises(Conflict, match="cannot make it internal"):
+        routes.handle(Request("PUT", "/container/db", body=json.dumps(body).encode()))
+    host.networks["back"] = "true"
+    host.gear(f"{DB} --network back -p 80:80")
+    assert "back was created as internal" in host.stderr
+    assert "published ports do not work" in host.stderr
+
+
+def test_a_temporary_stop_ends_with_a_start_or_a_reboot(host):
+    host.gear(DB)
+    for resume in (lambda: host.gear("start db"), host.reboot):
+        routes.handle(Request("PUT", "/container/db/stopped", {"temporary": "1"}))
+        assert host.image_of("db") is None
+        resume()
+        assert host.image_of("db") == "web:1"
+
+
+def test_an_install_names_the_image_that_a_failed_update_has_left(host):
+    host.gear(DB)
+    host.registry["web:1"] = host.images["crash"]
+    host.gear("update db", status=1)
+    host.images["web:1"] = host.images["crash"]
+    host.gear(f"{DB} A=1", status=1)
+    assert "with which an update has failed" in host.stderr
+
+
+def test_ctrl_c_during_a_stop_ends_the_command_before_its_next_step(host, monkeypatch):
+    host.gear(DB)
+    host.gear("install web:1 web --start")
+    stop = systemd.stop
+
+    def interrupted(*units, **options):
+        signal.raise_signal(signal.SIGTERM)
+        stop(*units, **options)
+
+    monkeypatch.setattr(systemd, "stop", interrupted)
+    host.gear("stop db web", status=130)
+    assert (host.image_of("db"), host.image_of("web")) == (None, "web:1")

@@ -18,9 +18,10 @@ from dataclasses import replace
 
 from services.containers import units
 from services.containers.api.errors import ApiError
+from services.containers.api.interrupts import uninterrupted
 from services.containers.host import network, paths, systemd
 from services.containers.lifecycle import health
-from services.containers.lifecycle.transaction import Transaction, uninterrupted
+from services.containers.lifecycle.transaction import Transaction
 from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
 from services.containers.model.names import canary_name

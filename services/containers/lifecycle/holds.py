@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import local_images
 from services.containers.lifecycle import deployments, inventory, store
-from services.containers.lifecycle.transaction import uninterrupted
 from services.lib import podman
 from services.lib.errors import StrakeError
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from services.containers.api.errors import Invalid
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.lifecycle import operations, store
-from services.containers.lifecycle.transaction import uninterrupted
 from services.containers.links import runtime
 from services.containers.model.link import Link, links_from_json
 

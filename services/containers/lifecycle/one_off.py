@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from pathlib import Path
 
 from services.containers.api.errors import ApiError
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import paths, systemd
 from services.containers.host.files import provide
-from services.containers.lifecycle.transaction import uninterrupted
 from services.containers.links import runtime as links
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
-from services.containers.units import options, secrets, syntax
-from services.lib import podman, proc
+from services.containers.units import networks, options, secrets, syntax
+from services.lib import locks, podman, proc
 
 
 class Failed(ApiError):
@@ -74,15 +74,13 @@ def prepared(
     if copy.links:
         links.prepare()
     for network in copy.settings.networks:
-        podman.run(*options.create_network(network))
+        for argv in networks.commands(network):
+            proc.run(argv, base=podman.system_environment())
     paths.make_directory(paths.LOCK.parent)
     with ExitStack() as stack:
-        file = stack.enter_context(
-            tempfile.NamedTemporaryFile("wb", prefix="gear-", dir=paths.real(paths.LOCK.parent))
-        )
-        file.write(syntax.podman_variables(variables).encode())
-        file.flush()
-        stack.callback(_remove, name, hidden)
+        stack.enter_context(locks.held(file := _variable_file(name), create=0o600))
+        stack.callback(_remove, name, [it.name for it in hidden])
+        file.write_bytes(syntax.podman_variables(variables).encode())
         if hidden:
             podman.run("secret", "rm", *(it.name for it in hidden), check=False)
         for secret in hidden:
@@ -91,7 +89,7 @@ def prepared(
         yield [
             *("podman", "run", "--rm", "--replace", f"--name={name}", "--pull=never", *flags),
             *("--no-healthcheck", "--log-driver=none", f"--cgroup-parent={copy.slice}.slice"),
-            f"--env-file={file.name}",
+            f"--env-file={file}",
             *options.storage(copy),
             *podman_arguments(copy.links),
             *options.process(copy),
@@ -101,8 +99,25 @@ def prepared(
         ]
 
 
-def _remove(name: str, hidden: Sequence[secrets.PodmanSecret]) -> None:
+def abandoned() -> list[str]:
+    """Return the temporary containers of `gear run` commands that were killed."""
+    found = paths.real(paths.LOCK.parent).glob(_variable_file("gear-run-*").name)
+    return sorted(file.stem for file in found if not locks.is_held(file))
+
+
+def remove_abandoned(name: str) -> None:
+    listed = podman.run("secret", "ls", "--format={{.Name}}").text.split()
+    _remove(name, [it for it in listed if it.startswith(secrets.prefix(name))])
+
+
+def _variable_file(name: str) -> Path:
+    """The command that runs the container holds a lock on this file."""
+    return paths.real(paths.LOCK.parent / f"{name}.env")
+
+
+def _remove(name: str, secret_names: Sequence[str]) -> None:
     with uninterrupted():
         podman.run("rm", "--force", "--ignore", name, check=False, timeout=None)
-        if hidden:
-            podman.run("secret", "rm", *(it.name for it in hidden), check=False)
+        if secret_names:
+            podman.run("secret", "rm", *secret_names, check=False)
+        _variable_file(name).unlink(missing_ok=True)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from services.containers import units
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import local_images, network, paths, systemd
 from services.containers.host.files import HOST_FILES, has_unit
@@ -29,7 +30,7 @@ from services.containers.lifecycle import (
 )
 from services.containers.lifecycle.change import Change, definition
 from services.containers.lifecycle.store import Record
-from services.containers.lifecycle.transaction import Transaction, read, uninterrupted
+from services.containers.lifecycle.transaction import Transaction, read
 from services.containers.links import runtime as link_runtime
 from services.containers.model.container import Container, Port, checked_volumes
 from services.containers.model.documents import InstallRequest
@@ -194,7 +195,7 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
     with _changing(progress), uninterrupted():
         before = store.get(name)
         old, new = before.container, replace(before.container, started=False)
-        running = [*sockets.texts(old), *updates.timer_names(old), old.service]
+        running = _running_units(old)
         existing = inventory.all_volumes() if old.named_volumes else []
         used = before.used_volumes | old.named_volumes.intersection(existing)
         try:
@@ -207,6 +208,19 @@ def stop(name: str, progress: Progress, *, wait: bool = True) -> Container:
         with guards.stopping(old, progress):
             systemd.stop(running, wait=wait)
         return new
+
+
+def interrupt(name: str, progress: Progress) -> Container:
+    """Stop a container and its sockets, but let them start again at the next boot."""
+    with store.locked(progress), uninterrupted():
+        container = store.get(name).container
+        with guards.stopping(container, progress):
+            systemd.stop(_running_units(container))
+        return container
+
+
+def _running_units(container: Container) -> list[str]:
+    return [*sockets.texts(container), *updates.timer_names(container), container.service]
 
 
 def set_links(name: str, links: tuple[Link, ...], progress: Progress) -> Container:
@@ -397,6 +411,7 @@ def check_host(container: Container, created: Collection[str] = ()) -> None:
     for port in container.ports:
         if port.address and not network.has_address(port.address):
             raise Invalid(f"this host does not have the address {port.address}")
+    guards.check_networks(container)
     builtin = [PurePosixPath(file.path).stem for file in HOST_FILES["slices"]]
     if container.slice not in builtin and not has_unit(f"{container.slice}.slice"):
         hint = f"use {', '.join(builtin)}, or write {paths.UNITS}/{container.slice}.slice"

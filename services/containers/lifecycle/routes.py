@@ -49,9 +49,12 @@ def roll_back(request: Request) -> Response:
 
 def stop(request: Request) -> Response:
     wait = known_fields(request.json(), "the request", Id=str, Wait=bool).get("Wait", True)
-    container = operations.stop(request.params["id"], request.progress, wait=wait)
+    if request.flag("temporary"):
+        container = operations.interrupt(request.params["id"], request.progress)
+    else:
+        container = operations.stop(request.params["id"], request.progress, wait=wait)
     text = f"Container {container.name} is {'stopped' if wait else 'stopping'}\n"
-    return Response({"Id": container.name, "Started": False}, text, prefer_text=True)
+    return Response({"Id": container.name, "Started": container.started}, text, prefer_text=True)
 
 
 def delete(request: Request) -> Response:

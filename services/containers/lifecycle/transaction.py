@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import os
-import signal
-import threading
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
+from services.containers.api.interrupts import uninterrupted
 from services.containers.host import paths
 from services.containers.units import Files
 from services.lib import files
@@ -102,17 +100,3 @@ def read(path: PurePosixPath) -> str | PurePosixPath | None:
         return target.read_bytes().decode(errors="replace")
     except FileNotFoundError:
         return None
-
-
-@contextmanager
-def uninterrupted() -> Iterator[None]:
-    """Ignore Ctrl-C and its relatives, during steps that must not stop halfway."""
-    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    in_main = threading.current_thread() is threading.main_thread()
-    # A handler, unlike SIG_IGN, is not inherited by the programs that the block runs.
-    handlers = {number: signal.signal(number, lambda *_: None) for number in numbers if in_main}
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)

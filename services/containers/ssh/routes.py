@@ -9,10 +9,10 @@ from typing import Any
 from services.containers.accounts import access, keys
 from services.containers.accounts.access import CONTAINER, REPOSITORY, Grant, Target
 from services.containers.api.errors import Invalid, NotFound
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.lifecycle import store
 from services.containers.lifecycle.clean import Finding
-from services.containers.lifecycle.transaction import uninterrupted
 from services.containers.model.names import check_name
 from services.containers.repositories import repository
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from services.containers.api.errors import Conflict, Invalid, NotFound
+from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.client import Client, Host, Locator
 from services.containers.transfer import checksum
@@ -48,7 +49,7 @@ def save(client: Client, target: Locator, file: Path, say: Progress, *, live: bo
         raise NotFound(f"{target} is neither a container with volumes, nor a volume")
     if file.exists() and not file.is_file():
         raise Invalid(f"{file} is not a regular file")
-    paused = _stopped(client, target.host, [it.volume for it in entries], say)
+    paused = _stopped(client, target.host, [it.volume for it in entries], say, temporary=True)
     with files.atomic_writer(file, mode=0o600) as output, zipfile.ZipFile(output, "w") as archive:
         listed = [{"Volume": it.volume, "Path": it.path} for it in entries]
         archive.writestr(_MANIFEST, json.dumps({"Format": FORMAT, "Volumes": listed}, indent=2))
@@ -79,21 +80,27 @@ def load(client: Client, target: Locator, file: Path, say: Progress, *, replace:
             if not replace and _describe(client, target.host, new.volume).get("HasFiles"):
                 hint = "pass --replace to discard them; `gear backup` can save them first"
                 raise Conflict(f"the volume {new.volume} has files already", hint)
-        done: list[str] = []
-        with _stopped(client, target.host, [new.volume for _, new in pairs], say) as names:
+        sent: list[str] = []
+
+        def upload(old: Entry, new: Entry) -> Iterator[bytes]:
+            yield from _chunks(archive, old)
+            sent.append(new.volume)  # From now on, the host may finish without this program.
+
+        # A host replaces one volume in one step. Several may be left from different times.
+        volumes, is_atomic = [new.volume for _, new in pairs], len(pairs) == 1
+        with _stopped(client, target.host, volumes, say, temporary=is_atomic) as names:
             for old, new in pairs:
                 say(f"Restoring the volume {new.volume}")
                 path, query = f"/volume/{new.volume}/archive", {"replace": str(int(replace))}
                 try:
-                    client.request(
-                        target.host, "PUT", path, query=query, upload=_chunks(archive, old)
-                    )
+                    client.request(target.host, "PUT", path, query=query, upload=upload(old, new))
                 except BaseException:
-                    if done:  # The volumes are now from different times.
-                        say(f"warning: only {', '.join(done)} is restored, so nothing is started")
+                    if sent:
+                        say(f"warning: {', '.join(sent)} may already have the backup's files")
+                    if sent and not is_atomic:
+                        say("warning: nothing is started; restore again, and then use `gear start`")
                         names.clear()
                     raise
-                done.append(new.volume)
     return Outcome([new for _, new in pairs], names)
 
 
@@ -166,9 +173,13 @@ def _chunks(archive: zipfile.ZipFile, entry: Entry) -> Iterator[bytes]:
 
 @contextmanager
 def _stopped(
-    client: Client, host: Host, volumes: Collection[str], say: Progress
+    client: Client, host: Host, volumes: Collection[str], say: Progress, *, temporary: bool
 ) -> Iterator[list[str]]:
-    """Stop the containers that use volumes. Afterwards, start those that are still in the list."""
+    """Stop the containers that use volumes. Afterwards, start those that are still in the list.
+
+    Args:
+        temporary: whether they start at the next boot, if this program cannot start them.
+    """
     names: list[str] = []
     try:
         for row in client.request(host, "GET", "/containers").data["Containers"]:
@@ -178,10 +189,13 @@ def _stopped(
             if found["Started"] and any(it["Source"] in volumes for it in found["Mounts"]):
                 say(f"Stopping {row['Id']}")
                 names.append(row["Id"])
-                client.request(host, "PUT", f"{path}/stopped")
+                client.request(
+                    host, "PUT", f"{path}/stopped", query={"temporary": str(int(temporary))}
+                )
         yield names
     finally:
-        _start(client, host, names, say)
+        with uninterrupted():
+            _start(client, host, names, say)
 
 
 def _start(client: Client, host: Host, names: Sequence[str], say: Progress) -> None:
@@ -190,4 +204,4 @@ def _start(client: Client, host: Host, names: Sequence[str], say: Progress) -> N
         try:
             client.request(host, "PUT", f"/container/{name}/started")
         except StrakeError as error:
-            say(f"warning: {name} stays stopped: {error.message}")
+            say(f"warning: {name} stays stopped until `gear start {name}`: {error.message}")

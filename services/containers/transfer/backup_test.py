@@ -12,7 +12,7 @@ class Host:
     def __init__(self):
         self.volumes, self.is_cut = {"rows": b"orders" * 1000}, False
         self.mounts = {"db": "rows", "tool": "rows", "new": "fresh"}
-        self.started = {"db", "tool"}
+        self.started, self.at_boot = {"db", "tool"}, {"db", "tool"}
 
     def request(self, host, method, path, query=None, upload=()):
         match method, path.split("/")[1:]:
@@ -23,6 +23,8 @@ class Host:
                 return Response({"Mounts": mounts, "Started": name in self.started})
             case "PUT", ["container", name, state]:
                 (self.started.add if state == "started" else self.started.remove)(name)
+                if state == "stopped" and query != {"temporary": "1"}:
+                    self.at_boot.remove(name)
             case "GET", ["volume", name] if name in self.volumes:
                 return Response({"HasFiles": True})
             case "GET", ["volume", name, "archive"]:
@@ -31,6 +33,8 @@ class Host:
             case "PUT", ["volume", name, "archive"]:
                 assert name not in map(self.mounts.get, self.started)
                 self.volumes[name] = b"".join(checksum.verified(upload))
+                if self.is_cut:
+                    raise Unreachable("the connection broke")
             case _:
                 raise NotFound(path)
         return Response()
@@ -84,3 +88,15 @@ def test_a_damaged_backup_changes_nothing(host, file, damage):
     with pytest.raises(Invalid, match="damaged"):
         backup.load(host, parse_locator("db"), file, print, replace=True)
     assert host.volumes["rows"] == b"newer"
+
+
+def test_a_power_cut_would_not_leave_the_containers_stopped(host, file):
+    backup.load(host, parse_locator("db"), file, print, replace=True)
+    assert host.at_boot == {"db", "tool"}
+
+
+def test_a_restore_whose_outcome_is_unknown_says_so(host, file):
+    host.is_cut, said = True, []
+    with pytest.raises(Unreachable):
+        backup.load(host, parse_locator("db"), file, said.append, replace=True)
+    assert "warning: rows may already have the backup's files" in said

@@ -19,9 +19,10 @@ from typing import Any
 from services.containers.api.errors import ApiError, Conflict, Invalid, NotFound
 from services.containers.api.messages import Request, Response
 from services.containers.api.programs import feed, output_of
+from services.containers.host import paths
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume, inspect
-from services.lib import files, podman, proc
+from services.lib import files, locks, podman, proc
 
 _TAR = (
     "tar",
@@ -68,12 +69,15 @@ def receive(request: Request) -> Response:
         incoming.mkdir()
         _unpack(request.upload, incoming)
         _sync_file_system(incoming)
-        # Check again, because the transfer may have taken long.
-        directory = _replaceable(name, replace)
-        if directory is None:
-            podman.run("volume", "create", *labels, name)
-            directory = _directory(inspect("volume", name))
-        _exchange(incoming, directory)
+        # Check again, because the transfer may have taken long. The lock keeps gear from starting a
+        # container on the old directory, as a client does that was interrupted.
+        paths.make_directory(paths.LOCK.parent)
+        with locks.held(paths.real(paths.LOCK), create=0o600):
+            directory = _replaceable(name, replace)
+            if directory is None:
+                podman.run("volume", "create", *labels, name)
+                directory = _directory(inspect("volume", name))
+            _exchange(incoming, directory)
         files.sync_directory(directory.parent)
     return Response()
 

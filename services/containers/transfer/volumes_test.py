@@ -30,6 +30,7 @@ class Podman:
 @pytest.fixture
 def podman(tmp_path, monkeypatch):
     fake = Podman(tmp_path)
+    monkeypatch.setattr(volumes.paths, "ROOT", tmp_path)
     monkeypatch.setattr(volumes.podman, "run", fake.run)
     monkeypatch.setattr(volumes, "inspect", fake.inspect)
     for name in ("source", "old"):

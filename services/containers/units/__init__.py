@@ -1,9 +1,9 @@
 """The files that are derived from a container's record. Nothing here does I/O.
 
-`quadlet` writes the container's own unit, with its `options` and `secrets`. `sockets` writes the
-units for socket activation, `updates` the timer that follows a tag, and `syntax` keeps the user's
-text from being interpreted. Only the timer runs gear, so containers also start on a release of the
-OS that lacks it.
+`quadlet` writes the container's own unit, with its `options`, `networks` and `secrets`. `sockets`
+writes the units for socket activation, `updates` the timer that follows a tag, and `syntax` keeps
+the user's text from being interpreted. Only the timer needs gear, so containers also start on a
+release of the OS that lacks it.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterator
 
 from services.containers.model.container import Container
-from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S, Network
+from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
 
 UID_COUNT = 65536
 
@@ -79,9 +79,3 @@ def limits(container: Container) -> Iterator[str]:
         yield f"MemoryMax={memory}"
     if cpus := container.settings.cpus:
         yield f"CPUQuota={round(cpus * 100)}%"
-
-
-def create_network(network: Network) -> list[str]:
-    """Return the arguments of podman that create a network, unless it exists."""
-    internal = ["--internal"] if network.internal else []
-    return ["network", "create", "--ignore", "--opt=isolate=true", *internal, network.name]

@@ -7,16 +7,17 @@ keys for single options came one by one and each has its own.
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
-from services.containers.host import paths
+from services.containers.host import gear_command, paths
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
 from services.containers.model.names import podman_name
 from services.containers.model.settings import DEFAULT_STOP_TIMEOUT_S
-from services.containers.units import options, secrets, sockets, syntax, updates
+from services.containers.units import networks, options, secrets, sockets, syntax, updates
 
 _STOP_MARGIN_S = 60
 
@@ -83,9 +84,11 @@ def text(container: Container, variables: Variables | None = None, *more_options
             *([f"TimeoutStopSec={process.stop_timeout + _STOP_MARGIN_S}"] * has_own_timeout),
             *options.limits(container),
             *(
-                f"ExecStartPre=podman {' '.join(options.create_network(it))}"
-                for it in process.networks
+                f"ExecStartPre={' '.join(map(syntax.argument, command))}"
+                for network in process.networks
+                for command in networks.commands(network)
             ),
+            *_udp_settings(container),
             *secrets.unit_settings(hidden),
         ],
         "Install": ["WantedBy=multi-user.target"] if at_boot else [],
@@ -102,6 +105,11 @@ def _options(container: Container) -> Iterator[str]:
     yield from options.health(container)
     yield from podman_arguments(container.links)
     yield from options.process(container)
+
+
+def _udp_settings(container: Container) -> Iterator[str]:
+    if ports := [str(port.external) for port in container.ports if port.protocol == "udp"]:
+        yield f"ExecStartPost=-{shlex.join([*gear_command(), 'reset-udp', *ports])}"
 
 
 def _command(words: tuple[str, ...]) -> str:

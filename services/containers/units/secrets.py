@@ -46,14 +46,19 @@ def of(container: Container, variables: Variables) -> list[PodmanSecret]:
     ]
     if not uses:
         return []
+    start = prefix(container.name)
+    return [
+        PodmanSecret(f"{start}{n}", paths.VARIABLE_FILES / f"{container.name}.secret{n}", *use)
+        for n, use in enumerate(uses)
+    ]
+
+
+def prefix(container: str) -> str:
+    """Return the start of the names of a container's secrets."""
     from hashlib import sha256  # It is slow to load, and most containers have no secrets.
 
     # podman 4 allows only 64 characters, which a container's name may nearly fill.
-    stem = f"gear-{container.name[:32]}-{sha256(container.name.encode()).hexdigest()[:16]}"
-    return [
-        PodmanSecret(f"{stem}-{n}", paths.VARIABLE_FILES / f"{container.name}.secret{n}", *use)
-        for n, use in enumerate(uses)
-    ]
+    return f"gear-{container[:32]}-{sha256(container.encode()).hexdigest()[:16]}-"
 
 
 def unit_settings(secrets: Sequence[PodmanSecret]) -> Iterator[str]:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from services.containers import units
 from services.containers.model.container import Container, Health, Port, Volume
-from services.containers.model.settings import Settings
+from services.containers.model.settings import Network, Settings
 from services.containers.units import quadlet, sockets, syntax
 
 WEB = Container("web", "nginx", (Port(80, 8080, 30000),), image_id="0" * 64, started=True)
@@ -86,3 +86,19 @@ def test_a_health_command_without_a_shell_has_the_forms_that_podman_reads():
 def test_an_empty_word_and_a_semicolon_do_not_end_the_command():
     container = replace(WEB, settings=Settings(("a", "", ";", "b")))
     assert "Exec=a ${GEAR_NOTHING} ;${GEAR_NOTHING} b\n" in quadlet.text(container)
+
+
+def test_udp_flows_are_reset_after_a_start_that_does_not_depend_on_it():
+    ports = (Port(53, 5353, protocol="udp"), Port(80, 8080))
+    (line,) = (it for it in quadlet.text(replace(WEB, ports=ports)).splitlines() if "Post=-/" in it)
+    assert line.startswith("ExecStartPost=-") and line.endswith(" reset-udp 5353")
+
+
+def test_each_network_has_a_bridge_whose_rules_precede_the_container():
+    joined = Settings(networks=(Network("n" * 63), Network("back", internal=True)))
+    lines = quadlet.text(replace(WEB, settings=joined)).splitlines()
+    commands = [shlex.split(it.partition("=")[2]) for it in lines if it.startswith("ExecStartPre=")]
+    bridges = [create[4].removeprefix("--interface-name=") for create in commands[::2]]
+    assert len(set(bridges)) == 2 and max(map(len, bridges)) <= 15
+    for bridge, (program, rules) in zip(bridges, commands[1::2], strict=True):
+        assert program == "nft" and f" oifname {bridge} drop;" in rules
