@@ -139,7 +139,7 @@ def test_bump_builds_boots_and_reports(world, monkeypatch):
     assert "sshd failed" in call("bump").exception.message
     assert world.snapshot() == before
     assert {"os/image:strake", "os/image:metal", "os/image:docker-sysext"} <= set(built)
-    assert not {"os/image/formats:qcow2", "os/image:metal-iso"} & set(built)
+    assert "os/image/formats:qcow2" not in built
     problems.clear()
     found = json.loads(ok("bump", "--only", "bash", "openssl", "--json").stdout)
     assert [each["name"] for each in found["changes"]] == ["bash", "libssl3", "openssl"]

@@ -102,6 +102,14 @@ def test_locks_what_apt_would_install(workspace: Workspace) -> None:
     assert lock.epoch == int(workspace.archive.date.timestamp())
 
 
+def test_a_suite_may_have_no_wanted_package(workspace: Workspace) -> None:
+    updates = testkit.Archive(workspace.archive.root, "updates")
+    updates.add("unrelated")
+    updates.publish(workspace.key)
+    workspace.write_package_list(f'{WANTED}[[suite]]\nname = "updates"\narchive = "debian"\n')
+    assert len(workspace.lock().packages) == 5
+
+
 def test_the_lock_is_written_names_no_host_and_is_stable(workspace: Workspace) -> None:
     first = workspace.lock()
     text = commands.lock_path(workspace.root).read_text()

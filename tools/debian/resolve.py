@@ -199,9 +199,9 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
         # Use the file names that `apt-get update` would use (URItoFileName).
         stem = f"{_HOST}_{suite.archive}_dists_{suite.name}"
         (lists / f"{stem}_Release").write_text(index.release_text, "utf-8")
-        (lists / f"{stem}_{_COMPONENT}_binary-{ARCH}_Packages").write_text(
-            f"{index.packages}\n", "utf-8"
-        )
+        # apt takes a lone newline for a stanza without a name.
+        text = f"{index.packages}\n" if index.packages else ""
+        (lists / f"{stem}_{_COMPONENT}_binary-{ARCH}_Packages").write_text(text, "utf-8")
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")
     (root / "apt.conf").write_text(_config(root), "utf-8")
 
