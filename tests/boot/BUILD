@@ -43,6 +43,7 @@ LABS = [
     "locksmith_test.py",
     "manuals_test.py",
     "modules_test.py",
+    "monitoring_test.py",
     "platforms_test.py",
     "privileged_test.py",
     "problems_test.py",
