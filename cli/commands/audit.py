@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import re
@@ -112,6 +113,9 @@ def audit(
     Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
     unreadable or stale.
     """
+    if gc.isenabled():  # It would walk the millions of objects of feeds and SBOMs again and again.
+        gc.disable()
+        click.get_current_context().call_on_close(gc.enable)
     ids = _checked_ids(wanted)
     config = settings.load(brand_dir(brand))
     threshold = Threshold(

@@ -114,6 +114,12 @@ def _of_package(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Fi
 
 def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> Finding:
     status, notes = verdict.status, [entry.note]
+    if status is Status.FIXED:  # Nearly all are, so this path is short.
+        severity = Severity(entry.severity)
+        where = (source.name, source.version, source.binaries)
+        return Finding(
+            entry.id, *where, status, Basis.DEBIAN, severity, entry.summary, verdict.fixed_version
+        )
     if status is Status.FIXABLE and any(binary.static for binary in source.binaries):
         status = Status.OPEN
         notes.append("Debian has fixed the source, but must rebuild the packages that link it")
@@ -137,12 +143,13 @@ def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> 
 def _of_kernel(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
     records, upstream = feeds.kernel_records, kernel.upstream_version(source.version)
     entries = {entry.id: entry for entry in feeds.entries(contents.debian, source.name)}
+    verdicts = feeds.kernel_verdicts(upstream)
     for name in (entries.keys() | records.keys()) - feeds.rejected:
         record, entry = records.get(name), entries.get(name)
         of_debian = None if entry is None else debian.judge(entry, source.version)
         finding = None
         if record is not None:
-            finding = _by_record(source, record, upstream, of_debian, contents.debian_kernel)
+            finding = _by_record(source, record, verdicts[name], of_debian, contents.debian_kernel)
         if finding is None and entry is not None and of_debian is not None:
             finding = _by_debian(source, entry, of_debian)
         if finding is not None and finding.status.applies:
@@ -154,12 +161,12 @@ def _of_kernel(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Fin
 def _by_record(
     source: Source,
     record: kernel.Record,
-    upstream: str,
+    verdict: kernel.Verdict,
     of_debian: debian.Verdict | None,
     is_debians: bool,
 ) -> Finding | None:
     """Return the finding by the kernel's own record, or None if Debian's verdict counts."""
-    verdict, note = kernel.judge(record, upstream), ""
+    note = ""
     if verdict.status is Status.NOT_AFFECTED:
         return None
     if of_debian is not None:
@@ -169,7 +176,8 @@ def _by_record(
         if verdict.status is Status.OPEN and of_debian.status is Status.FIXED:
             # Within a series, Debian adds fixes of its own. An older one may have been lost.
             fixed_in = kernel.upstream_version(of_debian.fixed_version)
-            if verdict.undetermined or kernel.is_same_series(fixed_in, upstream):
+            ours = kernel.upstream_version(source.version)
+            if verdict.undetermined or kernel.is_same_series(fixed_in, ours):
                 return None
             note = f"Debian lists it as fixed in {of_debian.fixed_version}, but the kernel does not"
         elif verdict.status is Status.OPEN and of_debian.status is Status.NOT_AFFECTED:

@@ -69,11 +69,19 @@ class Feeds:
         self.entries = functools.cache(functools.partial(debian.entries, of_debian))
         """Returns the entries for the number of a Debian release and a source package."""
         self._of_kernel = of_kernel
+        self._verdicts: dict[str, Mapping[str, kernel.Verdict]] = {}
 
     @functools.cached_property
     def kernel_records(self) -> Mapping[str, kernel.Record]:
         """The kernel's records by ID, including the rejected ones."""
         return kernel.records(self._of_kernel)
+
+    def kernel_verdicts(self, upstream: str) -> Mapping[str, kernel.Verdict]:
+        """Return what each record says about a kernel version. Flavors and releases share them."""
+        if upstream not in self._verdicts:
+            records = self.kernel_records.values()
+            self._verdicts[upstream] = {each.id: kernel.judge(each, upstream) for each in records}
+        return self._verdicts[upstream]
 
 
 def load(

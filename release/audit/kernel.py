@@ -126,7 +126,8 @@ def key(version: str) -> Key:
 def judge(record: Record, version: str) -> Verdict:
     """Return the status of an upstream version. What the record leaves unknown stays open."""
     ours, states = key(version), set()
-    earlier, later = [], []
+    earlier: list[str] = []
+    later: list[str] = []
     for default, ranges in record.entries:
         state = ""
         for first, last, is_included, status in ranges:

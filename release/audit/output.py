@@ -125,11 +125,8 @@ def _short_lines(report: Report, threshold: Threshold) -> Iterator[str]:
 def _counts(report: Report) -> Counter[Status]:
     """Count vulnerabilities. One that is in several packages counts once, at its most urgent."""
     order = {status: rank for rank, status in enumerate(Status)}
-    worst: dict[str, Status] = {}
-    for each in report.findings:
-        if each.id not in worst or order[each.status] < order[worst[each.id]]:
-            worst[each.id] = each.status
-    return Counter(worst.values())
+    least_first = sorted(report.findings, key=lambda each: order[each.status], reverse=True)
+    return Counter({each.id: each.status for each in least_first}.values())
 
 
 def _summary(report: Report) -> str:
