@@ -12,17 +12,21 @@ from urllib.parse import quote
 import httpx
 import pytest
 
+from release.advisories.testkit import advise, finding
+from services.lib.omaha import OS_APP_ID
 from services.update_server.api.exports import BATCH_ROWS, cell
 from services.update_server.api.testkit import Api, eventually, receiver
-from services.update_server.testkit import running, signed_repository
+from services.update_server.testkit import now, running, signed_repository
 from tools.testing.postgres import postgres
+
+CVE = "CVE-2026-1000"
 
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory):
-    return signed_repository(
-        tmp_path_factory.mktemp("repository"), "1.0.0", "2.0.0"
-    ).store.directory
+    signed = signed_repository(tmp_path_factory.mktemp("repository"), "1.0.0", "2.0.0")
+    advise(signed, {"1.0.0": [finding(CVE)], "2.0.0": []}, now())
+    return signed.store.directory
 
 
 @pytest.fixture(scope="module", params=["sqlite", "postgresql"])
@@ -92,7 +96,7 @@ def test_a_token_for_one_group_reads_nothing_of_another(admin, two_groups):
         for method, path, spec in operations(admin):
             if method != "GET":
                 continue
-            url = path.format(**values, rollout_id=rollouts[group]["id"])
+            url = path.format(**values, rollout_id=rollouts[group]["id"], vulnerability_id=CVE)
             takes = {one["name"] for one in spec.get("parameters", ()) if one["in"] == "query"}
             queries = [{}, *({name: values[name]} for name in takes & values.keys())]
             for query in queries + [{"search": group}] * ("search" in takes):
@@ -316,6 +320,14 @@ def test_the_signed_application_offers_only_signed_releases(admin):
     channel = admin("POST", "apps/os/channels", {"name": "old", "version": "1.0.0"})
     assert (channel["source"], channel["version"], channel["pinned"]) == ("alpha", "1.0.0", True)
     assert admin("PATCH", "apps/os/channels/old", {"version": None})["version"] == "2.0.0"
+
+
+def test_machines_without_a_fix_are_found(admin):
+    admin("POST", "apps/os/groups", {"id": "exposed", "channel": "alpha"})
+    for version in ("1.0.0", "2.0.0"):
+        admin.offer(OS_APP_ID, "exposed", version, version=version, board="x86_64-default")
+    found = admin("GET", f"vulnerabilities/{CVE}", group_id="exposed")
+    assert ([each["id"] for each in found["items"]], found["free"]) == (["1.0.0"], 1)
 
 
 def test_bad_input_gets_one_clear_error(admin):

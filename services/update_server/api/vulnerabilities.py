@@ -150,9 +150,8 @@ async def get_exposure(
 async def _scope(
     access: Access, conn: AsyncConnection, query: ExposureQuery
 ) -> sa.ColumnElement[bool]:
-    app_id = model.OS_APP_ID if query.group_id else None
     return sa.and_(
-        await access.scoped(conn, machines, app_id, query.group_id),
+        await access.scoped(conn, machines, None, query.group_id),
         machines.c.app_id == model.OS_APP_ID,
         machines.c.state != model.State.GONE,
     )
