@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import secrets
 import time
 from collections.abc import Iterator
@@ -23,6 +24,12 @@ END
 systemctl daemon-reload
 systemctl start {_UNIT}"""
 _IMAGE = "localhost/console-trial"
+_PROBLEMS = (
+    {"kind": "disk-full", "severity": "critical", "message": "Trial: <b>full</b>"},
+    {"kind": "backup", "severity": "warning", "message": "Trial: no backup"},
+)
+"""The page Storage reports the first, and the page Health the second."""
+_PROBLEMS_FILE = "/run/strake/problems/console-trial.json"
 _EXPIRE = """sed -i -E 's/"expires": [0-9.]+/"expires": 1/' /run/strake/console-tokens/*"""
 _PROCESSES = "ps -eo args | grep '[c]ockpit-[a-z]' || true"
 _IDLE_S = 400.0
@@ -112,6 +119,19 @@ def create_account(console: Console) -> None:
         console.run("passwd --status trial-new").split()[1] == "P",
         "the new account has no password",
     )
+
+
+def see_problems(console: Console) -> None:
+    """Find problems on the Health card, and see Cockpit's patched pages tell the truth."""
+    console.run(f"echo '{json.dumps(_PROBLEMS)}' >{_PROBLEMS_FILE}")
+    try:
+        console.open("/system")
+        for problem in _PROBLEMS:
+            console.wait_for_text(".system-health", problem["message"])
+    finally:
+        console.run(f"rm {_PROBLEMS_FILE}")
+    console.visit("/users#/core")
+    console.wait_for_text("#other-keys", "authorized-keys core")
 
 
 def see_podman(console: Console) -> None:

@@ -24,7 +24,7 @@ async function load() {
 
 function view({ problems, listing, state }) {
   const box = ({ severity, message, hint }) =>
-    alert(severity === "critical" ? "danger" : "warning", sentence(message), sentence(hint));
+    alert(severity === "critical" ? "danger" : "warning", sentence(message), hint && sentence(hint));
   return [problems.map(box), disksCard(listing), stateCard(state)];
 }
 
