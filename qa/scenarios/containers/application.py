@@ -30,10 +30,11 @@ _UDP_SERVER = """import socket
 server = socket.socket(type=socket.SOCK_DGRAM)
 server.bind(("", 514))
 while True: server.sendto(*server.recvfrom(9))"""
-_UDP_CLIENT = """import select, socket, sys, time
+_UDP_CLIENT = """import contextlib, select, socket, sys, time
 client = socket.socket(type=socket.SOCK_DGRAM)
 while True:
-    client.sendto(b"x", (sys.argv[1], 5514))
+    with contextlib.suppress(OSError):  # The kernel refuses a packet while the rules change.
+        client.sendto(b"x", (sys.argv[1], 5514))
     time.sleep(0.5)
     if select.select([client], [], [], 0)[0]:
         print(client.recv(9))
