@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import binascii
 import os
 import re
 from collections.abc import Mapping, Sequence
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from services.etcd.client.errors import OptionError
 from services.etcd.client.options import legacy, sources
+from services.lib import der
 from services.lib.cli.flags import Dialect
 from services.lib.cli.values import words
 
@@ -21,6 +23,8 @@ _LOOPBACK = re.compile(r"//(127\.[\d.]+|localhost|\[::1\])(:|/|$)")
 _HOST = re.compile(r"(?<=//)(\[[^\]]*\]|[^:/]*)")
 _CERTIFICATES = ("client-", "", "peer-client-", "peer-")
 """The prefixes of the certificate settings, in order of preference for a client."""
+_EXTENSIONS = 0xA3
+_EXTENDED_KEY_USAGE, _CLIENT_AUTH = bytes.fromhex("551d25"), bytes.fromhex("2b06010505070302")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,12 +114,17 @@ class LocalEtcd:
 
 
 def allows_client_use(path: Path) -> bool:
-    """Return False for a certificate that is restricted to other uses, such as a server's."""
-    from cryptography import x509
+    """Return False for a certificate that is restricted to other uses, such as a server's.
 
+    This reads the DER encoding (RFC 5280, 4.2.1.12), because `cryptography` is slow to load.
+    """
     try:
-        extensions = x509.load_pem_x509_certificate(path.read_bytes()).extensions
-        uses = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except (OSError, ValueError, x509.ExtensionNotFound):
+        pem = path.read_bytes().partition(b"-----BEGIN CERTIFICATE-----")[2].partition(b"-----")[0]
+        fields = der.elements(der.split(der.split(binascii.a2b_base64(pem))[0])[0])
+    except (OSError, ValueError):
         return True
-    return x509.oid.ExtendedKeyUsageOID.CLIENT_AUTH in uses
+    for _, extension in der.elements(der.split(dict(fields).get(_EXTENSIONS, b""))[0]):
+        parts = [content for _, content in der.elements(extension)]
+        if parts[:1] == [_EXTENDED_KEY_USAGE]:
+            return any(use == _CLIENT_AUTH for _, use in der.elements(der.split(parts[-1])[0]))
+    return True

@@ -1,4 +1,11 @@
-from services.etcd.client.options.local import DEFAULT_URL, LocalEtcd
+import datetime
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+from services.etcd.client.options.local import DEFAULT_URL, LocalEtcd, allows_client_use
 
 
 def test_flags_override_variables_and_those_of_a_wrapper_are_skipped():
@@ -37,3 +44,23 @@ def test_a_members_data_takes_precedence_over_the_proxy_setting(tmp_path):
     (tmp_path / "member").mkdir()
     (tmp_path / "member" / "identity").touch()
     assert etcd.has_data() and not etcd.is_proxy()
+
+
+@pytest.mark.parametrize("critical", [False, True])
+@pytest.mark.parametrize(
+    ("uses", "is_allowed"),
+    [([], True), (["SERVER_AUTH"], False), (["SERVER_AUTH", "CLIENT_AUTH"], True)],
+)
+def test_a_servers_certificate_is_not_offered_by_a_client(tmp_path, uses, critical, is_allowed):
+    key, name = ed25519.Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=a")
+    day = datetime.datetime(2030, 1, 1, tzinfo=datetime.UTC)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, day, day)
+    if uses:
+        usage = x509.ExtendedKeyUsage([getattr(x509.ExtendedKeyUsageOID, use) for use in uses])
+        builder = builder.add_extension(x509.BasicConstraints(False, None), True)
+        builder = builder.add_extension(usage, critical)
+    pem = builder.sign(key, None).public_bytes(serialization.Encoding.PEM)
+    (tmp_path / "whole").write_bytes(b"a comment\n" + pem.replace(b"\n", b"\r\n"))
+    assert allows_client_use(tmp_path / "whole") == is_allowed
+    (tmp_path / "cut").write_bytes(pem[:90])
+    assert allows_client_use(tmp_path / "cut") and allows_client_use(tmp_path / "absent")
