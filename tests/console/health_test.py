@@ -13,7 +13,7 @@ browser, machine = pages_test.browser, pages_test.machine
 
 def test_each_problem_reaches_the_health_card_once(machine, browser):
     found = [
-        Problem("disk-full", "STATE is full", "remove something", "critical"),
+        Problem("disk-full", "STATE is full", "", "critical"),
         Problem("certificate-expiry", MARKUP, "replace it"),
     ]
     machine.answers |= {
@@ -24,6 +24,7 @@ def test_each_problem_reaches_the_health_card_once(machine, browser):
     }
     machine.open("storage")
     assert browser.evaluate("mock.pageStatus") == {"type": "error", "title": "STATE is full"}
+    browser.wait_for_text("main", "STATE is full")
     machine.open("health", width=400)
     assert_fits_as_text(browser)
     assert browser.evaluate("mock.pageStatus") == {"type": "warning", "title": MARKUP}
