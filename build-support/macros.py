@@ -104,10 +104,11 @@ def kernel_step():
         tools="os/packages:kbuild",
         debs=["os/packages:source"],
         dependencies=[":config"],
-        outputs=["bzImage", "config", "System.map", "kernel.json"],
+        outputs=["bzImage", "config", "System.map", "kernel.json", "inputs.json.xz"],
         key_sources=[
             "tools/debian/unpack.py",
             "tools/kernel/config.py",
+            "tools/kernel/inputs.py",
             "tools/kernel/source.py",
             "tools/kernel/step.py",
             "tools/sandbox/_sandbox.py",

@@ -83,10 +83,19 @@ def prepare(
         KernelError: there is not exactly one such package, or it contains no kernel source.
         DebError: the package is corrupt.
     """
-    packages = [path for name, path in debs.items() if name.startswith("linux-source-")]
-    if len(packages) != 1:
-        raise KernelError(f"{len(packages)} linux-source packages are locked, one is needed")
-    return Source(_unpack(packages[0], scratch, members), epoch, jobs, _links(scratch))
+    return Source(_unpack(_package(debs), scratch, members), epoch, jobs, _links(scratch))
+
+
+def files(debs: Mapping[str, Path], scratch: Path) -> frozenset[str]:
+    """Return the paths of all files in the source archive, also those that `prepare` skips.
+
+    Raises the same errors as `prepare`.
+    """
+    archive = scratch / "listed.tar.xz"
+    _extract(_package(debs), archive)
+    names = run(["tar", "-tf", archive]).text.splitlines()
+    archive.unlink()
+    return frozenset(name.partition("/")[2] for name in names if not name.endswith("/"))
 
 
 def first_error(tail: str) -> str:
@@ -94,6 +103,13 @@ def first_error(tail: str) -> str:
     lines = [line.strip() for line in tail.splitlines() if line.strip()]
     errors = [line for line in lines if _ERROR_LINE.search(line)]
     return (errors or lines or ["make printed no output"])[0]
+
+
+def _package(debs: Mapping[str, Path]) -> Path:
+    packages = [path for name, path in debs.items() if name.startswith("linux-source-")]
+    if len(packages) != 1:
+        raise KernelError(f"{len(packages)} linux-source packages are locked, one is needed")
+    return packages[0]
 
 
 def _unpack(deb: Path, into: Path, members: Iterable[str]) -> Path:

@@ -2,10 +2,11 @@
 
 The input `config` holds the outputs of `os/kernel:config`. The outputs are:
 
-    bzImage      the kernel
-    config       the complete .config
-    System.map   the symbol addresses, for decoding an oops
-    kernel.json  the release, digests, size, and the value of every option
+    bzImage         the kernel
+    config          the complete .config
+    System.map      the symbol addresses, for decoding an oops
+    kernel.json     the release, digests, size, and the value of every option
+    inputs.json.xz  the source files that the build used, and all files of the source archive
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from services.lib.proc import ProgramFailed
-from tools.kernel import config, source
+from tools.kernel import config, inputs, source
 from tools.kernel.build_progress import BuildProgress
 from tools.kernel.errors import KernelError
 from tools.sandbox import guest
@@ -42,12 +43,15 @@ def main(step: Step) -> None:
     text = (step.inputs["config"] / "config").read_text()
     progress("unpack the kernel's source")
     tree = source.prepare(step.debs, step.build, step.epoch, step.jobs)
+    archive = source.files(step.debs, step.build)
     build(tree, text, progress)
     release = tree.make("-s", "kernelrelease").strip()
     shutil.copyfile(tree.root / _IMAGE, step.out / "bzImage")
     shutil.copyfile(tree.root / "System.map", step.out / "System.map")
     (step.out / "config").write_text(text)
     (step.out / "kernel.json").write_text(describe(release, tree.root / _IMAGE, text))
+    digest = hashlib.sha256((step.out / "bzImage").read_bytes()).hexdigest()
+    (step.out / "inputs.json.xz").write_bytes(inputs.describe(tree.root, archive, release, digest))
     progress(f"Linux {release} is built")
 
 
