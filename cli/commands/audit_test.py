@@ -139,8 +139,8 @@ def test_the_work_tree_builds_only_what_the_audit_reads(audit, tmp_path, monkeyp
         spec.path(tree.root).write_bytes(content.get(spec.kind, runc))
     done = audit("--flavor", "default")
     assert done.exit_code == 3, done.output
-    assert "The work tree, default flavor: 1 fixable" in done.stdout
-    assert set(built) - {"os/kernel:kernel"} == {"release/sbom:papers", "release/sbom:parts-papers"}
+    assert "The work tree, default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
+    assert set(built) == {"os/kernel:kernel", "release/sbom:papers", "release/sbom:parts-papers"}
 
 
 def test_a_policy_can_require_the_audit(tmp_path):

@@ -19,6 +19,7 @@ from release.audit.testkit import (
     tracker,
     write_release,
 )
+from tools.kernel import inputs
 
 TODAY = datetime.date(2027, 1, 10)
 CVE = "CVE-2026-1000"
@@ -171,13 +172,16 @@ def test_a_kernel_option_reopens_the_records_of_its_files(audit):
     archive = ["init/main.c", "net/bt/core.c", "include/bt.h", "net/can/raw.c"]
     records = [cna_record(f"CVE-2026-{at}", [name]) for at, name in enumerate(archive[1:])]
 
-    def statuses(compiled, included):
-        evidence = kernel_inputs(compiled, included, archive)
+    base = [("init", "source_init/main.o := init/main.c\n")]
+    option = ("net/bt", "source_net/bt/core.o := net/bt/core.c\ndeps_x := \\\n  include/bt.h \\\n")
+
+    def statuses(commands):
+        evidence = kernel_inputs(*inputs.used(commands, archive, "/build"), archive)
         files = SYSTEM | {"-kernel-inputs.json.xz": ("kernel-inputs", evidence)}
         return [each.status for each in audit(records=records, files=files).findings]
 
-    assert statuses([], []) == [Status.NOT_AFFECTED] * 3
-    assert statuses(archive[1:2], archive[2:3]) == [Status.OPEN, Status.OPEN, Status.NOT_AFFECTED]
+    assert statuses(base) == [Status.NOT_AFFECTED] * 3
+    assert statuses([*base, option]) == [Status.OPEN, Status.OPEN, Status.NOT_AFFECTED]
 
 
 def test_evidence_counts_only_for_the_kernel_that_it_describes(audit):
