@@ -53,6 +53,13 @@ def _no_quorum(members: Sequence[EtcdMember], secure: bool) -> Problem:
     voters = [each for each in members if not each.learner]
     causes = "; ".join(f"{each.host} {_cause(each)}" for each in voters)
     running = sum(each.state is State.NO_QUORUM for each in voters)
+    if not running and secure and "permission denied" in causes:
+        message = f"the cluster has not given this machine access to etcd: {causes}"
+        hint = (
+            "on a machine that has just joined, wait until fleet has finished its setup"
+            " (`journalctl -u fleet`); an evicted machine has to join again"
+        )
+        return Problem("etcd-access", message, hint, "critical")
     if not running and any(each.state is State.DENIED for each in voters):
         hint = "check the clock, the certificates and `journalctl -u fleet`; an evicted machine has"
         message = f"etcd and this machine do not accept each other: {causes}"

@@ -38,6 +38,12 @@ def test_the_cause_and_the_next_step(states, secure, cause, step):
     assert problem.severity == "critical" and cause in problem.message and step in problem.hint
 
 
+def test_a_machine_without_its_etcd_user_is_not_told_to_check_certificates():
+    denied = members(State.DENIED, detail="etcdserver: permission denied")
+    (problem,) = diagnosis.of_etcd(denied, True)
+    assert "finished its setup" in problem.hint and "certificate" not in problem.hint
+
+
 def test_learners_and_members_that_only_this_client_cannot_see_are_warnings():
     learner = replace(members(DOWN)[0], learner=True)
     assert judged([*members(GOOD), learner]) == [("etcd-learner", "warning")]
