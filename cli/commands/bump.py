@@ -162,7 +162,7 @@ def _check(root: Path, brand: Brand) -> None:
             raise BumpError(f"the updated {flavor} flavor does not boot to a healthy state:{lines}")
     log("update the inventory of the image")
     for options, root_tar in inventories.items():
-        argv = (root / "strake", "config", "inventory", *options, "--root-tar", root_tar)
+        argv = (str(root / "strake"), "config", "inventory", *options, "--root-tar", str(root_tar))
         run(argv, base=os.environ, cwd=root)
 
 

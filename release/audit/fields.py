@@ -16,7 +16,7 @@ ID = r"[A-Z][A-Za-z0-9._-]{2,63}"
 
 _ID = re.compile(ID)
 _T = TypeVar("_T")
-_KINDS = {dict: "an object", list: "an array", str: "a string"}
+_KINDS: dict[type, str] = {dict: "an object", list: "an array", str: "a string"}
 
 
 def get(record: object, key: str, kind: type[_T]) -> _T:

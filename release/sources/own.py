@@ -9,6 +9,7 @@ import os
 import re
 import tarfile
 from pathlib import Path
+from typing import IO, cast
 
 from release.artifacts import BRANDS, DEFAULT_BRAND
 from release.errors import ReleaseError
@@ -38,7 +39,9 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
     public = {each.secure_boot_key for each in kept if each.test}
     with (
         gzip.GzipFile("", "wb", 6, out, mtime=0) as compressed,
-        tarfile.open(fileobj=compressed, mode="w", format=tarfile.GNU_FORMAT) as tar,
+        tarfile.open(
+            fileobj=cast("IO[bytes]", compressed), mode="w", format=tarfile.GNU_FORMAT
+        ) as tar,
     ):
         mtime = tree.log("HEAD")[0].time
         for name in tree.files():
