@@ -72,6 +72,15 @@ def test_a_push_builds_without_the_hosts_network_and_users(system):
     assert limit.strip().isdecimal()
 
 
+def test_a_new_default_of_an_argument_reaches_the_image(system):
+    ignore = "touch private && echo private >Containerfile.dockerignore"
+    for version in "12":
+        text = f"FROM {BASE}\nARG V={version}\nENV VERSION=$V\nCOPY . /source\n{IDLE}"
+        deployed(system, text, ignore)
+        show = "gear exec web -- sh -c 'echo $VERSION; test ! -e /source/private'"
+        assert system.run(show).text.strip() == version
+
+
 def test_a_push_cannot_download_from_the_hosts_loopback(system):
     assert "refused" in refused(system, "FROM scratch\nADD http://127.0.0.1:8099/secret /\n")
     submodule = (
