@@ -17,12 +17,15 @@ class Task:
         name: the name of the unit or the workflow.
         purpose: what the command does, in the imperative.
         secrets: the environment variables from which the command reads keys.
+        hour: when cron and CI start it. Tasks differ in this, because a command fails while
+            another one is publishing.
     """
 
     argv: Sequence[str]
     name: str
     purpose: str
     secrets: Sequence[str] = ()
+    hour: int = 3
 
 
 def _systemd(task: Task) -> str:
@@ -67,7 +70,7 @@ $systemctl enable --now {unit}.timer
 def _cron(task: Task) -> str:
     """Return a crontab line."""
     command = shlex.join(task.argv).replace("%", "\\%")
-    return f"17 3 * * * {command}\n"
+    return f"17 {task.hour} * * * {command}\n"
 
 
 def _github(task: Task) -> str:
@@ -79,7 +82,7 @@ def _github(task: Task) -> str:
 name: {task.purpose}
 on:
   schedule:
-    - cron: "17 3 * * *"
+    - cron: "17 {task.hour} * * *"
   workflow_dispatch:
 jobs:
   {task.argv[1]}:

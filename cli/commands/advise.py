@@ -181,4 +181,5 @@ def _daily_task(
     roles = {"snapshot", "timestamp", *(channels or CHANNELS)}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
     secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]
-    return schedule.Task(argv, f"advise-{brand}", f"Publish the {brand} advisories", secrets)
+    purpose = f"Publish the {brand} advisories"
+    return schedule.Task(argv, f"advise-{brand}", purpose, secrets, hour=1)

@@ -52,5 +52,6 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     assert [each["changed"] for each in json.loads(run("--json"))["releases"]] == [False, False]
     line = run("alpha", "--daily", "cron", "--max-age", "2h")
     assert " advise alpha " in line and f"--kernel-feed {feeds.kernel} --max-age 7200s" in line
+    assert line.startswith("17 1 * * * ")  # not at the time of `refresh`, which needs the same lock
     with pytest.raises(RepositoryError, match="no release in beta"):
         run("alpha", "beta")

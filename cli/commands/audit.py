@@ -17,7 +17,7 @@ import click
 
 from cli.audit_options import FeedFlags, feed_options, open_feeds
 from cli.commands.build import run_build
-from cli.hints import shell_path
+from cli.hints import shell_path, with_caller_options
 from cli.paths import resolve_from_caller
 from cli.release_options import brand_dir, complete_versions, keys_option, now, pinned_root
 from cli.repository_reader import history_session, location_option, root_option
@@ -245,9 +245,10 @@ def _exit_if_failed(result: output.Result, brand: str) -> None:
         return
     is_one, limit = len(failing) == 1, result.threshold
     what = f"{failing[0]} fails" if is_one else f"{len(failing):,} vulnerabilities fail"
+    update = with_caller_options("./strake bump", {"brand": brand})
     click.echo(
         f"error: {what} the audit (--fail-on {limit.fail_on} --severity {limit.severity})\n"
-        "hint: update the packages that Debian has fixed, or record a decision in "
+        f"hint: get Debian's fixes with `{update}`, or record a decision in "
         f"{shell_path(brand_dir(brand) / settings.FILE)}",
         err=True,
     )

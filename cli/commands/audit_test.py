@@ -70,6 +70,7 @@ def test_a_channel_with_a_fixable_vulnerability_fails(audit):
         "  Not affected by 1, because the kernel's build does not use their files.",
     ]
     assert f"error: {FIXED} fails the audit" in done.stderr
+    assert "`./strake bump`" in done.stderr
     assert audit("alpha").exit_code == audit("beta", "--fail-on", "never").exit_code == 0
     assert audit("alpha", "--fail-on", "open").exit_code == 3
 

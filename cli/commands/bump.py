@@ -199,4 +199,4 @@ def _daily_task(
         argv += ["--repository", str(repository.resolve())]
     argv += ["--dry-run"] * dry_run + ["--json"] * as_json
     argv += [word for name in names for word in ("--only", name)]
-    return schedule.Task(argv, f"bump-{brand}", f"Update the Debian packages of {brand}")
+    return schedule.Task(argv, f"bump-{brand}", f"Update the Debian packages of {brand}", hour=5)

@@ -147,5 +147,5 @@ def test_bump_builds_boots_and_reports(world, monkeypatch):
     assert "no update for bash" in ok("bump", "--only", "bash").stderr
     assert "write --only bash" in call("bump", "bash").output
     line = ok("bump", "--only", "kernel", "--daily", "cron").stdout
-    assert line.startswith(f"17 3 * * * {world.tree.root}/strake bump --brand strake")
+    assert line.startswith(f"17 5 * * * {world.tree.root}/strake bump --brand strake")
     assert line.endswith(" --only kernel\n")

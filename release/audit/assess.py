@@ -26,6 +26,8 @@ from release.audit.model import (
 from release.audit.settings import Decision, Ruling
 
 _NOT_PRESENT = "vulnerable_code_not_present"
+_MAX_LAG = 10
+"""Nearly every stable kernel fixes CVEs, whose records follow within a few releases."""
 
 
 def assess(
@@ -50,7 +52,7 @@ def assess(
             else:
                 findings.append(finding)
     findings.sort(key=lambda each: (each.source, each.id))
-    gaps = (*contents.gaps, *_gaps(contents, feeds))
+    gaps = (*_outdated_records(contents, feeds), *contents.gaps, *_gaps(contents, feeds))
     return Report(contents.version, contents.flavor, tuple(findings), feeds.info, gaps)
 
 
@@ -260,6 +262,19 @@ def _ruled(finding: Finding, decision: Decision) -> Finding | None:
         justification=decision.justification,
         undetermined=False,
     )
+
+
+def _outdated_records(contents: Contents, feeds: Feeds) -> Iterator[str]:
+    """Notice an old kernel feed by its content, because copying it renews its files' times."""
+    for ours in sorted({kernel.upstream_version(s.version) for s in contents.sources if s.kernel}):
+        fixes = {each.fixed_version for each in feeds.kernel_verdicts(ours).values()}
+        in_series = (each for each in fixes if kernel.is_same_series(each, ours))
+        newest = max(in_series, key=kernel.key, default=ours)
+        if kernel.key(ours)[2] - kernel.key(newest)[2] > _MAX_LAG:
+            yield (
+                f"The kernel feed names no fix after Linux {newest}, but this kernel is {ours}. "
+                "So the feed is old or incomplete, and newer vulnerabilities are missing."
+            )
 
 
 def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:

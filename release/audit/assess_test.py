@@ -184,6 +184,17 @@ def test_a_kernel_option_reopens_the_records_of_its_files(audit):
     assert statuses([*base, option]) == [Status.OPEN, Status.OPEN, Status.NOT_AFFECTED]
 
 
+@pytest.mark.parametrize(
+    ("fixed", "is_old"),
+    [("6.12.39", True), ("6.12.40", False), ("6.12.51", False), ("6.6.9", False)],
+)
+def test_a_kernel_feed_far_behind_the_kernel_is_named_although_its_file_is_new(
+    audit, fixed, is_old
+):
+    gaps = audit(records=[cna_record(CVE, ["net/a.c"], fixed=[fixed])]).gaps
+    assert any(f"no fix after Linux {fixed}" in each for each in gaps) == is_old
+
+
 def test_evidence_counts_only_for_the_kernel_that_it_describes(audit):
     records = [cna_record(CVE, ["bt/b.c"])]
     metal = {

@@ -132,9 +132,10 @@ class _Getter:
         except MalformedError as error:
             raise AuditError(f"{what} is unreadable: {error}", hint) from None
         except HttpError as error:
+            advice = error.advice or ("try again later" if error.transient else "check the URL")
             raise AuditError(
                 f"cannot download {what}: {error.reason}",
-                f"{error.advice or 'check the URL'}; or pass a copy with {kind.option} FILE",
+                f"{advice}; or pass a copy with {kind.option} FILE",
             ) from error
         except OSError as error:
             raise AuditError(f"cannot read {what}: {error.strerror}", hint) from error

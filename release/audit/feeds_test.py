@@ -242,6 +242,9 @@ def test_a_download_is_cached_and_checked_again(load, server):
 def test_the_cache_bridges_an_outage_until_it_is_stale(load, server):
     load(debian=server.url)
     server.status = 503
+    with pytest.raises(AuditError) as refused:
+        load(debian=server.url, refresh=True)
+    assert refused.value.hint.startswith("try again later")
     assert ids(load(NOW + DAY, debian=server.url)) == [CVE]
     assert "cached copy is used" in load.log[-1]
     with pytest.raises(AuditError, match=r"Debian feed .* stale"):
