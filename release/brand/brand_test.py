@@ -351,7 +351,10 @@ SHIPPED = (
     "services/config",
     "services/containers",
     "services/etcd/server",
+    "services/etcmerge",
     "services/fleet",
+    "services/health",
+    "services/selinux",
     "services/update",
 )
 NOT_SHIPPED = ("_test", "kit", "bus", "scan")

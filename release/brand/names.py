@@ -34,6 +34,7 @@ _FIXED = (
     "exec strake run ",
     "strake-cluster-",
     "|strake-.*",
+    "|strake-(",
     "|strake/|",
     "strake.added",
     r"|strake\.",
