@@ -28,6 +28,7 @@ EXAMPLES = {
     "--for": "beta",
     "--key": "root-1",
     "--name": "acme",
+    "advise": "alpha",
     "check": "acme",
     "lock": "acme",
     "new": "acme",

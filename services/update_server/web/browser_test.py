@@ -361,7 +361,7 @@ def test_a_new_token_sees_only_its_group_until_it_is_revoked(page):
     page.submit("Created", user="reader", scope=f":{OS_APP_ID}/{page.group}")
     page.wait_for("document.querySelector('[name=secret]')")
     page.log_in(page.evaluate("document.querySelector('[name=secret]').value"))
-    assert (page.count("#groups article"), page.count("header nav a")) == (1, 5)
+    assert (page.count("#groups article"), page.count("header nav a")) == (1, 6)
     assert page.evaluate("document.cookie + sessionStorage.length + localStorage.length") == "00"
     page.go(f"groups/{OS_APP_ID}/alpha", "does not have the role viewer")
     page.go(page.path, "Policy")
