@@ -73,6 +73,7 @@ def test_a_release_can_be_rebuilt_after_debian_deleted_its_packages(world, tmp_p
 def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
     world.tree.write("os/brands/other/plans.txt", "secret")
     world.tree.write("os/brands/strake/keys/own.pem", "-----BEGIN EC PRIVATE KEY-----")
+    world.tree.write("os/brands/strake/audit.toml", '[feeds]\ndebian = "https://a:b@example.org"')
     world.tree.git("add", "-A")
     world.tree.git("commit", "-qm", "Add another brand")
     ok("cut", "alpha")
@@ -94,6 +95,7 @@ def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
         names = [name.partition("/")[2] for name in tar.getnames()]
     assert {"os/brands/strake/brand.toml", "os/brands/strake/keys/test-secure-boot.key"} <= {*names}
     assert not [name for name in names if "/other/" in name or name.endswith("own.pem")]
+    assert "os/brands/strake/audit.toml" not in names
     (signed,) = (tmp_path / "repository/targets").rglob(f"*strake_{VERSION}-sources.json")
     assert signed.read_bytes() == (first / "sources.json").read_bytes()
 

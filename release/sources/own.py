@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO, cast
 
 from release.artifacts import BRANDS, DEFAULT_BRAND
+from release.audit.settings import FILE as AUDIT_SETTINGS
 from release.errors import ReleaseError
 from release.git import WorkTree
 from release.manifest import Manifest
@@ -32,7 +33,8 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
     """Return a clean checkout as a reproducible tar.gz, and the private keys that were left out.
 
     Other brands are left out too, except for the default one, which the build refers to. Keys
-    that a brand declares to be public test keys stay, because the build signs with them.
+    that a brand declares to be public test keys stay, because the build signs with them. The
+    audit's settings are left out: no build needs them, and a feed's URL may have a password.
     """
     out, keys = io.BytesIO(), []
     kept = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
@@ -49,6 +51,8 @@ def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[s
             parts = Path(name).parts
             owner = parts[2] if parts[:2] == BRANDS.parts and len(parts) > 3 else DEFAULT_BRAND
             if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
+                continue
+            if Path(name) == BRANDS / owner / AUDIT_SETTINGS:
                 continue
             data = b"" if path.is_symlink() else path.read_bytes()
             if parts[:2] == BRANDS.parts and path not in public and _PRIVATE_KEY.search(data):
