@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -26,7 +27,7 @@ from cli.repository_reader import history_session
 from release.advisories import names, publish, statements
 from release.advisories.publish import MAX_RELEASES, Outcome
 from release.audit import assess, contents, settings
-from release.audit.model import Report
+from release.audit.model import Basis, Report
 from release.repository import Repository, RepositoryError
 from services.lib.cli.table import format_table
 from services.lib.trust.layout import CHANNELS, MAX_RECENT_RELEASES, format_time
@@ -52,6 +53,11 @@ from tools.workspace import repo_root
     type=click.Choice(list(schedule.TEMPLATES)),
     help="Do not publish; print a systemd timer, cron line or CI job that publishes daily.",
 )
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Publish even if the feeds are older than the last ones, or seem to be incomplete.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
 @keys_option
@@ -60,6 +66,7 @@ def advise(
     count: int,
     feed_flags: FeedFlags,
     scheduler: str | None,
+    force: bool,
     as_json: bool,
     repository: Path | None,
     keys: Path | None,
@@ -79,6 +86,8 @@ def advise(
     ./strake advise stable --releases 3
     ./strake advise --daily systemd | sh     install a timer
     """
+    if force and scheduler:
+        raise click.UsageError("--force is for one run, and cannot be combined with --daily")
     repo, own = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
     if scheduler is not None:
         task = _daily_task(repo, channels, count, feed_flags, keys, brand)
@@ -92,16 +101,24 @@ def advise(
     where = {version: name for name, versions in chosen.items() for version in versions}
     root = pinned_root(None, keys, brand)
 
+    decided: list[Report] = []
+
     def reports() -> Iterator[Report]:
         with history_session(str(repo.store.directory), brand, root) as session:
             for number, version in enumerate(sorted(where), 1):
                 log(f"audit {version}, {number}/{len(where)}")
                 for each in contents.of_published(session, where[version], version):
-                    yield assess.assess(each, data, config.decisions, now().date())
+                    report = assess.assess(each, data, config.decisions, now().date())
+                    by_decision = (f for f in report.findings if f.basis is Basis.DECISION)
+                    decided.append(replace(report, findings=tuple(by_decision)))
+                    yield report
 
     drafts = statements.drafts(reports(), now())
+    for note in assess.idle_decisions(config.decisions, decided, now().date()):
+        click.echo(f"warning: {note}", err=True)
     log("sign and publish")
-    rows = [_row(own.id, each) for each in publish.publish(repo, own, drafts, chosen, now())][::-1]
+    outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force)
+    rows = [_row(own.id, each) for each in reversed(outcomes)]
     if as_json:
         click.echo(json.dumps({"releases": rows}, indent=2))
         return

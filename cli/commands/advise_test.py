@@ -1,16 +1,22 @@
 """`./strake advise`, from feeds and published SBOMs to the files at their fixed URLs."""
 
 import json
+from datetime import date
 
 import pytest
 from click.testing import CliRunner
 
 from cli.commands.advise import advise
+from cli.commands.channels import refresh
 from cli.release_options import now
+from release.audit import settings
 from release.audit import testkit as kit
+from release.audit.settings import Decision
 from release.manifest import Policy, Release
 from release.repository import RepositoryError, add
-from release.testkit import ONE, TWO, make_repository
+from release.testkit import ONE, TWO, make_repository, pinned_root
+from release.verify import Selection, verify
+from services.lib import trust
 
 
 def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
@@ -50,6 +56,21 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
         ["fixed", "not_affected"],
     ]
     assert [each["changed"] for each in json.loads(run("--json"))["releases"]] == [False, False]
+    expired = Decision("CVE-2026-1000", "openssl", "accepted", "Later.", expires=date(2020, 1, 1))
+    monkeypatch.setattr(settings, "load", lambda _: settings.Settings(decisions=(expired,)))
+    assert "expired on 2020-01-01" in CliRunner().invoke(advise, options).stderr
+
+    def problems():
+        root, source = pinned_root(repository.keys), trust.Source.at(str(top))
+        with trust.session(tmp_path / "client", root, source, now()) as session:
+            found = verify(session, str(top), Selection(), tmp_path).problems
+        return [each.path for each in found if "/advisories/" in each.path]
+
+    (top / "advisories/alpha/feed.atom").unlink()
+    (top / "advisories/alpha/feed.atom").write_text("from before a killed run")
+    assert problems() == ["alpha/advisories/feed.atom"]
+    CliRunner().invoke(refresh, options[:4], catch_exceptions=False)
+    assert problems() == []
     line = run("alpha", "--daily", "cron", "--max-age", "2h")
     assert " advise alpha " in line and f"--kernel-feed {feeds.kernel} --max-age 7200s" in line
     assert line.startswith("17 1 * * * ")  # not at the time of `refresh`, which needs the same lock

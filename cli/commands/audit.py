@@ -211,6 +211,12 @@ def _locate(session: Session, name: str) -> tuple[str, Version]:
     for channel in session.channel_names():
         if session.channel(channel).offer(version):
             return channel, version
+    withdrawn = (
+        each for name in session.channel_names() for each in session.channel(name).withdrawn
+    )
+    if any(each.version == version for each in withdrawn):
+        message = f"{version} was withdrawn, so its SBOMs are no longer published"
+        raise AuditError(message, "list the releases", command="./strake log")
     raise AuditError(f"no channel contains {version}", "list the releases", command="./strake log")
 
 

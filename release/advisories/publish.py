@@ -5,7 +5,7 @@ after every publication:
 
 - A VEX document gets a new revision only if its content has changed, and in no channel does its
   revision go back.
-- What is known about a release is never replaced by what older feeds say.
+- What is known about a release is replaced by what older or incomplete feeds say only by force.
 - Releases that were not audited keep their files, which show their age.
 """
 
@@ -23,6 +23,7 @@ from tuf.api.metadata import TargetFile
 
 from release.advisories import atom, csaf, names, openvex
 from release.advisories.statements import Draft, with_first_times
+from release.audit.model import LINUX
 from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
 from release.repository.edit import Edit
 from release.repository.supplements import Change, File
@@ -43,6 +44,8 @@ from tools.brand import Brand
 
 MAX_RELEASES = 50
 """The releases of a channel that have lists for machines, which download the names of them all."""
+_MIN_VANISHED = 3
+_FORCE = "pass --force to publish what these feeds say"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +64,12 @@ def publish(
     drafts: Sequence[Draft],
     channels: Collection[str],
     now: datetime.datetime,
+    *,
+    force: bool = False,
 ) -> list[Outcome]:
     """Publish each draft in those of `channels` that offer its release.
+
+    `force` accepts feeds that are older than the last ones, or that seem to be incomplete.
 
     Raises:
         StrakeError: nothing was published.
@@ -81,7 +88,10 @@ def publish(
             if not where:
                 continue  # It was withdrawn during the audit.
             listing = _list(draft, first)
-            _refuse_older(listing, [lists[name] for name in where])
+            for name in () if force else where:
+                if old := lists[name].files.get(listing.name):
+                    _refuse_older(listing, old)
+                    _refuse_shrunken(draft, _assessment(store, old))
             files, changed = _documents(store, edit.state, brand, draft, where, now)
             for name in where:
                 lists[name].put(listing)
@@ -121,13 +131,32 @@ def _list(draft: Draft, first: Mapping[str, str]) -> File:
     )
 
 
-def _refuse_older(listing: File, changes: Sequence[Change]) -> None:
-    for old in filter(None, (each.files.get(listing.name) for each in changes)):
-        if (before := _fields(old)["as_of"]) > listing.fields["as_of"]:
+def _refuse_older(listing: File, old: TargetFile) -> None:
+    if (before := _fields(old)["as_of"]) > listing.fields["as_of"]:
+        raise RefusedError(
+            f"the advisories of {listing.version} rest on feeds of {before}, which are newer"
+            f" than these, of {listing.fields['as_of']}; nothing was published",
+            f"use current feeds, or {_FORCE}",
+        )
+
+
+def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
+    """A release never changes, so if most of its vulnerabilities vanish, a feed is incomplete.
+
+    The kernel is counted apart, because it has its own feed.
+    """
+    for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
+        before = {
+            each.id
+            for each in (old.vulnerabilities if old else ())
+            if (each.package == LINUX) is is_kernel
+        }
+        vanished = sum(not draft.assessment.mentions(name) for name in before)
+        if vanished >= _MIN_VANISHED and 2 * vanished > len(before):
             raise RefusedError(
-                f"the advisories of {listing.version} rest on feeds of {before}, which are newer"
-                f" than these, of {listing.fields['as_of']}; nothing was published",
-                "use current feeds",
+                f"{draft.version} has {len(before)} published vulnerabilities in {where}, and these"
+                f" feeds do not mention {vanished} of them; nothing was published",
+                f"check that the feeds are complete, or {_FORCE}",
             )
 
 

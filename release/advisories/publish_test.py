@@ -6,6 +6,7 @@ import pytest
 from release.advisories import publish as advisories
 from release.advisories import statements
 from release.advisories.testkit import BRAND_DIRECTORY, HOSTILE, advise, brand, finding, report
+from release.audit.model import Status
 from release.export.oci.contents import Selection
 from release.export.oci.run import export
 from release.export.oci.to_directory import DirectoryDestination
@@ -149,6 +150,21 @@ def test_older_feeds_do_not_replace_newer_knowledge(repository):
     with pytest.raises(RefusedError, match="newer than these"):
         advisories.publish(repository, brand(), drafts, ["alpha"], NOW)
     assert set(repository.store.directory.rglob("*")) == before
+
+
+def test_incomplete_feeds_give_no_all_clear_and_force_is_the_way_back(repository):
+    kernel = [finding(f"CVE-2026-80{n}0", source="linux") for n in range(9)]
+    others = [finding(f"CVE-2026-70{n}0") for n in range(4)]
+    advise(repository, {ONE: [*kernel, *others]}, NOW)
+    for left in (kernel, others):
+        with pytest.raises(RefusedError, match="do not mention"):
+            advise(repository, {ONE: left}, NOW + HOUR)
+    decided = [finding(each.id, Status.NOT_AFFECTED, evidence="Unused.") for each in others]
+    advise(repository, {ONE: [*kernel[1:], *decided]}, NOW + HOUR)
+    drafts = statements.drafts([report(ONE, [finding(A)], NOW - DAY)], NOW + HOUR)
+    advisories.publish(repository, brand(), drafts, ["alpha"], NOW + HOUR, force=True)
+    with client(repository, NOW + HOUR) as session:
+        assert listed(session, "alpha") == {str(ONE): {A}}
 
 
 def test_damage_is_found_by_verify_spares_a_promotion_and_is_repaired(repository, tmp_path):

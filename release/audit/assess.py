@@ -97,7 +97,10 @@ def why_no_finding(name: str, feeds: Feeds) -> str:
         return f"{name} was rejected."
     if name in feeds.kernel_records:
         return f"The kernel's record of {name} lists this kernel's version as not affected."
-    return f"The feeds do not list {name} for any audited package. It may be too new for them."
+    return (
+        f"The feeds do not list {name} for any audited package."
+        " It may be too new for them, or its record was withdrawn."
+    )
 
 
 def _require(feeds: Feeds, release: str) -> None:

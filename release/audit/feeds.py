@@ -133,6 +133,8 @@ class _Getter:
             raise AuditError(f"{what} is unreadable: {error}", hint) from None
         except HttpError as error:
             advice = error.advice or ("try again later" if error.transient else "check the URL")
+            if cached and self.settings.refresh:
+                advice += "; to use the cached copy, leave out --refresh-feeds"
             raise AuditError(
                 f"cannot download {what}: {error.reason}",
                 f"{advice}; or pass a copy with {kind.option} FILE",

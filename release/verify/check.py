@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from release.advisories.names import fixed_path
 from release.errors import ManifestError
 from release.keys.keyring import QUALIFIERS
 from release.manifest import Kind, Manifest, parse_manifest
@@ -30,11 +31,13 @@ from release.verify.deltas import ApplyDelta, check_deltas
 from release.verify.metadata import check_published_metadata
 from release.verify.report import FileReport, Problem, ReleaseReport, Report
 from services.lib.errors import StrakeError
+from services.lib.files import sha256
 from services.lib.flavors import qualified
 from services.lib.trust import Channel, Delta, NotFoundError, Offer, Session, Target, TrustError
 from services.lib.trust.fetch import open_file
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import (
+    ADVISORIES,
     CUSTOM_KEY,
     KEYS,
     SIGNED_AT,
@@ -227,6 +230,18 @@ def _check_supplements(
             _read_one(session, directory, target, on_bytes)
         except StrakeError as error:
             yield Problem(target.path, error.message.removeprefix(f"{target.path} "))
+        else:
+            if directory and (copy := _outdated_copy(directory, target)):
+                yield Problem(target.path, f"differs from its copy {copy}; a refresh renews that")
+
+
+def _outdated_copy(directory: Path, target: Target) -> str | None:
+    """Scanners read an advisory at its fixed URL, which is written after the signed file."""
+    channel, kind, name = target.path.split("/", 2)
+    copy = fixed_path(channel, name)
+    if kind == ADVISORIES and (directory / copy).is_file():
+        return copy if sha256(directory / copy) != target.sha256 else None
+    return None
 
 
 def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Signers:
