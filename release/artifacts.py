@@ -117,7 +117,7 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         address = f"{BRANDS / brand.directory.name}:extension-{name}"
         published = f"{brand.id}_{version}-{name}.raw"
         specs.append(ArtifactSpec(address, f"{name}.raw", published, Kind.SYSEXT))
-    own = [("parts-papers", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
+    own = [("parts-sbom", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
     own += [("papers", f"container-{each.name}", "container") for each in brand.images]
     for role, stem, kind in own:
         for suffix, sbom_format in _SBOM_FORMATS.items():

@@ -16,6 +16,8 @@ The layers, from top to bottom:
     cli, web, colours, metrics         flags, help, tables, durations; the style sheet; Prometheus
     problems                           how a service adds to the machine's list of problems
     notices                            the archives of copyright notices
+    variants                           the bootable systems of a release, and their names
+    architectures                      the names of CPU architectures, and this machine's
     version, flavors, debian_changelog, debian_version   releases, and what an update changes
     proc, tasks, retry, locks          child processes, owned asyncio tasks, backoff, file locks
     deferred                           puts off loading modules, for short-lived commands
