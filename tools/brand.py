@@ -18,9 +18,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from services.lib import flavors, textfile, toml
+from services.lib import architectures, flavors, textfile, toml, variants
 from services.lib.errors import StrakeError
 from services.lib.toml import StringFormat, Table
+from services.lib.variants import Variant
 from services.lib.version import BRANCHES, Version
 
 DEFAULT_BRAND = "strake"
@@ -48,6 +49,9 @@ _EXTENSION = StringFormat(
     "up to 32 lowercase letters, digits and -, other than cockpit, docker and kubernetes",
 )
 _FLAVOR = StringFormat(flavors.METAL, flavors.METAL)
+_ARCHITECTURE = StringFormat(
+    architectures.ARM64.name, f"{architectures.ARM64} (every release has {architectures.DEFAULT})"
+)
 _IMAGE = StringFormat(
     r"(?=.{1,32}$)[a-z][a-z0-9]*(-[a-z0-9]+)*", "up to 32 lowercase letters, digits and -"
 )
@@ -137,6 +141,7 @@ class Brand:
         extensions: the names of the brand's own system extensions, which are in `extensions/`.
         images: the container images that releases carry, which are built from `images/`.
         flavors: the flavors that releases have besides the default one.
+        architectures: the architectures that releases have besides x86-64.
         manual: whether releases carry the manual's site.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
@@ -165,6 +170,12 @@ class Brand:
     flavors: tuple[str, ...] = ()
     manual: bool = False
     security: Security = Security()
+    architectures: tuple[str, ...] = ()
+
+    @property
+    def variants(self) -> tuple[Variant, ...]:
+        """The bootable systems of a release, the default one first."""
+        return variants.listed(self.flavors, self.architectures)
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -211,6 +222,7 @@ def read_brand(top: Table, directory: Path) -> Brand:
         extensions=tuple(dict.fromkeys(add.strings("extensions", _EXTENSION, ()))),
         images=_images(top),
         flavors=tuple(dict.fromkeys(add.strings("flavors", _FLAVOR, ()))),
+        architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
         manual="manual" in top and top.boolean("manual"),
         security=_security(top.table("security", required=False)),
     )
