@@ -3,6 +3,7 @@ import io
 import json
 import os
 import re
+import struct
 import subprocess
 import sys
 from pathlib import Path
@@ -73,7 +74,36 @@ def test_each_local_file_system_counts_once_and_no_server_is_asked(tmp_path, mon
     (tmp_path / "sys/dev/block").mkdir(parents=True)
     (tmp_path / "sys/dev/block/8:5").symlink_to("../../devices/dm-1")
     monkeypatch.setattr(os, "statvfs", lambda _: usage(1000, 0))
-    assert kinds(tmp_path) == [("disk-full", "/state"), ("disk-errors", "/state")]
+    full = [("disk-full", "/state"), ("disk-errors", "/state"), ("disk-full", "/boot")]
+    assert kinds(tmp_path) == full
+
+
+def fat32_header(free, sector=512):
+    header = bytearray(8192)
+    struct.pack_into("<HBHB", header, 11, sector, 4096 // sector, 32, 2)
+    struct.pack_into("<II8xH", header, 32, 512 * MIB // sector, 1024, 1)
+    struct.pack_into("<4sI", header, sector + 484, b"rrAa", free)
+    return bytes(header)
+
+
+@pytest.mark.parametrize(
+    ("header", "found"),
+    [
+        (fat32_header(0), [("disk-full", "/boot")]),
+        (fat32_header(5000, sector=4096), [("disk-low", "/boot")]),
+        (fat32_header(100_000), []),
+        (fat32_header(0xFFFFFFFF), []),
+        (bytes(8192), []),
+        (b"", []),
+    ],
+    ids=["full", "low", "roomy", "not counted", "not FAT32", "being copied"],
+)
+def test_the_esp_is_judged_without_mounting_it(tmp_path, monkeypatch, header, found):
+    write(tmp_path, "proc/self/mountinfo", "1 0 0:9 / /boot rw - autofs systemd-1 rw\n")
+    write(tmp_path, "run/strake/esp-header")
+    (tmp_path / "run/strake/esp-header").write_bytes(header)
+    monkeypatch.setattr(os, "statvfs", lambda path: pytest.fail(f"{path} would be mounted"))
+    assert kinds(tmp_path) == found
 
 
 def test_a_disk_is_reported_until_it_is_attached_unlocked_and_mounted(tmp_path):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -13,7 +14,10 @@ from services.lib.problems import Problem
 
 _LOCAL = frozenset({"btrfs", "exfat", "ext2", "ext3", "ext4", "vfat", "xfs"})
 """A network file system is not asked, because that would hang a login while its server is down."""
-_NOT_THE_OWNERS = ("/boot", "/oem")
+_ESP = "/boot"
+_ON_DEMAND = (_ESP, "/oem")
+_ESP_HEADER = "/run/strake/esp-header"
+"""The first sectors of the ESP, which strake-esp-usage.service copies after each unmount."""
 _FULL_BYTES, _LOW_BYTES = 64 << 20, 10 << 30
 _FULL_FILES, _LOW_FILES = 1000, 1_000_000
 _CLEAN_UP = (
@@ -23,11 +27,11 @@ _CLEAN_UP = (
 
 
 def file_systems(root: Path) -> Iterator[tuple[mounts.Mounted, os.statvfs_result]]:
-    """Yield each writable local file system once, with its usage."""
+    """Yield each writable local file system that is always mounted once, with its usage."""
     seen: set[str] = set()
     local = (each for each in mounts.mounted(root) if each.type in _LOCAL)
     for mount in sorted(local, key=_prominence):
-        if mount.is_read_only or mount.device in seen or mount.path in _NOT_THE_OWNERS:
+        if mount.is_read_only or mount.device in seen or mount.path in _ON_DEMAND:
             continue
         with suppress(OSError):
             usage = os.statvfs(f"{root}{mount.path}")
@@ -45,6 +49,24 @@ def space(root: Path) -> Iterator[Problem]:
             message = f"the file system of {_title(mount.path)} has errors"
             hint = "see `journalctl -k -p err`, back up its data, and reboot to repair it"
             yield Problem("disk-errors", message, hint, "critical", mount.path)
+    if (esp := _esp_usage(root)) and (problem := judge(_ESP, esp)):
+        yield problem
+
+
+def fat32_usage(header: bytes) -> os.statvfs_result | None:
+    """Return the usage from a boot sector and its FSInfo sector, or None if they do not tell."""
+    try:
+        sector, per_cluster, reserved, tables = struct.unpack_from("<HBHB", header, 11)
+        sectors, per_table, info = struct.unpack_from("<II8xH", header, 32)
+        signature, free = struct.unpack_from("<4sI", header, info * sector + 484)
+    except struct.error:
+        return None
+    if signature != b"rrAa" or not per_cluster:
+        return None
+    size, clusters = sector * per_cluster, (sectors - reserved - tables * per_table) // per_cluster
+    if free > clusters:
+        return None
+    return os.statvfs_result((size, size, clusters, free, free, 0, 0, 0, 0, 255))
 
 
 def judge(path: str, usage: os.statvfs_result) -> Problem | None:
@@ -56,6 +78,8 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     hint = f"delete files, or enlarge the disk: sudo du -xh -d2 {shlex.quote(path)}"
     if path in ("/state", "/var", "/var/lib/containers"):
         hint = _CLEAN_UP
+    elif path == _ESP:
+        hint = "updates need its space, so remove the files that you added: sudo du -ah /boot"
     for is_full, is_short, detail in (
         (True, free < min(size // 50, _FULL_BYTES), bytes_left),
         (True, free_files < min(files // 50, _FULL_FILES), files_left),
@@ -100,6 +124,16 @@ def volumes(root: Path) -> Iterator[Problem]:
             hint += "remove its line from " if mount.origin == mounts.FSTAB else "disable "
             hint += mount.origin
         yield Problem("not-mounted", message, hint, "critical", mount.target)
+
+
+def _esp_usage(root: Path) -> os.statvfs_result | None:
+    """The ESP is not mounted for this, because frequent checks would keep it mounted."""
+    try:
+        if any(each.path == _ESP and each.type in _LOCAL for each in mounts.mounted(root)):
+            return os.statvfs(f"{root}{_ESP}")
+        return fat32_usage(Path(f"{root}{_ESP_HEADER}").read_bytes())
+    except OSError:
+        return None
 
 
 def _prominence(mount: mounts.Mounted) -> tuple[bool, bool, int]:

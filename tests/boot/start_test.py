@@ -165,6 +165,17 @@ def test_release_is_marked_good_after_health_checks(machine: VirtualMachine) -> 
     assert "+" not in root(machine, "ls /boot/EFI/Linux")
 
 
+def test_a_full_esp_is_a_problem_also_after_it_is_unmounted(machine: VirtualMachine) -> None:
+    fill = "fallocate -l $(($(stat -f -c '%a * %S' /boot) - 1048576)) /boot/filler"
+    unmount = "rm -f /run/strake/esp-header; systemctl stop boot.mount"
+    wait = "until [ -s /run/strake/esp-header ]; do sleep 0.2; done"
+    try:
+        machine.ssh("sudo sh -e", stdin=f"{fill}; {unmount}; {wait}".encode())
+        assert "/boot is full" in machine.ssh("strakectl health", check=False).text
+    finally:
+        root(machine, "rm -f /boot/filler")
+
+
 def test_a_container_has_a_network(machine: VirtualMachine, tiny: str) -> None:
     routes = root(machine, f"podman run --rm {tiny} cat /proc/net/route")
     assert "eth0" in routes
