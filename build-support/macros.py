@@ -153,7 +153,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
     """Define the targets that describe a release.
 
     `papers` has the system's SBOMs, the package list with changelogs, library symbols, and the
-    SBOMs of the carried container `images`. `parts-papers` has the SBOMs of the toolbox and of the
+    SBOMs of the carried container `images`. `parts-sbom` has the SBOMs of the toolbox and of the
     system extensions, including the brand's own `extensions`.
     """
     strake_step(  # noqa: F821
@@ -166,7 +166,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
         outputs=[*SBOM_OUTPUTS, *sbom_files(f"container-{name}" for name in images)],
     )
     strake_step(  # noqa: F821
-        name="parts-papers",
+        name="parts-sbom",
         program="release.sbom.parts_step",
         tools="os/packages:mkimage",
         debs=[f"os/packages:{name}" for name in PARTS],

@@ -141,7 +141,7 @@ def test_the_work_tree_builds_only_what_the_audit_reads(audit, tmp_path, monkeyp
     done = audit("--flavor", "default")
     assert done.exit_code == 3, done.output
     assert "The work tree, default flavor: 1 fixable, 1 open, 1 not affected" in done.stdout
-    assert set(built) == {"os/kernel:kernel", "release/sbom:papers", "release/sbom:parts-papers"}
+    assert set(built) == {"os/kernel:kernel", "release/sbom:papers", "release/sbom:parts-sbom"}
 
 
 def test_a_policy_can_require_the_audit(tmp_path):

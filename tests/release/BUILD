@@ -112,7 +112,7 @@ python_tests(
         "os/image:metal-pxe",
         "os/image:toolbox",
         "release/sbom:papers",
-        "release/sbom:parts-papers",
+        "release/sbom:parts-sbom",
     ],
 )
 

@@ -24,7 +24,7 @@ def test_both_sboms_list_the_kernel_and_the_packages_of_the_flavor(target, packa
     [("docker", "runc"), ("kubernetes", "runc"), ("cockpit", "cockpit-ws"), ("toolbox", "gdb")],
 )
 def test_each_further_download_has_its_sboms(part, package):
-    directory = built("release/sbom:parts-papers", f"{part}.spdx.json")
+    directory = built("release/sbom:parts-sbom", f"{part}.spdx.json")
     for suffix, key in (("spdx", "packages"), ("cdx", "components")):
         listed = json.loads((directory / f"{part}.{suffix}.json").read_bytes())[key]
         assert {"debian", package} <= {each["name"] for each in listed}
