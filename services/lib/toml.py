@@ -88,6 +88,14 @@ class Table:
     def __contains__(self, key: str) -> bool:
         return key in self._data
 
+    def names(self) -> tuple[str, ...]:
+        """Return the keys in file order, without marking them as known."""
+        return tuple(self._data)
+
+    def is_table(self, key: str) -> bool:
+        """Return whether a key holds a table."""
+        return isinstance(self._data.get(key), dict)
+
     def string(
         self, key: str, string_format: StringFormat = NON_EMPTY, default: str | None = None
     ) -> str:
