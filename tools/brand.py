@@ -15,14 +15,14 @@ import datetime
 import re
 import string
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
 from services.lib import architectures, flavors, textfile, toml, variants
 from services.lib.errors import StrakeError
 from services.lib.toml import StringFormat, Table
 from services.lib.variants import Variant
-from services.lib.version import BRANCHES, Version
+from services.lib.version import BRANCHES, Version, line_name_problem, load_version_file
 
 DEFAULT_BRAND = "strake"
 
@@ -95,6 +95,14 @@ class Security:
 
 
 @dataclass(frozen=True, slots=True)
+class Line:
+    """A channel that the brand defines. Without `support_end`, that of `Security` applies."""
+
+    url: str
+    support_end: datetime.date | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Keys:
     """The Secure Boot key pair: RSA-2048 in PEM files. `test` means the private key is public.
 
@@ -132,7 +140,9 @@ class Brand:
     """A validated brand. Its paths are absolute if `directory` is.
 
     Attributes:
-        channels: the repository URL of each channel: alpha, beta and stable.
+        channels: the repository URL of each channel: alpha, beta, stable and those in `lines`.
+        lines: the channels that the brand defines, such as a long-term line, by name.
+        line: the one of `lines` for which an image is built, or empty. See `load_for_image`.
         update: an optional URL that has no effect. Machines update from `channels`.
         root: the pinned TUF root, which defines who may sign releases.
         packages: Debian packages to add to the image.
@@ -170,12 +180,19 @@ class Brand:
     flavors: tuple[str, ...] = ()
     manual: bool = False
     security: Security = Security()
+    lines: Mapping[str, Line] = field(default_factory=dict)
+    line: str = ""
     architectures: tuple[str, ...] = ()
 
     @property
     def variants(self) -> tuple[Variant, ...]:
         """The bootable systems of a release, the default one first."""
         return variants.listed(self.flavors, self.architectures)
+
+    def support_end(self, channel: str) -> datetime.date | None:
+        """Return the first day on which a channel has no support, if the brand states one."""
+        own = self.lines[channel].support_end if channel in self.lines else None
+        return own or self.security.support_end
 
     def pretty_name(self, version: Version) -> str:
         """Return the display name followed by the version."""
@@ -195,10 +212,23 @@ def load_brand(directory: Path) -> Brand:
         return read_brand(top, directory)
 
 
+def load_for_image(directory: Path, version_file: Path) -> tuple[Brand, Version]:
+    """Load a brand and the version to build. The image then follows the version file's line.
+
+    Other brands share that file. One that does not define the line follows stable.
+
+    Raises:
+        BrandError, VersionError: a file is missing or invalid.
+    """
+    brand, file = load_brand(directory), load_version_file(version_file)
+    return replace(brand, line=file.line if file.line in brand.lines else ""), file.version
+
+
 def read_brand(top: Table, directory: Path) -> Brand:
     """Return the brand that a parsed brand.toml defines."""
     urls, text, channels = top.table("urls"), top.table("text"), top.table("channels")
     add, clean = top.table("add", required=False), top.table("clean", required=False)
+    lines = _lines(channels)
     return Brand(
         directory=directory,
         id=top.string("id", _ID),
@@ -207,7 +237,9 @@ def read_brand(top: Table, directory: Path) -> Brand:
         colour=top.string("colour", _COLOUR),
         hostname=top.string("hostname", _ID),
         urls=Urls(*(urls.string(name, _URL) for name in Urls.__dataclass_fields__)),
-        channels={name: channels.string(name, _URL) for name in BRANCHES},
+        channels={name: channels.string(name, _URL) for name in BRANCHES}
+        | {name: line.url for name, line in lines.items()},
+        lines=lines,
         update=top.string("update", _URL, ""),
         issue=_template(text, "issue"),
         motd=_template(text, "motd"),
@@ -226,6 +258,26 @@ def read_brand(top: Table, directory: Path) -> Brand:
         manual="manual" in top and top.boolean("manual"),
         security=_security(top.table("security", required=False)),
     )
+
+
+def _lines(channels: Table) -> dict[str, Line]:
+    found = {}
+    for name in channels.names():
+        if name in BRANCHES:
+            continue
+        if problem := line_name_problem(name):
+            channels.fail(*problem)
+        if not channels.is_table(name):
+            channels.fail(
+                f"unknown key {name}",
+                f"known: {', '.join(BRANCHES)}; a channel of your own is a table "
+                f'[channels.{name}] with url = "https://…"',
+            )
+        table = channels.table(name)
+        table.ignore("support_end")
+        end = table.date("support_end") if "support_end" in table else None
+        found[name] = Line(table.string("url", _URL), end)
+    return found
 
 
 def _security(table: Table) -> Security:
@@ -322,7 +374,7 @@ def update_settings(brand: Brand, version: Version) -> str:
     """Return the default update.conf, which `services.update.settings` reads."""
     servers = (f"SERVER_{name.upper()}={url}\n" for name, url in brand.channels.items())
     about = "# Defaults. Override them in /etc/coreos/update.conf.\n"
-    return f"{about}GROUP={version.channel}\n{''.join(servers)}"
+    return f"{about}GROUP={brand.line or version.channel}\n{''.join(servers)}"
 
 
 BASE_HOME = b"https://strake.example.org"
@@ -367,8 +419,8 @@ def os_release(brand: Brand, version: Version) -> str:
         "DEFAULT_HOSTNAME": brand.hostname,
         "LOGO": brand.id,
     }
-    if brand.security.support_end:
-        fields["SUPPORT_END"] = brand.security.support_end.isoformat()
+    if support_end := brand.support_end(brand.line):
+        fields["SUPPORT_END"] = support_end.isoformat()
     return "".join(f'{key}="{_SPECIAL.sub(_ESCAPED, text)}"\n' for key, text in fields.items())
 
 
@@ -398,7 +450,7 @@ def _placeholders(brand: Brand, version: Version) -> dict[str, str]:
         "id": brand.id,
         "name": brand.name,
         "version": str(version),
-        "channel": version.channel,
+        "channel": brand.line or version.channel,
         "pretty_name": brand.pretty_name(version),
     }
 

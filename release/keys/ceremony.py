@@ -28,12 +28,12 @@ from release.keys.errors import KeysError
 from release.keys.keyring import ARTIFACTS, QUALIFIERS, REBUILDERS, ROLES, TOP_LEVEL, Keyring
 from release.keys.source import sign_bytes
 from services.lib.trust.layout import (
-    CHANNELS,
     CUSTOM_KEY,
     KEY_LABELS,
     KEY_NAME,
     KEYS,
     ROLE_PATHS,
+    delegated_channels,
     labelled_keys,
     labels,
     without_labels,
@@ -102,7 +102,7 @@ def make_targets(
     }
     all_keys: dict[str, Key] = {}
     roles: dict[str, DelegatedRole] = {}
-    for channel in CHANNELS:
+    for channel in keyring.channels:
         all_keys |= {key.keyid: key for key in keys[channel]}
         roles[channel] = DelegatedRole(
             channel,
@@ -124,6 +124,19 @@ def make_targets(
     return Metadata(targets)
 
 
+def require_channels(names: Sequence[str], before: Targets) -> None:
+    """Raise KeysError unless `names` has every channel of earlier targets metadata.
+
+    TUF cannot drop a role from the snapshot, and nothing could verify it without its delegation.
+    """
+    for name in delegated_channels(before):
+        if name not in names:
+            raise KeysError(
+                f"the channel {name} is in targets version {before.version} and cannot be removed",
+                f'keep its [[channel]] with name = "{name}", and a key for it, in keyring.toml',
+            )
+
+
 def key_files(keyring: Keyring, keys: RoleKeys, trusted_root: bytes | None) -> dict[str, bytes]:
     """Return the files that are needed to verify artifacts and statements, by file name.
 
@@ -133,7 +146,7 @@ def key_files(keyring: Keyring, keys: RoleKeys, trusted_root: bytes | None) -> d
     Raises:
         KeysError: a qualifier is the same key as one with another role.
     """
-    for role in (*ROLES, REBUILDERS):
+    for role in (*ROLES, *keyring.lines, REBUILDERS):
         others = {key.keyval["public"] for key in keys[role]}
         for key in keys[QUALIFIERS]:
             if key.keyval["public"] in others:

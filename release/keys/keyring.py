@@ -6,6 +6,9 @@
     uri = "pkcs11:token=Anna;id=%02?module-path=…"   # or file:, env:, test:
     public = "root-1.pub"       # instead of uri, if the key holder signs on another machine
 
+    [[channel]]                 # optional: a channel of the brand's own, which is also a role
+    name = "lts2027"
+
     [threshold]                 # signatures required per role; the default is 1
     root = 2
 
@@ -26,7 +29,7 @@ results, which the optional table `[qualification]` requires; see `release.keys.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +38,7 @@ from release.keys.policy import EXEMPT, QualificationPolicy, parse_policy
 from services.lib import textfile, toml
 from services.lib.toml import StringFormat, Table
 from services.lib.trust.layout import CHANNELS
+from services.lib.version import STABLE, line_name_problem
 
 TOP_LEVEL = ("root", "targets", "snapshot", "timestamp")
 ARTIFACTS = "artifacts"
@@ -42,7 +46,6 @@ ROLES = (*TOP_LEVEL, *CHANNELS, ARTIFACTS)
 REBUILDERS = "rebuilders"
 QUALIFIERS = "qualifiers"
 ALL_ROLES = (*ROLES, REBUILDERS, QUALIFIERS)
-_ROLE = StringFormat("|".join(ALL_ROLES), f"one of {', '.join(ALL_ROLES)}")
 FILE = "keyring.toml"
 
 DEFAULT_LIFETIME_DAYS: Mapping[str, int] = {
@@ -81,13 +84,24 @@ class Keyless:
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """The content of `keyring.toml`."""
+    """The content of `keyring.toml`. `lines` are the channels that the brand defines."""
 
     keys: tuple[KeyEntry, ...]
     thresholds: Mapping[str, int] = field(default_factory=dict)
     days: Mapping[str, int] = field(default_factory=dict)
     keyless: Keyless | None = None
     qualification: QualificationPolicy | None = None
+    lines: tuple[str, ...] = ()
+
+    @property
+    def channels(self) -> tuple[str, ...]:
+        """All channels, the built-in ones first."""
+        return (*CHANNELS, *self.lines)
+
+    @property
+    def all_roles(self) -> tuple[str, ...]:
+        """Every role that a key can have."""
+        return (*ALL_ROLES, *self.lines)
 
     def gates(self, channel: str) -> bool:
         """Return whether a release must be qualified to enter a channel."""
@@ -99,7 +113,7 @@ class Keyring:
 
     def lifetime_days(self, role: str) -> int:
         """Return the number of days for which a role's metadata is valid."""
-        return self.days.get(role, DEFAULT_LIFETIME_DAYS[role])
+        return self.days.get(role, DEFAULT_LIFETIME_DAYS.get(role, DEFAULT_LIFETIME_DAYS[STABLE]))
 
     def keys_for(self, role: str) -> tuple[KeyEntry, ...]:
         """Return the keys of a role, in file order."""
@@ -110,6 +124,8 @@ class Keyring:
         lines = ["# Assigns keys to roles. See release/keys/keyring.py for the format.", ""]
         for key in self.keys:
             lines += key.render()
+        for name in self.lines:
+            lines += render_channel(name)
         for title, table in (("threshold", self.thresholds), ("days", self.days)):
             if table:
                 lines += [f"[{title}]", *(f"{name} = {n}" for name, n in table.items()), ""]
@@ -121,6 +137,11 @@ class Keyring:
         return "\n".join(lines)
 
 
+def render_channel(name: str) -> list[str]:
+    """Return the lines of TOML that declare a channel."""
+    return ["[[channel]]", f"name = {toml.quote(name)}", ""]
+
+
 def parse_keyring(text: str, where: str) -> Keyring:
     """Parse a keyring. `where` names the source in error messages.
 
@@ -128,12 +149,14 @@ def parse_keyring(text: str, where: str) -> Keyring:
         KeysError: the keyring is malformed, or a role has fewer keys than its threshold.
     """
     with toml.parse(text, where, KeysError) as top:
+        lines = tuple(dict.fromkeys(map(_line, top.table_array("channel", "name"))))
         keyring = Keyring(
-            tuple(map(_entry, top.table_array("key", "name"))),
-            _numbers(top.table("threshold", required=False)),
-            _numbers(top.table("days", required=False)),
+            tuple(_entry(row, lines) for row in top.table_array("key", "name")),
+            _numbers(top.table("threshold", required=False), lines),
+            _numbers(top.table("days", required=False), lines),
             _keyless(top.table("keyless")) if "keyless" in top else None,
-            parse_policy(top.table("qualification")) if "qualification" in top else None,
+            parse_policy(top.table("qualification"), lines) if "qualification" in top else None,
+            lines,
         )
         _check(keyring, top)
     return keyring
@@ -159,10 +182,19 @@ def load_keyring(directory: Path) -> Keyring:
     return parse_keyring(textfile.read(path, KeysError, missing), str(path))
 
 
-def _entry(row: Table) -> KeyEntry:
-    roles = row.strings("roles", _ROLE)
+def _line(row: Table) -> str:
+    name = row.string("name")
+    if problem := line_name_problem(name):
+        row.fail(*problem)
+    return name
+
+
+def _entry(row: Table, lines: Sequence[str]) -> KeyEntry:
+    known = (*ALL_ROLES, *lines)
+    role = StringFormat("|".join(known), f"one of {', '.join(known)}, or the name of a [[channel]]")
+    roles = row.strings("roles", role)
     if not roles:
-        row.fail("roles is empty", f"each role must be {_ROLE.description}")
+        row.fail("roles is empty", f"each role must be {role.description}")
     if {ARTIFACTS, REBUILDERS} <= set(roles):
         row.fail("a key that signs artifacts cannot also be an independent rebuilder")
     if QUALIFIERS in roles and set(roles) != {QUALIFIERS}:
@@ -175,8 +207,8 @@ def _entry(row: Table) -> KeyEntry:
     return entry
 
 
-def _numbers(table: Table) -> dict[str, int]:
-    return {role: table.integer(role, minimum=1) for role in ROLES if role in table}
+def _numbers(table: Table, lines: Sequence[str]) -> dict[str, int]:
+    return {role: table.integer(role, minimum=1) for role in (*ROLES, *lines) if role in table}
 
 
 def _keyless(table: Table) -> Keyless:
@@ -188,7 +220,7 @@ def _check(keyring: Keyring, top: Table) -> None:
     for name in names:
         if names.count(name) > 1:
             top.fail(f"two keys are named {name}")
-    for role in ROLES:
+    for role in (*ROLES, *keyring.lines):
         have, threshold = len(keyring.keys_for(role)), keyring.threshold(role)
         if have < threshold:
             top.fail(f"{role} requires {threshold} keys but has {have}", "add a [[key]]")

@@ -3,7 +3,7 @@
     [qualification]
     checks = "short"            # or "long": every check of the channel
 
-    [qualification.beta]        # optional, and likewise for stable
+    [qualification.beta]        # optional, and likewise for stable and a brand's own channels
     also = ["upgrade-previous"] # further checks of the long list
     days = 2                    # days in the previous channel
     rebuilders = 1              # trusted keys that reproduced every artifact
@@ -14,13 +14,14 @@
     channel = "beta"            # the first channel that requires it
     timeout_minutes = 60
 
-A channel also requires the checks and the rebuilders of the channels before it.
+A channel also requires the checks and the rebuilders of the channels before it. A brand's own
+channel comes after stable.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from services.lib import toml
@@ -39,7 +40,6 @@ FIELD = re.compile(r"(?<!\$)\{([a-z]+)\}")
 
 _NAME = StringFormat("[a-z][a-z0-9-]{0,63}", "lowercase letters, digits and hyphens")
 _LIST = StringFormat("|".join(LISTS), " or ".join(LISTS))
-_CHANNEL = StringFormat("|".join(GATED), " or ".join(GATED))
 _MAX_DAYS = 3650
 
 
@@ -93,12 +93,13 @@ class QualificationPolicy:
             yield from (f"timeout_minutes = {check.timeout_minutes}", "")
 
 
-def parse_policy(table: Table) -> QualificationPolicy:
-    """Read `[qualification]`. Raises the error class of the table."""
+def parse_policy(table: Table, lines: Sequence[str] = ()) -> QualificationPolicy:
+    """Read `[qualification]`. `lines` are the brand's own channels. Raises the table's error."""
+    gated = (*GATED, *lines)
     checks = table.string("checks", _LIST)
-    table.ignore(*GATED)
-    channels = {name: _rules(table.table(name)) for name in GATED if name in table}
-    own = tuple(map(_own_check, table.table_array("check", "name")))
+    table.ignore(*gated)
+    channels = {name: _rules(table.table(name)) for name in gated if name in table}
+    own = tuple(_own_check(row, gated) for row in table.table_array("check", "name"))
     names = [check.name for check in own]
     for name in names:
         if names.count(name) > 1:
@@ -117,11 +118,12 @@ def _rules(table: Table) -> ChannelRules:
     return rules
 
 
-def _own_check(row: Table) -> OwnCheck:
+def _own_check(row: Table, gated: Sequence[str]) -> OwnCheck:
+    channel = StringFormat("|".join(gated), " or ".join(gated))
     check = OwnCheck(
         row.string("name", _NAME),
         row.strings("command"),
-        row.string("channel", _CHANNEL, default=GATED[0]),
+        row.string("channel", channel, default=GATED[0]),
         row.integer("timeout_minutes", minimum=1, default=60),
     )
     if check.name in RESERVED:
@@ -135,6 +137,8 @@ def _own_check(row: Table) -> OwnCheck:
 
 
 def _up_to(channel: str) -> tuple[str, ...]:
+    if channel not in CHANNELS:
+        return (*CHANNELS, channel)
     return CHANNELS[: CHANNELS.index(channel) + 1]
 
 

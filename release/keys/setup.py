@@ -1,7 +1,8 @@
-"""Create the initial keyring for `keys init`, with test keys or with newly generated key files."""
+"""Create the initial keyring for `keys init`, and add a policy or a channel to an existing one."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from tuf.api.exceptions import RepositoryError
@@ -16,6 +17,7 @@ from release.keys.keyring import (
     Keyring,
     load_keyring,
     parse_keyring,
+    render_channel,
 )
 from release.keys.policy import QualificationPolicy
 from release.keys.source import generate
@@ -51,8 +53,11 @@ def generate_keyring(
     threshold: int,
     passphrase: str,
     policy: QualificationPolicy | None = None,
+    lines: Sequence[str] = (),
 ) -> Keyring:
     """Generate a git-ignored key file for each role, and `roots` key files for the root role.
+
+    `lines` are the channels that the brand defines.
 
     Raises:
         KeysError: the threshold cannot be met, or a key file already exists.
@@ -60,11 +65,11 @@ def generate_keyring(
     if not 1 <= threshold <= roots:
         raise KeysError(f"a threshold of {threshold} cannot be met by {roots} root keys")
     names = [f"root-{number}" for number in range(1, roots + 1)]
-    names += ["targets-1", "online-1", *(f"{channel}-1" for channel in CHANNELS)]
+    names += ["targets-1", "online-1", *(f"{channel}-1" for channel in (*CHANNELS, *lines))]
     names.append(f"{ARTIFACTS}-1")
     names += [QUALIFIER] if policy else []
     entries = tuple(_generate(directory, name, passphrase) for name in names)
-    return Keyring(entries, {"root": threshold}, qualification=policy)
+    return Keyring(entries, {"root": threshold}, qualification=policy, lines=tuple(lines))
 
 
 def add_policy(directory: Path, policy: QualificationPolicy, passphrase: str) -> KeyEntry | None:
@@ -75,17 +80,35 @@ def add_policy(directory: Path, policy: QualificationPolicy, passphrase: str) ->
     Raises:
         KeysError: the keyring is missing or malformed, or the key file already exists.
     """
-    keyring, path = load_keyring(directory), directory / FILE
-    entry = None
+    keyring, entry = load_keyring(directory), None
     if not keyring.keys_for(QUALIFIERS):
         entry = KeyEntry(QUALIFIER, (QUALIFIERS,), f"test:{QUALIFIER}")
         if has_own_keys(directory):
             entry = _generate(directory, QUALIFIER, passphrase)
-    lines = [*(entry.render() if entry else ()), *policy.render()]
+    _append(directory / FILE, [*(entry.render() if entry else ()), *policy.render()])
+    return entry
+
+
+def add_channel(directory: Path, name: str, passphrase: str, uri: str = "") -> KeyEntry:
+    """Append a channel and its key to a keyring, and leave the rest of the file as it is.
+
+    Without `uri`, the key is a file, which is generated unless an interrupted run has left it.
+
+    Raises:
+        KeysError: the keyring is missing or malformed, or has a key of that name.
+    """
+    key = f"{name}-1"
+    entry = KeyEntry(key, (name,), uri or f"file:{PRIVATE}/{key}.pem")
+    if not uri and not (directory / PRIVATE / f"{key}.pem").exists():
+        entry = _generate(directory, key, passphrase)
+    _append(directory / FILE, [*render_channel(name), *entry.render()])
+    return entry
+
+
+def _append(path: Path, lines: Sequence[str]) -> None:
     text = "\n".join([textfile.read(path, KeysError).rstrip(), "", *lines])
     parse_keyring(text, str(path))
     rewrite(path, text)
-    return entry
 
 
 def _generate(directory: Path, name: str, passphrase: str) -> KeyEntry:

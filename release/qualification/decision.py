@@ -22,7 +22,8 @@ from release.qualification.record import Finding, Record, Status
 from release.qualification.result import Outcome, Result
 from release.reproduce.tally import Tally
 from services.lib.plural import counted
-from services.lib.trust.layout import CHANNELS, Channel, Offer
+from services.lib.trust.layout import Channel, Offer
+from services.lib.trust.layout import previous_channel as previous_channel
 from services.lib.version import Version
 
 Results = Mapping[str, Result]
@@ -47,11 +48,6 @@ class Waiver:
     def covers(self, name: str) -> bool:
         """Return whether the waiver names a requirement."""
         return name in self.names or ALL in self.names
-
-
-def previous_channel(channel: str) -> str:
-    """Return the channel that precedes one, or an empty string for the first."""
-    return ("", *CHANNELS)[CHANNELS.index(channel)]
 
 
 def upgraded_from(destination: Channel | None, version: Version) -> Offer | None:

@@ -3,6 +3,9 @@
 BUILD is the number of days from the file's epoch to the day on which the release line was cut.
 BRANCH is the channel that the release was built for: 0 for alpha, 1 for beta and 2 for stable.
 PATCH counts patch releases. Versions are ordered numerically.
+
+A brand can define further channels, such as a long-term line. Their releases have stable's BRANCH,
+because machines accept no other number, so the version file names the channel under `line`.
 """
 
 from __future__ import annotations
@@ -16,6 +19,18 @@ from services.lib import textfile, toml
 from services.lib.errors import StrakeError
 
 BRANCHES = ("alpha", "beta", "stable")
+STABLE = BRANCHES[-1]
+_RESERVED = ("root", "targets", "snapshot", "timestamp", "keys", "online", "artifacts")
+_RESERVED += ("rebuilders", "qualifiers", "check", "checks", "default", *BRANCHES)
+LINE_NAME = toml.StringFormat(
+    rf"(?!(?:{'|'.join(_RESERVED)})$)[a-z][a-z0-9]{{1,23}}",
+    "2 to 24 lowercase letters and digits, such as lts2027, and not a built-in channel or a word "
+    "of the keyring",
+)
+"""The name of a channel that a brand defines.
+
+It is also a TUF role and part of a key in update.conf. Machines split role names at a hyphen.
+"""
 _PATTERN = re.compile(r"(0|[1-9]\d{0,5})\.([0-2])\.(0|[1-9]\d{0,5})", re.ASCII)
 
 
@@ -48,10 +63,16 @@ class Version:
 
 @dataclass(frozen=True, slots=True)
 class VersionFile:
-    """The content of `release/version.toml`."""
+    """The content of `release/version.toml`. `line` is a channel of the brand's own, or empty."""
 
     epoch: datetime.date
     version: Version
+    line: str = ""
+
+    @property
+    def channel(self) -> str:
+        """The channel that the version is cut for."""
+        return self.line or self.version.channel
 
     @property
     def cut_date(self) -> datetime.date:
@@ -93,7 +114,24 @@ def parse_version_file(text: str, name: str) -> VersionFile:
     with toml.parse(text, name, VersionError) as top:
         epoch = top.date("epoch")
         build, branch, patch = (top.integer(key) for key in ("build", "branch", "patch"))
-    return VersionFile(epoch, Version(build, branch, patch))
+        line = top.string("line", LINE_NAME, "")
+        if line and branch != BRANCHES.index(STABLE):
+            top.fail(f"a version of {line} must have branch = {BRANCHES.index(STABLE)}")
+    return VersionFile(epoch, Version(build, branch, patch), line)
+
+
+def line_name_problem(name: str) -> tuple[str, str] | None:
+    """Return a message and a hint if a brand cannot give this name to a channel."""
+    if LINE_NAME.matches(name):
+        return None
+    if name in _RESERVED:
+        return f"the name {name} is reserved", "choose another name, such as lts2027"
+    plain = re.sub(r"[^a-z0-9]", "", name.lower())
+    return (
+        f"machines cannot follow a channel named {name!r}",
+        "use 2 to 24 lowercase letters and digits, starting with a letter, such as "
+        + (plain if LINE_NAME.matches(plain) else "lts2027"),
+    )
 
 
 def load_version(path: Path) -> Version:
@@ -102,4 +140,9 @@ def load_version(path: Path) -> Version:
     Raises:
         VersionError: the file cannot be read or is not valid.
     """
-    return parse_version_file(textfile.read(path, VersionError), str(path)).version
+    return load_version_file(path).version
+
+
+def load_version_file(path: Path) -> VersionFile:
+    """Read a version file. Raises VersionError."""
+    return parse_version_file(textfile.read(path, VersionError), str(path))

@@ -2,8 +2,9 @@
 
 The publisher and the client share this module.
 
-Roles: the top-level `targets` role delegates to `alpha`, `beta` and `stable`. Each channel has its
-own keys and a terminating delegation of `<role>/*/*`, so one channel's key cannot sign for another.
+Roles: the top-level `targets` role delegates to `alpha`, `beta` and `stable`, and then to the
+channels that a brand defines. Each channel has its own keys and a terminating delegation of
+`<role>/*/*`, so one channel's key cannot sign for another.
 A channel role lists the `manifest.json` of its newest releases, each with an `Offer` in `custom`.
 It delegates the files of each release to a role `<channel>-<version>` with the same keys. Its last
 delegation is to `<channel>-archive`, which does the same for all older releases. An update check
@@ -53,9 +54,10 @@ from tuf.api.metadata import Root, TargetFile, Targets
 from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.file_names import MANIFEST, is_file_name
-from services.lib.version import BRANCHES, Version, VersionError, parse_version
+from services.lib.version import BRANCHES, STABLE, Version, VersionError, parse_version
 
 CHANNELS = BRANCHES
+"""The built-in channels. A repository can have more, which `delegated_channels` returns."""
 TEST_KEY_CHANNEL = "alpha"
 """The only channel that test keys may sign."""
 ROLE_PATHS = "{role}/*/*"
@@ -195,6 +197,22 @@ class Channel:
     def offer(self, version: Version) -> Offer | None:
         """Return the offer for `version`, or None if the channel does not contain it."""
         return next((each for each in self.offers if each.version == version), None)
+
+
+def delegated_channels(targets: Targets) -> tuple[str, ...]:
+    """Return the channels that the top-level targets role delegates to, the built-in ones first."""
+    return tuple((targets.delegations.roles if targets.delegations else None) or ())
+
+
+def previous_channel(channel: str) -> str:
+    """Return the channel from which releases come, or an empty string for the first."""
+    return ("", *CHANNELS)[CHANNELS.index(channel)] if channel in CHANNELS else STABLE
+
+
+def recommended_first(channels: Iterable[str]) -> tuple[str, ...]:
+    """Sort channels for a newcomer: stable, a brand's own channels, beta and alpha."""
+    ranks = {name: -number for number, name in enumerate(CHANNELS)}
+    return tuple(sorted(channels, key=lambda name: ranks.get(name, ranks[STABLE] + 0.5)))
 
 
 def labelled_keys(signed: Root | Targets) -> dict[str, Key]:
