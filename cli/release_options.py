@@ -9,6 +9,7 @@ from typing import TypeVar
 
 import click
 
+from cli.channel_name import ChannelName
 from cli.completers import brand_names, complete_brands
 from cli.hints import propagate_options, shell_path
 from cli.paths import CallerPath, resolve_from_caller
@@ -31,7 +32,7 @@ TRUST = "trust"
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
-CHANNEL = click.Choice(BRANCHES)
+CHANNEL = ChannelName(BRANCHES)
 
 REPOSITORY_DEFAULT = f"[default: {REPOSITORY}, or {REPOSITORY}-BRAND]"
 

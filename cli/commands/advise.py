@@ -30,7 +30,7 @@ from release.audit import assess, contents, settings
 from release.audit.model import Basis, Report
 from release.repository import Repository, RepositoryError
 from services.lib.cli.table import format_table
-from services.lib.trust.layout import CHANNELS, MAX_RECENT_RELEASES, format_time
+from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
 from services.lib.version import Version
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -135,11 +135,12 @@ _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "
 
 def _releases(repo: Repository, channels: Sequence[str], count: int) -> dict[str, list[Version]]:
     state, chosen = repo.state(), {}
-    for name in channels or CHANNELS:
+    every = state.channel_names() if state else repo.keys.keyring.channels
+    for name in channels or every:
         channel = state.channel(name) if state else None
         if channel and channel.offers:
             chosen[name] = [offer.version for offer in channel.offers[:count]]
-    if empty := [name for name in channels or (() if chosen else CHANNELS) if name not in chosen]:
+    if empty := [name for name in channels or (() if chosen else every) if name not in chosen]:
         raise RepositoryError(
             f"there is no release in {' or '.join(empty)}",
             "list the releases",
@@ -195,7 +196,7 @@ def _daily_task(
     }
     argv += [word for flag, value in feeds.items() if value for word in (flag, value)]
     argv += ["--offline"] * flags.offline + ["--refresh-feeds"] * flags.refresh
-    roles = {"snapshot", "timestamp", *(channels or CHANNELS)}
+    roles = {"snapshot", "timestamp", *(channels or repo.keys.keyring.channels)}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
     secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]
     purpose = f"Publish the {brand} advisories"

@@ -8,7 +8,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -27,10 +27,11 @@ from release.audit import assess, contents, fields, output, settings
 from release.audit.model import AuditError, Contents, Severity
 from release.audit.settings import FailOn, Threshold
 from release.manifest import Artifact, Kind, Manifest, describe_file
+from release.repository import RepositoryError
 from services.lib import flavors
 from services.lib.trust import Session
 from services.lib.trust.layout import CHANNELS
-from services.lib.version import Version, parse_version
+from services.lib.version import LINE_NAME, Version, parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root
 
@@ -172,8 +173,14 @@ def _subjects(
             trusted = pinned_root(root, keys, brand)
             return stack.enter_context(history_session(repository, brand, trusted))
 
+        def is_channel(name: str) -> bool:
+            if LINE_NAME.matches(name) and not resolve_from_caller(Path(name)).is_dir():
+                with suppress(RepositoryError):
+                    return name in session().channel_names()
+            return name in CHANNELS
+
         for name in dict.fromkeys(names):
-            if name not in CHANNELS and not _VERSION.fullmatch(name):
+            if not is_channel(name) and not _VERSION.fullmatch(name):
                 of_directory = contents.of_directory(_directory(name), only)
                 found[name] = _subject(name, of_directory, only)
                 continue
@@ -203,7 +210,7 @@ def _directory(name: str) -> Path:
 
 def _locate(session: Session, name: str) -> tuple[str, Version]:
     """Return the channel to read a release from, and its version."""
-    if name in CHANNELS:
+    if not _VERSION.fullmatch(name):
         if (offer := session.channel(name).current) is None:
             raise AuditError(f"{name} has no release", "list them", command="./strake channels")
         return name, offer.version

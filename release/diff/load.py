@@ -14,7 +14,7 @@ from release.manifest import Artifact, Kind, Manifest, describe_file, load_manif
 from release.repository import Payload, Repository, State
 from release.repository.documents import file_target, location
 from services.lib import flavors
-from services.lib.trust.layout import CHANNELS, Blob, delta_flavor, parse_delta, release_role
+from services.lib.trust.layout import Blob, delta_flavor, parse_delta, release_role
 from services.lib.version import Version
 
 KINDS = ("packages", "files", "kernel-facts", "elf", "symbols", "slot", "uki")
@@ -98,7 +98,7 @@ def find(repository: Repository, version: Version | None) -> ReleaseContents:
         RepositoryError: the metadata is damaged.
     """
     state = repository.state()
-    channels = filter(None, map(state.channel, CHANNELS)) if state else ()
+    channels = filter(None, map(state.channel, state.channel_names())) if state else ()
     offers = [
         (channel.name, offer)
         for channel in channels
@@ -121,7 +121,7 @@ def find(repository: Repository, version: Version | None) -> ReleaseContents:
 def _delta_sizes(state: State | None, version: Version) -> dict[Version, int]:
     """Return the sizes of the deltas to `version` in all channels, by source version."""
     found = {}
-    for name in CHANNELS:
+    for name in state.channel_names() if state else ():
         role = state.roles.get(release_role(name, version)) if state else None
         for path, file in role.signed.targets.items() if role else ():
             if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom)):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from tuf.api.exceptions import UnsignedMetadataError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
 
 from release.keys import KeyDirectory, KeysError, ThresholdError, is_test_key
-from release.keys.ceremony import Document, sign
+from release.keys.ceremony import Document, require_channels, sign
 from release.keys.testkeys import known_key_ids
 from release.repository.documents import (
     ChannelKeys,
@@ -37,6 +37,7 @@ from services.lib.trust.layout import (
     SUPPLEMENTS,
     TEST_KEY_CHANNEL,
     archive_role,
+    delegated_channels,
     format_time,
     labelled_keys,
     parse_time,
@@ -76,8 +77,11 @@ class Edit:
         self._adopt_targets()
         self._check_clock()
         if published is None:
-            self._create_channels()
-        for channel in CHANNELS:
+            self._create_channels(self.state.channel_names())
+        elif "targets" in self._changed:
+            added = (name for name in self.state.channel_names() if name not in CHANNELS)
+            self._create_channels([name for name in added if name not in self.state.roles])
+        for channel in self.state.channel_names():
             if channel in self.state.roles and not self._accepted(channel):
                 self.renew(channel)
 
@@ -90,7 +94,7 @@ class Edit:
         """Return the keys and threshold of a channel from the top-level targets metadata."""
         delegated = self.state.targets.signed.delegations
         if delegated is None or channel not in (delegated.roles or {}):
-            has = ", ".join(CHANNELS)
+            has = ", ".join(self.state.channel_names())
             raise RepositoryError(f"there is no channel {channel}", f"the channels are: {has}")
         assert delegated.roles is not None
         role = delegated.roles[channel]
@@ -222,7 +226,7 @@ class Edit:
         rarely fetch.
         """
         newest = {"targets.json"}
-        for channel in CHANNELS:
+        for channel in self.state.channel_names():
             if role := self.state.roles.get(channel):
                 newest |= {f"{name}.json" for name in (channel, *delegates(role.signed))}
         return {
@@ -289,12 +293,12 @@ class Edit:
         timestamp.version = snapshot.version = 0
         return State(Metadata(timestamp), Metadata(snapshot), self._keys.complete_targets())
 
-    def _create_channels(self) -> None:
+    def _create_channels(self, channels: Sequence[str]) -> None:
         """Create an empty role for each channel whose keys are available.
 
         TUF clients treat a delegation to a missing role as a broken repository.
         """
-        for channel in CHANNELS:
+        for channel in channels:
             if channel != TEST_KEY_CHANNEL and self._has_test_keys(channel):
                 continue
             try:
@@ -332,6 +336,7 @@ class Edit:
             )
         if before and before.version == newest.signed.version:
             return
+        require_channels(delegated_channels(newest.signed), self.state.targets.signed)
         self.state.targets = newest
         meta["targets.json"] = meta_of(newest)
         for name, data in self._keys.key_files().items():

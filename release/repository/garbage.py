@@ -31,7 +31,7 @@ from release.repository.publish import Repository
 from release.repository.state import State, is_root, load_state
 from release.repository.store import TIMESTAMP, Store
 from services.lib.trust.errors import MetadataError
-from services.lib.trust.layout import CHANNELS, format_time, parse_time
+from services.lib.trust.layout import format_time, parse_time
 
 GRACE_PERIOD = datetime.timedelta(days=14)
 _UNREFERENCED_FILE = ".unnamed.json"
@@ -97,7 +97,7 @@ def _live(state: State) -> Iterator[str]:
     yield f"metadata/{TIMESTAMP}"
     yield f"metadata/{state.timestamp.signed.snapshot_meta.version}.snapshot.json"
     yield from (f"metadata/{each.version}.{name}" for name, each in meta.items())
-    channel_roles = [name for channel in CHANNELS for name in state.channel_roles(channel)]
+    channel_roles = [name for each in state.channel_names() for name in state.channel_roles(each)]
     for role in (state.targets, *(state.roles[name] for name in channel_roles)):
         yield from (f"targets/{location(file)}" for file in role.signed.targets.values())
 

@@ -40,7 +40,6 @@ from release.repository.supplements import Change, File, carry_over
 from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
-    CHANNELS,
     Blob,
     Channel,
     FlavorFiles,
@@ -285,9 +284,9 @@ def withdraw(
     version: Version,
     why: str,
     now: datetime.datetime,
-    channels: Iterable[str] = CHANNELS,
+    channels: Iterable[str] = (),
 ) -> tuple[str, ...]:
-    """Withdraw a release from the given channels. Return the channels that contained it.
+    """Withdraw a release from the given channels, or from all. Return those that contained it.
 
     Machines are no longer offered the release. Machines that already run it keep it until the next
     release. The files stay in place, so that downloads in progress can finish.
@@ -300,7 +299,10 @@ def withdraw(
         raise RepositoryError("a withdrawal needs a reason", "give one with --why")
     with repository.store.transaction() as transaction:
         edit = Edit(repository.store, repository.keys, transaction, now)
-        affected = [name for name in channels if _contains(edit.state.channel(name), version)]
+        names = dict.fromkeys(channels or edit.state.channel_names())
+        for name in names:
+            edit.channel_keys(name)  # A misspelled name is an error.
+        affected = [name for name in names if _contains(edit.state.channel(name), version)]
         if not affected:
             raise RepositoryError(
                 f"no channel contains {version}", "list the releases", command="./strake channels"
@@ -342,7 +344,7 @@ def refresh(repository: Repository, now: datetime.datetime) -> tuple[str, ...]:
     """
     with repository.store.transaction() as transaction:
         edit = Edit(repository.store, repository.keys, transaction, now)
-        for name in CHANNELS:
+        for name in edit.state.channel_names():
             if edit.needs_renewal(name):
                 try:
                     edit.renew(name)
@@ -414,7 +416,7 @@ def _policy(offer: Offer, rollout: int | None, min_version: Version | None) -> P
 
 
 def _require_unpublished(state: State, channel: str, offer: Offer) -> None:
-    for name in CHANNELS:
+    for name in state.channel_names():
         channel_state = state.channel(name)
         if channel_state is None:
             continue

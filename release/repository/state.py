@@ -18,6 +18,7 @@ from services.lib.trust.layout import (
     SUPPLEMENTS,
     Channel,
     archive_role,
+    delegated_channels,
     parse_channel,
     supplement_role,
 )
@@ -35,6 +36,10 @@ class State:
     snapshot: Metadata[Snapshot]
     targets: Metadata[Targets]
     roles: dict[str, Metadata[Targets]] = field(default_factory=dict)
+
+    def channel_names(self) -> tuple[str, ...]:
+        """Return all channels, including those without metadata. The built-in ones come first."""
+        return delegated_channels(self.targets.signed)
 
     def channel(self, name: str) -> Channel | None:
         """Return the releases of a channel, or None if the channel has no metadata yet."""

@@ -18,7 +18,6 @@ from release.repository.state import State
 from release.repository.store import Store, Transaction, file_sha256
 from services.lib.trust.file_names import is_file_name
 from services.lib.trust.layout import (
-    CHANNELS,
     CUSTOM_KEY,
     SUPPLEMENTS,
     custom_fields,
@@ -70,7 +69,8 @@ class Change:
             raise RepositoryError(f"{file.name!r} is not a valid name for a published file")
         fields = {**file.fields, **({"version": str(file.version)} if file.version else {})}
         new = self._entry(file.name, hashlib.sha256(file.data).hexdigest(), len(file.data), fields)
-        others = (listed(self._edit.state, each, self._kind).get(file.name) for each in CHANNELS)
+        state = self._edit.state
+        others = (listed(state, each, self._kind).get(file.name) for each in state.channel_names())
         for other in filter(None, others):
             if other.hashes == new.hashes and _is_intact(self._store, other):
                 self._transaction.link(location(other), location(new))

@@ -11,7 +11,7 @@ from release.repository import Repository
 from release.repository.documents import file_target, location
 from release.reproduce.statement import commit_of
 from release.signing import SUFFIX, BundleError, Statement, Verifier, parse_bundle
-from services.lib.trust.layout import CHANNELS, Blob, release_role
+from services.lib.trust.layout import Blob, release_role
 from services.lib.version import Version
 
 PROVENANCE = f"provenance{SUFFIX}"
@@ -39,7 +39,7 @@ def find(repository: Repository, version: Version, signers: Verifier) -> Publish
         RepositoryError: the repository is damaged.
     """
     state = repository.state()
-    for name in CHANNELS:
+    for name in state.channel_names() if state else ():
         channel = state.channel(name) if state else None
         offer = channel.offer(version) if channel else None
         if state is None or offer is None:

@@ -17,7 +17,7 @@ from release.site.page import SignatureStatus, Site, changes_path, release_path
 from release.site.theme import Theme
 from release.verify import ReleaseReport, Report
 from services.lib.plural import counted
-from services.lib.trust.layout import CHANNELS, Channel, custom_fields
+from services.lib.trust.layout import Channel, custom_fields, recommended_first
 from tools.formats.table import Format
 
 _AUTO_REFRESH = '<meta http-equiv="refresh" content="2">'
@@ -70,7 +70,8 @@ def _pairs(site: Site, path: str) -> Iterator[tuple[Entry, Entry]]:
 def _site(directory: Path, verification: Verification, settings: PageSettings, url: str) -> Site:
     report = verification.report
     channels = report.channels if report else verification.channels
-    ordered = tuple(sorted(channels, key=lambda channel: -CHANNELS.index(channel.name)))
+    by_name = {channel.name: channel for channel in channels}
+    ordered = tuple(by_name[name] for name in recommended_first(by_name))
     listed = {
         each.path: Supplement(each.location, custom_fields(each.custom))
         for each in (report.supplements if report else ())

@@ -28,7 +28,6 @@ from release.reproduce.published import PublishedRelease
 from release.sources import own
 from release.sources.collect import Collection, Gap, Network, collect
 from services.lib import files, locks
-from services.lib.trust.layout import CHANNELS
 from services.lib.version import Version
 from tools.brand import load_brand
 from tools.debian.store import content_path
@@ -78,7 +77,7 @@ class Result:
 def channels_with(repository: Repository, version: Version) -> list[str]:
     """Return the channels that offer a version."""
     state = repository.state()
-    found = ((name, state.channel(name) if state else None) for name in CHANNELS)
+    found = [(name, state.channel(name)) for name in state.channel_names()] if state else []
     return [name for name, channel in found if channel and channel.offer(version)]
 
 
