@@ -19,6 +19,7 @@ from cli.release_options import brand_dir
 from release.brand.packages import load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
+from tools.debian.lock import NATIVE
 from tools.debian.sync import sync as sync_packages
 from tools.workspace import repo_root, store_dir
 
@@ -42,6 +43,7 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
     ./strake lock --check    exit 1 if the mirror dropped a package or a list was edited
 
     Beside packages.lock, it also writes sources.lock and notices.json, for the source packages.
+    The same three files for arm64 are in os/packages/arm64.
     To update, build, check and commit in one step, use ./strake bump.
 
     A package index must be signed by a key in the `keys` directory next to the list.
@@ -65,20 +67,24 @@ def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> No
 
 def _lock(names: tuple[str, ...], as_json: bool) -> None:
     packages, changes, warnings = 0, [], []
-    for package_list in commands.package_list_paths(repo_root(), names):
+    root = repo_root()
+    lists = commands.package_list_paths(root, names)
+    for path, arch in [(each, arch) for each in lists for arch in commands.architectures_of(each)]:
         with download_bar("lock") as (note, progress):
             done = commands.lock(
-                repo_root(), store_dir(), note, progress, package_list=package_list
+                root, store_dir(), note, progress, package_list=path, architecture=arch
             )
-            if package_list == commands.package_list_path(repo_root()):
-                gaps = source_lock.update(package_list.parent, done.lock.packages, done.catalogue)
+            if path == commands.package_list_path(root):
+                directory = commands.lock_path(root, arch).parent
+                gaps = source_lock.update(directory, done.lock.packages, done.catalogue)
                 warnings += gaps.lines()
         packages += len(done.lock.packages)
-        changes += [str(change) for change in done.changes]
+        found = [f"{change}{'' if arch == NATIVE else f' on {arch}'}" for change in done.changes]
+        changes += found
         if not as_json:
-            for change in done.changes:
-                click.echo(f"{package_list.stem}: {change}")
-    for line in warnings:
+            for change in found:
+                click.echo(f"{path.stem}: {change}")
+    for line in dict.fromkeys(warnings):
         click.echo(f"warning: {line}", err=True)
     if as_json:
         click.echo(json.dumps({"packages": packages, "changes": changes}, indent=2))

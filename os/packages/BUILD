@@ -3,7 +3,9 @@ for name in (
     "bios",
     "buildkit",
     "cockpit",
+    "crossbuild",
     "diff",
+    "dkms",
     "docker",
     "formats",
     "grub",
@@ -16,16 +18,22 @@ for name in (
     "plainhost",
     "pybuild",
     "resolve",
+    "shim",
     "source",
     "toolbox",
     "vm",
+    "vm-arm64",
 ):
     debian_packages(name=name, lock="packages.lock", set=name)
 
 file(name="packages.toml", source="packages.toml")
 file(name="notices.json", source="notices.json")
 
-files(name="data", sources=["packages.toml", "packages.lock", "sources.lock", "keys/*.asc"])
+files(
+    name="data",
+    sources=["packages.toml", "packages.lock", "sources.lock", "keys/*.asc"],
+    dependencies=["os/packages/arm64:data"],
+)
 
 # The lock file alone, for tests that build a tools tree outside a build step.
 file(name="lock", source="packages.lock")

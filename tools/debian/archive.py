@@ -18,12 +18,10 @@ from pathlib import Path
 from tools.debian import release, signature
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError, SignatureError
-from tools.debian.lock import LockedSuite
+from tools.debian.lock import NATIVE, LockedSuite
 from tools.debian.mirrors import DebianMirror
 from tools.debian.transport import MIRROR_HINT, Transport
 from tools.debian.wanted import Suite
-
-ARCH = "amd64"
 
 _INRELEASE_LIMIT = 8 << 20
 _INDEX_LIMIT = 512 << 20
@@ -37,6 +35,7 @@ class SuiteIndex:
     locked: LockedSuite
     release_text: str
     packages: str
+    architecture: str = NATIVE
 
 
 def fetch_suite(
@@ -47,10 +46,11 @@ def fetch_suite(
     keys: Sequence[Path],
     now: datetime,
     *,
+    architecture: str = NATIVE,
     gpgv: Sequence[str] = ("gpgv",),
     note: Callable[[str], None] = lambda _: None,
 ) -> SuiteIndex:
-    """Fetch and verify a suite's indices for its components and amd64.
+    """Fetch and verify a suite's indices for its components and one architecture.
 
     Raises:
         SignatureError: InRelease is not signed by a pinned key or has expired, or an index does not
@@ -65,7 +65,7 @@ def fetch_suite(
     verified = release.parse(text)
     release.check(verified, suite.name, now)
     parts = []
-    architectures = (ARCH, "all") if verified.splits_arch_all else (ARCH,)
+    architectures = (architecture, "all") if verified.splits_arch_all else (architecture,)
     for component, arch in product(suite.components, architectures):
         note(f"{suite.name}: {arch} package index")
         file = verified.files.get(f"{component}/binary-{arch}/Packages.xz")
@@ -75,7 +75,7 @@ def fetch_suite(
             )
         parts.append(_index(base, file, verified.by_hash, transport, store, suite.name))
     locked = LockedSuite(suite.name, hashlib.sha256(signed).hexdigest(), verified.epoch)
-    return SuiteIndex(suite, locked, text, "\n\n".join(filter(None, parts)))
+    return SuiteIndex(suite, locked, text, "\n\n".join(filter(None, parts)), architecture)
 
 
 def fetch_sources(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
@@ -26,6 +26,7 @@ class Catalogue:
         mirror: the mirror that the indices came from.
         downloads: the mirrors to try for files, which include `mirror`.
         apt_get: the command that runs apt-get.
+        fetch_indices: fetches and verifies the same suites for an architecture.
     """
 
     indices: tuple[SuiteIndex, ...]
@@ -36,6 +37,18 @@ class Catalogue:
     apt_get: Sequence[str]
     note: Callable[[str], None]
     progress: fetch.ProgressCallback | None
+    fetch_indices: Callable[[str], tuple[SuiteIndex, ...]]
+
+    @property
+    def architecture(self) -> str:
+        """Debian's name for the architecture of the indices."""
+        return self.indices[0].architecture
+
+    def for_architecture(self, architecture: str) -> Catalogue:
+        """Return the same mirror's catalogue for an architecture. Raises DebianError."""
+        if architecture == self.architecture:
+            return self
+        return replace(self, indices=self.fetch_indices(architecture))
 
     @cached_property
     def candidates(self) -> Candidates:

@@ -24,7 +24,7 @@ from tools.debian import sync as syncing
 from tools.debian import wanted as package_lists
 from tools.debian.catalogue import Catalogue
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError
-from tools.debian.lock import Change, Lock, LockedPackage
+from tools.debian.lock import NATIVE, Change, Lock, LockedPackage
 from tools.debian.store import as_store_error
 from tools.debian.transport import Transport
 
@@ -40,9 +40,9 @@ def package_list_path(root: Path) -> Path:
     return root / "os" / "packages" / "packages.toml"
 
 
-def lock_path(root: Path) -> Path:
-    """Return the path of the main lock file."""
-    return _lock_file_of(package_list_path(root))
+def lock_path(root: Path, architecture: str = NATIVE) -> Path:
+    """Return the path of the main lock file of an architecture."""
+    return lock_file_of(package_list_path(root), architecture)
 
 
 def package_list_paths(root: Path, names: Collection[str] = ()) -> tuple[Path, ...]:
@@ -70,8 +70,14 @@ def key_paths(wanted: Path) -> tuple[Path, ...]:
     return keys
 
 
-def _lock_file_of(wanted: Path) -> Path:
-    return wanted.with_suffix(".lock")
+def lock_file_of(wanted: Path, architecture: str = NATIVE) -> Path:
+    """Return the path of a package list's lock file for an architecture."""
+    return locks.for_architecture(wanted.with_suffix(".lock"), architecture)
+
+
+def architectures_of(wanted: Path) -> tuple[str, ...]:
+    """Return the architectures that a package list has sets for. Raises LockError."""
+    return package_lists.load(wanted).architectures
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +98,7 @@ def lock(
     package_list: Path | None = None,
     env: Mapping[str, str] = os.environ,
     now: datetime | None = None,
+    architecture: str = NATIVE,
 ) -> LockResult:
     """Resolve a package list against the mirror's current indices, and write its lock file.
 
@@ -106,11 +113,20 @@ def lock(
         StoreError: the store or the lock file cannot be written.
     """
     source = package_list or package_list_path(root)
-    wanted = package_lists.load(source)
-    catalogue = open_catalogue(root, store, note, progress, package_list=source, env=env, now=now)
-    before = _load_if_valid(_lock_file_of(source))
+    wanted, path = package_lists.load(source, architecture), lock_file_of(source, architecture)
+    catalogue = open_catalogue(
+        root,
+        store,
+        note,
+        progress,
+        package_list=source,
+        env=env,
+        now=now,
+        architecture=architecture,
+    )
+    before = _load_if_valid(path)
     after = resolve_lock(wanted, catalogue).with_set_dates(before)
-    _write(_lock_file_of(source), locks.dump(after))
+    _write(path, locks.dump(after))
     empty = Lock(0, (), (), {})
     return LockResult(after, locks.changes(before or empty, after), catalogue)
 
@@ -124,6 +140,7 @@ def open_catalogue(
     package_list: Path | None = None,
     env: Mapping[str, str] = os.environ,
     now: datetime | None = None,
+    architecture: str = NATIVE,
 ) -> Catalogue:
     """Fetch and verify the mirror's current indices for a package list. Raises like `lock`."""
     source = package_list or package_list_path(root)
@@ -136,22 +153,34 @@ def open_catalogue(
     programs = _programs(_load_if_valid(lock_path(root)), store, progress, env)
     transport = Transport(settings.network(store, env))
     moment = now or datetime.now(UTC)
-    indices = tuple(
-        archive.fetch_suite(
-            suite,
-            mirror,
-            transport,
-            store,
-            key_paths(source),
-            moment,
-            gpgv=programs["gpgv"],
-            note=note,
+
+    def indices(name: str) -> tuple[archive.SuiteIndex, ...]:
+        return tuple(
+            archive.fetch_suite(
+                suite,
+                mirror,
+                transport,
+                store,
+                key_paths(source),
+                moment,
+                architecture=name,
+                gpgv=programs["gpgv"],
+                note=note,
+            )
+            for suite in wanted.suites
         )
-        for suite in wanted.suites
-    )
+
     downloads = mirrors.choose_with_debian(store, env)
     return Catalogue(
-        indices, mirror, downloads, transport, store, programs["apt-get"], note, progress
+        indices(architecture),
+        mirror,
+        downloads,
+        transport,
+        store,
+        programs["apt-get"],
+        note,
+        progress,
+        indices,
     )
 
 
@@ -220,7 +249,10 @@ def check(
     stale: list[str] = []
     files = package_list_paths(root, names)
     for wanted in files:
-        stale += package_lists.load(wanted).stale(locks.load(_lock_file_of(wanted)).wanted)
+        for each in architectures_of(wanted):
+            locked = locks.load(lock_file_of(wanted, each))
+            edited = package_lists.load(wanted, each).stale(locked.wanted)
+            stale += (name if each == NATIVE else f"{name} ({each})" for name in edited)
     packages = [package for part in _packages_by_lock(files) for package in part]
     choice = mirrors.choose(store, env)
     transport = Transport(settings.network(store, env))
@@ -269,8 +301,8 @@ def _packages_by_lock(files: Iterable[Path]) -> list[list[LockedPackage]]:
     """
     seen: set[str] = set()
     parts = []
-    for wanted in files:
-        packages = locks.load(_lock_file_of(wanted)).packages
+    for path in (lock_file_of(each, name) for each in files for name in architectures_of(each)):
+        packages = locks.load(path).packages
         parts.append([package for package in packages if package.sha256 not in seen])
         seen.update(package.sha256 for package in packages)
     return parts
@@ -315,4 +347,5 @@ def _programs(
 
 def _write(path: Path, text: str) -> None:
     with as_store_error(path):
+        path.parent.mkdir(exist_ok=True)
         files.write(path, text.encode())

@@ -18,7 +18,7 @@ from tools.debian.archive import SuiteIndex
 from tools.debian.deb822 import Stanza
 from tools.debian.lock import LockedPackage
 
-KERNEL = frozenset({"linux", "linux-signed-amd64"})
+KERNEL = frozenset({"linux", "linux-signed-amd64", "linux-signed-arm64"})
 """The sources of the kernel. Debian signs its own build in a source package of its own."""
 
 Newest = Callable[[str], Stanza | None]

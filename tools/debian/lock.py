@@ -3,6 +3,8 @@
 `packages.lock` is JSON with one line per package, sorted by name, so that updating a package
 changes one line. A package is identified by its pool path, hash and size. The file names no host,
 so any mirror can serve it.
+
+A lock has the packages of one architecture. Those of another are in a subdirectory with its name.
 """
 
 from __future__ import annotations
@@ -19,6 +21,9 @@ from tools.debian.errors import LockError
 
 FORMAT = 1
 ARCHIVES = ("debian", "debian-security")
+NATIVE = "amd64"
+"""Debian's name for the architecture of build hosts, which every release has."""
+ARCHITECTURES = (NATIVE, "arm64")
 
 _HASH = re.compile(r"[0-9a-f]{64}\Z")
 _NAME = re.compile(r"[a-z0-9][a-z0-9.+-]*\Z")
@@ -122,6 +127,11 @@ class Lock:
     def files(self, set_name: str) -> frozenset[str]:
         """Return the SHA-256 digests of the packages in a set."""
         return frozenset(one.sha256 for one in self.packages if set_name in one.sets)
+
+
+def for_architecture(path: Path, architecture: str) -> Path:
+    """Return the counterpart of a lock file for an architecture, such as arm64/packages.lock."""
+    return path if architecture == NATIVE else path.parent / architecture / path.name
 
 
 def load(path: Path) -> Lock:

@@ -16,7 +16,9 @@ SETS = (
     "bios",
     "buildkit",
     "cockpit",
+    "crossbuild",
     "diff",
+    "dkms",
     "docker",
     "formats",
     "grub",
@@ -29,9 +31,11 @@ SETS = (
     "plainhost",
     "pybuild",
     "resolve",
+    "shim",
     "source",
     "toolbox",
     "vm",
+    "vm-arm64",
 )
 
 FINGERPRINTS = {
@@ -48,10 +52,12 @@ def locked() -> lock.Lock:
     return lock.load(ROOT / "packages.lock")
 
 
-def test_the_source_lock_belongs_to_the_lock() -> None:
-    packages = lock.load(ROOT / "packages.lock").packages
-    locked = sources.load(ROOT / sources.FILE)
+@pytest.mark.parametrize("architecture", lock.ARCHITECTURES)
+def test_the_source_lock_belongs_to_the_lock(architecture: str) -> None:
+    path = commands.lock_path(REPOSITORY, architecture)
+    packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
     assert locked.packages == sources.fingerprint(packages), "run ./strake lock"
+    assert {each.arch for each in packages} == {architecture, "all"}
 
 
 def test_the_lock_has_every_set(locked: lock.Lock) -> None:
@@ -62,12 +68,13 @@ def test_the_lock_has_every_set(locked: lock.Lock) -> None:
     "path", commands.package_list_paths(REPOSITORY), ids=lambda path: path.stem
 )
 def test_each_lock_is_current_and_canonical(path: Path) -> None:
-    text = path.with_suffix(".lock").read_text("utf-8")
-    locked = lock.parse(text, path.stem)
-    assert wanted.load(path).stale(locked.wanted) == ()
-    assert lock.dump(locked) == text
-    assert "://" not in text
-    assert locked.epoch == max(suite.date for suite in locked.suites)
+    for architecture in commands.architectures_of(path):
+        text = commands.lock_file_of(path, architecture).read_text("utf-8")
+        locked = lock.parse(text, path.stem)
+        assert wanted.load(path, architecture).stale(locked.wanted) == ()
+        assert lock.dump(locked) == text
+        assert "://" not in text
+        assert locked.epoch == max(suite.date for suite in locked.suites)
 
 
 @pytest.mark.parametrize("name", ["image", "docker"])

@@ -10,6 +10,7 @@ The result depends only on the indices, the package list and the version of apt.
 
 from __future__ import annotations
 
+import fnmatch
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -18,7 +19,7 @@ from pathlib import Path
 from services.lib.debian_version import Version
 from services.lib.proc import run
 from tools.debian import closure, deb822
-from tools.debian.archive import ARCH, SuiteIndex
+from tools.debian.archive import SuiteIndex
 from tools.debian.errors import ResolveError
 from tools.debian.lock import LockedPackage
 from tools.debian.wanted import PackageList, PackageSet
@@ -82,6 +83,11 @@ class Candidates:
         ]
         return sorted(found, key=lambda item: item.version, reverse=True)
 
+    def expand(self, names: Iterable[str]) -> tuple[str, ...]:
+        """Return the names, with each that contains `*` replaced by the packages it matches."""
+        found = (("*" in name and fnmatch.filter(self._blocks, name)) or [name] for name in names)
+        return tuple(sorted({name for matches in found for name in matches}))
+
     def reachable(self, roots: Iterable[str]) -> list[SuiteIndex]:
         """Return the indices reduced to the dependency closure of `roots`."""
         blocks = {name: [block for block, _ in found] for name, found in self._blocks.items()}
@@ -119,10 +125,11 @@ def resolve(
         ResolveError: a requested package does not exist, or a set cannot be installed.
     """
     candidates = Candidates(indices)
-    named = {name for item in wanted.sets for name in (*item.packages, *item.omit)}
+    sets = [replace(item, omit=candidates.expand(item.omit)) for item in wanted.sets]
+    named = {name for item in sets for name in (*item.packages, *item.omit)}
     _write_root(root, candidates.reachable(named))
     chosen: dict[str, dict[str, Candidate]] = {}
-    for item in wanted.sets:
+    for item in sets:
         note(f"resolving {item.name}")
         base = list(chosen[item.on].values()) if item.on else []
         chosen[item.name] = _resolve_set(item, base, candidates, root, apt_get)
@@ -189,11 +196,11 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
         root / "parts",
     ):
         directory.mkdir(parents=True)
-    sources = []
+    sources, architecture = [], indices[0].architecture
     for index in indices:
         suite = index.suite
         sources.append(
-            f"deb [arch={ARCH} trusted=yes] http://{_HOST}/{suite.archive}"
+            f"deb [arch={architecture} trusted=yes] http://{_HOST}/{suite.archive}"
             f" {suite.name} {_COMPONENT}"
         )
         # Use the file names that `apt-get update` would use (URItoFileName).
@@ -201,12 +208,12 @@ def _write_root(root: Path, indices: Sequence[SuiteIndex]) -> None:
         (lists / f"{stem}_Release").write_text(index.release_text, "utf-8")
         # apt takes a lone newline for a stanza without a name.
         text = f"{index.packages}\n" if index.packages else ""
-        (lists / f"{stem}_{_COMPONENT}_binary-{ARCH}_Packages").write_text(text, "utf-8")
+        (lists / f"{stem}_{_COMPONENT}_binary-{architecture}_Packages").write_text(text, "utf-8")
     (root / "sources.list").write_text("\n".join(sources) + "\n", "utf-8")
-    (root / "apt.conf").write_text(_config(root), "utf-8")
+    (root / "apt.conf").write_text(_config(root, architecture), "utf-8")
 
 
-def _config(root: Path) -> str:
+def _config(root: Path, architecture: str) -> str:
     settings = {
         "Dir": root,
         "Dir::State": root,
@@ -223,8 +230,8 @@ def _config(root: Path) -> str:
         "Dir::Etc::preferencesparts": f"{root}/parts/",
         "Dir::Log": f"{root}/log",
         "Dir::Bin::dpkg": "/bin/false",
-        "APT::Architecture": ARCH,
-        "APT::Architectures": ARCH,
+        "APT::Architecture": architecture,
+        "APT::Architectures": architecture,
         "APT::Install-Recommends": "false",
         "APT::Install-Suggests": "false",
         "APT::Solver": "internal",

@@ -18,7 +18,7 @@ from services.lib.plural import counted
 from tools.debian import archive, copyrights, deb822, origins, sources
 from tools.debian.catalogue import Catalogue
 from tools.debian.errors import MissingError
-from tools.debian.lock import LockedPackage
+from tools.debian.lock import NATIVE, LockedPackage
 from tools.debian.origins import Source
 from tools.debian.sources import LockedSource, SourceFile, SourceLock
 from tools.debian.store import as_store_error, blob_path
@@ -26,7 +26,7 @@ from tools.debian.store import as_store_error, blob_path
 NOTICES = "notices.json"
 
 _BUILT_FROM = re.compile(r"^Package: (\S+)\n(?:.+\n)*?Source: (\S+)", re.MULTILINE)
-_BOOT_CODE = ("linux-source-", "grub-pc-bin")
+_BOOT_CODE = ("linux-source-", "grub-pc-bin", "shim-signed")
 """The packages whose code is on the disk, but outside the root file system."""
 
 
@@ -53,18 +53,23 @@ class Gaps:
 def update(directory: Path, packages: Iterable[LockedPackage], catalogue: Catalogue) -> Gaps:
     """Bring both files in `directory` up to date. What they already know is kept.
 
+    The files of another architecture are in a subdirectory, and reuse what its parent's know.
+
     Raises:
         DebianError: the mirror is unreachable, or an index or a file is invalid.
     """
     controls = catalogue.controls(each for each in packages if sources.shipped_sets(each))
-    lock = resolve(controls, sources.load(directory / sources.FILE), catalogue)
+    known = [directory] if catalogue.architecture == NATIVE else [directory.parent, directory]
+    before = (row for each in known for row in sources.load(each / sources.FILE).sources)
+    lock = resolve(controls, SourceLock(sources=tuple(before)), catalogue)
     boot = {
         origins.source(control)
         for package, control in controls.items()
         if package.name.startswith(_BOOT_CODE)
     }
     wanted = boot.union(*map(origins.embedded, controls.values()))
-    texts = _texts(wanted, _load_texts(directory / NOTICES), lock, catalogue)
+    kept = {name: text for each in known for name, text in _load_texts(each / NOTICES).items()}
+    texts = _texts(wanted, kept, lock, catalogue)
     document = {"version": 1, "boot": sorted(map(str, boot)), "texts": texts}
     with as_store_error(directory / sources.FILE):
         files.write(directory / sources.FILE, sources.dump(lock).encode())

@@ -21,7 +21,18 @@ from tools.debian.origins import Source
 FILE = "sources.lock"
 FORMAT = 1
 SHIPPED_SETS = frozenset(
-    {"brand", "cockpit", "docker", "grub", "image", "kubernetes", "metal", "source", "toolbox"}
+    {
+        "brand",
+        "cockpit",
+        "docker",
+        "grub",
+        "image",
+        "kubernetes",
+        "metal",
+        "shim",
+        "source",
+        "toolbox",
+    }
 )
 """The package sets whose contents are in a release. The others build or test it."""
 

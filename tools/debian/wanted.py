@@ -4,10 +4,13 @@
                                 (by default only "main")
     [groups.NAME.packages]      packages that several sets share: name = "reason"
     [groups.NAME.omit]          the same as in a set
-    [sets.NAME]                 about, groups, on (a base set that this set extends)
+    [sets.NAME]                 about, groups, on (a base set that this set extends), and
+                                architectures (by default only "amd64")
     [sets.NAME.packages]        name = "reason"
     [sets.NAME.omit]            packages to treat as installed, so that neither they nor
-                                their dependencies are included: name = "reason"
+                                their dependencies are included: name = "reason". A `*` in the
+                                name matches any text
+    [sets.NAME.ARCH.packages]   what the set has only on that architecture; likewise `omit`
     [[drop]]                    paths, reason: patterns of files to omit from the image
 
 A reason may be empty if it is obvious. A base set cannot itself extend another set.
@@ -25,14 +28,16 @@ from pathlib import Path
 from services.lib import textfile, toml
 from services.lib.toml import StringFormat, Table
 from tools.debian.errors import LockError
-from tools.debian.lock import ARCHIVES
+from tools.debian.lock import ARCHITECTURES, ARCHIVES, NATIVE
 
 _SUITE = StringFormat(r"[a-z0-9][a-z0-9./+-]*", "a suite such as trixie-updates")
 _ARCHIVE = StringFormat("|".join(ARCHIVES), f"one of {', '.join(ARCHIVES)}")
+_ARCHITECTURE = StringFormat("|".join(ARCHITECTURES), " or ".join(ARCHITECTURES))
 _COMPONENT = StringFormat("main|non-free-firmware", "main or non-free-firmware")
 _PACKAGE = StringFormat(
     r"[a-z0-9][a-z0-9+.-]+", "a Debian package name: lowercase letters, digits, + . or -"
 )
+_PATTERN = replace(_PACKAGE, pattern=r"[a-z0-9][a-z0-9+.*-]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +75,12 @@ class Drop:
 
 @dataclass(frozen=True, slots=True)
 class PackageList:
-    """The contents of `packages.toml`."""
+    """The contents of `packages.toml` for one architecture. `architectures` are all it names."""
 
     suites: tuple[Suite, ...]
     sets: tuple[PackageSet, ...]
     drop: tuple[Drop, ...]
+    architectures: tuple[str, ...] = (NATIVE,)
 
     def stale(self, locked: Mapping[str, str]) -> tuple[str, ...]:
         """Return the sets that were added, changed or removed since the `locked` digests."""
@@ -88,8 +94,8 @@ class PackageList:
         )
 
 
-def load(path: Path) -> PackageList:
-    """Read and validate a package list.
+def load(path: Path, architecture: str = NATIVE) -> PackageList:
+    """Read and validate a package list, and return its sets for one architecture.
 
     Raises:
         LockError: the file is unreadable or invalid.
@@ -101,6 +107,7 @@ def load(path: Path) -> PackageList:
             for name, table in top.table("groups", required=False).tables().items()
         }
         sets = top.table("sets").tables()
+        variants = [_variants(name, table, groups, sets) for name, table in sets.items()]
         return PackageList(
             suites=tuple(
                 Suite(
@@ -110,9 +117,12 @@ def load(path: Path) -> PackageList:
                 )
                 for row in top.table_array("suite", "name", required=True)
             ),
-            sets=_ordered([_set(name, table, groups, sets) for name, table in sets.items()]),
+            sets=_ordered([each[architecture] for each in variants if architecture in each]),
             drop=tuple(
                 Drop(row.strings("paths"), row.string("reason")) for row in top.table_array("drop")
+            ),
+            architectures=tuple(
+                name for name in ARCHITECTURES if any(name in each for each in variants)
             ),
         )
 
@@ -126,13 +136,14 @@ class _Names:
 
     @classmethod
     def read(cls, table: Table) -> _Names:
-        tables = (table.table(key, required=False) for key in ("packages", "omit"))
-        return cls(*(frozenset(each.mapping(_PACKAGE)) for each in tables))
+        packages, omit = (table.table(key, required=False) for key in ("packages", "omit"))
+        return cls(frozenset(packages.mapping(_PACKAGE)), frozenset(omit.mapping(_PATTERN)))
 
 
-def _set(
+def _variants(
     name: str, table: Table, groups: Mapping[str, _Names], sets: Mapping[str, Table]
-) -> PackageSet:
+) -> dict[str, PackageSet]:
+    """Return a set for each of its architectures."""
     table.string("about", default="")
     base = table.string("on", default="")
     if base and (base not in sets or base == name):
@@ -141,12 +152,22 @@ def _set(
         "|".join(map(re.escape, groups)), f"a group: {', '.join(groups) or 'none yet'}"
     )
     parts = [_Names.read(table), *(groups[each] for each in table.strings("groups", known, ()))]
-    return PackageSet(
-        name=name,
-        packages=tuple(sorted({each for part in parts for each in part.packages})),
-        omit=tuple(sorted({each for part in parts for each in part.omit})),
-        on=base,
-    )
+    found = {}
+    for architecture in _architectures(table):
+        if base and architecture not in _architectures(sets[base]):
+            table.fail(f"extends {base}, which is not for {architecture}")
+        named = [*parts, _Names.read(table.table(architecture, required=False))]
+        found[architecture] = PackageSet(
+            name=name,
+            packages=tuple(sorted({each for part in named for each in part.packages})),
+            omit=tuple(sorted({each for part in named for each in part.omit})),
+            on=base,
+        )
+    return found
+
+
+def _architectures(table: Table) -> tuple[str, ...]:
+    return table.strings("architectures", _ARCHITECTURE, (NATIVE,))
 
 
 def _ordered(sets: Collection[PackageSet]) -> tuple[PackageSet, ...]:
