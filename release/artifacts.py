@@ -8,14 +8,15 @@ brand.toml, and each has SBOMs. The release notes are not listed; `release.cut` 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from release.errors import ReleaseError
 from release.manifest import Kind
-from services.lib import flavors, textfile, toml
+from services.lib import architectures, flavors, textfile, toml, variants
 from services.lib.toml import StringFormat
+from services.lib.variants import Variant
 from services.lib.version import Version
 from tools import brand as brands
 from tools.brand import Brand
@@ -32,6 +33,18 @@ PACKAGES = "python"
 They contain the whole source tree, so they are built outside of Pants, into `dist/python`.
 """
 _SBOM_FORMATS = {"spdx": "spdx", "cdx": "cyclonedx"}
+
+
+@dataclass(frozen=True, slots=True)
+class _Row:
+    """An entry of artifacts.toml."""
+
+    target: str
+    file: str
+    name: str
+    kind: str
+    variant: Variant
+    every_architecture: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +89,7 @@ class ArtifactSet:
         found = {
             each.name: each.path(root).with_suffix(".tar")
             for each in self.specs
-            if each.kind == Kind.SYSEXT
+            if variants.plain_kind(each.kind) == Kind.SYSEXT
         }
         return {name: path for name, path in found.items() if path.is_file()}
 
@@ -98,14 +111,9 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
     names = TemplateValues({"id": brand.id, "version": str(version)})
     specs = [
         ArtifactSpec(
-            addresses[row["target"]],
-            row["file"],
-            names.render(row["name"], str(ARTIFACTS_FILE)),
-            row["kind"],
+            addresses[row.target], row.file, names.render(row.name, str(ARTIFACTS_FILE)), row.kind
         )
-        for row in rows
-        if row["flavor"] in (flavors.DEFAULT, *brand.flavors)
-        and (brand.manual or row["kind"] != Kind.MANUAL)
+        for row in _rows_of(brand, rows)
     ]
     for each in table.load(root / FORMATS_FILE):
         for output, published in each.files.items():
@@ -113,17 +121,8 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
             specs.append(
                 ArtifactSpec(address, output, names.render(published, str(FORMATS_FILE)), each.name)
             )
-    for name in brand.extensions:
-        address = f"{BRANDS / brand.directory.name}:extension-{name}"
-        published = f"{brand.id}_{version}-{name}.raw"
-        specs.append(ArtifactSpec(address, f"{name}.raw", published, Kind.SYSEXT))
-    own = [("parts-sbom", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
-    own += [("papers", f"container-{each.name}", "container") for each in brand.images]
-    for role, stem, kind in own:
-        for suffix, sbom_format in _SBOM_FORMATS.items():
-            file, address = f"{stem}.{suffix}.json", addresses[role]
-            published = f"{brand.id}_{version}-{file}"
-            specs.append(ArtifactSpec(address, file, published, f"{kind}-{sbom_format}"))
+    for variant in variants.listed((), brand.architectures):
+        specs += _own_artifacts(brand, version, addresses, variant)
     if brand.directory.name == DEFAULT_BRAND:
         for kind, pattern in packages.items():
             name = names.render(pattern, str(ARTIFACTS_FILE))
@@ -133,6 +132,45 @@ def artifact_set(root: Path, brand: Brand, version: Version) -> ArtifactSet:
         if published_names.count(name) > 1:
             raise ReleaseError(f"two artifacts would be named {name}")
     return ArtifactSet(tuple(specs), addresses)
+
+
+def role_of(variant: Variant, role: str) -> str:
+    """Return the role of the target that is to a variant what `role` is to the default one."""
+    if role == "image":
+        return variant.image_role
+    return variant.role("sbom" if role == "papers" and not variant.is_x86 else role)
+
+
+def _rows_of(brand: Brand, rows: Sequence[_Row]) -> Iterator[_Row]:
+    """Yield the entries that a brand publishes, with those of its further architectures."""
+    for row in rows:
+        if row.variant in brand.variants and (brand.manual or row.kind != Kind.MANUAL):
+            yield row
+    for variant in (each for each in brand.variants if not each.is_x86):
+        for row in (each for each in rows if each.every_architecture):
+            name, kind = variant.file_name(row.name, "@version@"), variant.kind(row.kind)
+            yield _Row(role_of(variant, row.target), row.file, name, kind, variant, False)
+
+
+def _own_artifacts(
+    brand: Brand, version: Version, addresses: Mapping[str, str], variant: Variant
+) -> Iterator[ArtifactSpec]:
+    """Yield a brand's own extensions for one architecture, and the SBOMs of all that it adds."""
+    prefix = f"{brand.id}_{version}-"
+    for name in brand.extensions:
+        address = f"{BRANDS / brand.directory.name}:{variant.role(f'extension-{name}')}"
+        published = f"{prefix}{variant.suffixed(name)}.raw"
+        yield ArtifactSpec(address, f"{name}.raw", published, variant.kind(Kind.SYSEXT))
+    own = [("parts-sbom", f"extension-{name}", Kind.SYSEXT.value) for name in brand.extensions]
+    own += [("papers", f"container-{each.name}", "container") for each in brand.images]
+    for role, stem, kind in own:
+        for suffix, sbom_format in _SBOM_FORMATS.items():
+            yield ArtifactSpec(
+                addresses[role_of(variant, role)],
+                f"{stem}.{suffix}.json",
+                f"{prefix}{variant.suffixed(stem)}.{suffix}.json",
+                variant.kind(f"{kind}-{sbom_format}"),
+            )
 
 
 def brand_target(root: Path, brand: Brand, address: str) -> str:
@@ -161,16 +199,21 @@ def _addresses(default: Mapping[str, str], brand: Brand) -> dict[str, str]:
     return addresses
 
 
-def _load(path: Path) -> tuple[dict[str, str], list[dict[str, str]], dict[str, str]]:
+def _load(path: Path) -> tuple[dict[str, str], list[_Row], dict[str, str]]:
     with toml.parse(textfile.read(path, ReleaseError), str(path), ReleaseError) as top:
         targets = top.table("default").mapping(values=toml.NON_EMPTY)
         target = StringFormat("|".join(map(re.escape, targets)), f"one of {', '.join(targets)}")
         rows = [
-            {
+            _Row(
                 **row.fields("file", "name", "kind"),
-                "target": row.string("target", target),
-                "flavor": row.string("flavor", default=flavors.DEFAULT),
-            }
+                target=row.string("target", target),
+                variant=variants.of(
+                    architectures.named(row.string("architecture", default="x86-64")),
+                    row.string("flavor", default=flavors.DEFAULT),
+                ),
+                every_architecture="every_architecture" in row
+                and row.boolean("every_architecture"),
+            )
             for row in top.table_array("artifact", "name", required=True)
         ]
         packages = top.table("packages", required=False).mapping(values=toml.NON_EMPTY)

@@ -18,7 +18,7 @@ The `kind` of an artifact is a short word. Updates rely on two kinds, which must
 once: `slot` (the root file system with its dm-verity hash tree) and `uki` (the signed unified
 kernel image). Any number of artifacts may be of the kind `sysext`: a system extension, whose file
 name ends in `<version>-<extension>.raw`. The kinds of a further flavor start with its name, as in
-`metal-slot` and `metal-uki`.
+`metal-slot` and `metal-uki`. Those of a further architecture end with its name, as in `slot-arm64`.
 
 To publish a release, call:
 
@@ -40,9 +40,11 @@ from pathlib import Path
 
 from release.canonical import Json, encode
 from release.errors import ManifestError
+from services.lib import architectures, variants
 from services.lib.files import sha256
 from services.lib.flavors import DEFAULT
 from services.lib.trust.file_names import MANIFEST, is_file_name
+from services.lib.variants import Variant
 from services.lib.version import Version, VersionError, parse_version
 
 FORMAT = 1
@@ -116,10 +118,22 @@ class Manifest:
 
     @property
     def flavors(self) -> tuple[str, ...]:
-        """The flavors of the release, the default one first."""
+        """The flavors of the release for x86-64, the default one first."""
         suffix = f"-{Kind.SLOT}"
         kinds = sorted(each.kind for each in self.artifacts if each.kind.endswith(suffix))
         return (DEFAULT, *(kind.removesuffix(suffix) for kind in kinds))
+
+    @property
+    def architectures(self) -> tuple[str, ...]:
+        """The architectures of the release, x86-64 first."""
+        prefix = f"{Kind.SLOT}-"
+        kinds = sorted(each.kind for each in self.artifacts if each.kind.startswith(prefix))
+        return (architectures.DEFAULT.name, *(kind.removeprefix(prefix) for kind in kinds))
+
+    @property
+    def variants(self) -> tuple[Variant, ...]:
+        """The bootable systems of the release, the default one first."""
+        return variants.listed(self.flavors[1:], self.architectures[1:])
 
     def by_kind(self, kind: str) -> Artifact:
         """Return the only artifact of the given kind.

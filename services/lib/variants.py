@@ -60,6 +60,19 @@ class Variant(NamedTuple):
         """Return its form of the stem of a file name, such as `324.0.0-arm64` for a version."""
         return flavors.suffixed(stem, self.name)
 
+    def file_name(self, name: str, version: str) -> str:
+        """Return its architecture's name for an x86-64 file of a release, or the end of that name.
+
+        On arm64, `os_1.0.0-metal.root` is `os_1.0.0-arm64.root`, and `-toolbox.tar` is
+        `-toolbox-arm64.tar`.
+        """
+        if self.is_x86:
+            return name
+        head, found, tail = name.rpartition(version)
+        stem, dot, extension = tail.partition(".")
+        stem = stem.removesuffix(f"-{self.flavor}").removesuffix(f"-{self.name}")
+        return f"{head}{found}{self.suffixed(stem)}{dot}{extension}"
+
     @property
     def base(self) -> Variant:
         """The variant that has what the flavors of its architecture share, such as extensions."""
@@ -96,6 +109,11 @@ def architecture_of_kind(kind: str) -> Architecture:
     """Return the architecture of an artifact. One that all of them share counts as x86-64."""
     others = (each for each in architectures.ALL if kind.endswith(f"-{each.name}"))
     return next(others, architectures.DEFAULT)
+
+
+def plain_kind(kind: str) -> str:
+    """Return the kind of an artifact without its architecture, such as `slot` for `slot-arm64`."""
+    return kind.removesuffix(f"-{architecture_of_kind(kind)}")
 
 
 def running(root: Path = Path("/")) -> Variant:
