@@ -29,6 +29,7 @@ EXAMPLES = {
     "--for": "beta",
     "--key": "root-1",
     "--name": "acme",
+    "add-channel": "lts2027",
     "advise": "alpha",
     "check": "acme",
     "lock": "acme",
@@ -280,6 +281,12 @@ def test_every_suggested_command_runs(
         options = {**options, "keys": tmp_path / "new"}
     if command.startswith(("./strake qualify", "./strake promote")):
         options = _with_a_gate(tmp_path, monkeypatch)
+    if command.startswith(("./strake keys add-channel", "./strake hotfix")):
+        options = _with_a_gate(tmp_path, monkeypatch)
+        line = FakeTree(tmp_path / "tree")
+        with (line.brand.directory / "brand.toml").open("a") as file:
+            file.write('\n[channels.lts2027]\nurl = "https://example.org"\n')
+        line.git("commit", "-q", "-a", "-m", "Define a channel")
     if command.startswith(("./strake base", "./strake new")):
         assert call("new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))

@@ -10,10 +10,11 @@ from typing import TypeVar, cast
 
 import click
 
+from cli.add_channel import add_channel
 from cli.groups import SubcommandGroup
 from cli.hints import suggest
 from cli.paths import CallerPath, with_product_paths
-from cli.release_options import keys_dir, keys_option, now, prompt_secret
+from cli.release_options import brand_dir, keys_dir, keys_option, now, prompt_secret
 from release.artifacts import DEFAULT_BRAND
 from release.keys import (
     KeyDirectory,
@@ -32,6 +33,7 @@ from release.keys.keyring import FILE
 from release.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
 from release.keys.setup import add_policy
 from services.lib.trust.layout import labelled_keys
+from tools.brand import load_brand
 
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
@@ -57,12 +59,16 @@ def keys() -> None:
     ./strake keys show --brand acme                list keys, missing signatures and expiry
     ./strake keys rotate --brand acme              apply keyring.toml edits, or renew
     ./strake keys gate --brand acme                require qualification in an older keyring
+    ./strake keys add-channel lts2027 --brand acme  add a key for a channel of your own
 
     A brand's key directory is os/brands/BRAND/trust, unless you pass --keys DIR. It contains every
     version of the TUF root and targets metadata, and keyring.toml, which gives the URI of each
     private key (file:, env:, pkcs11: or test:). Apart from generated key files it has no secrets,
     so key holders can pass it around. The next cut or refresh publishes fully signed metadata.
     """
+
+
+keys.add_command(add_channel)
 
 
 @keys.command()
@@ -115,6 +121,14 @@ def _default_policy() -> QualificationPolicy:
     return QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
 
 
+def _own_channels(directory: Path) -> tuple[str, ...]:
+    """Return the channels that the brand of a key directory defines."""
+    own = directory.resolve().parent
+    if not (own / "brand.toml").is_file():
+        own = brand_dir(click.get_current_context().params["brand"])
+    return tuple(load_brand(own).lines)
+
+
 def _create_keyring(path: Path, roots: tuple[int, int] | None, passphrase: bool) -> None:
     """Write a keyring. `roots` is (root key count, threshold), or None for the test keys."""
     if has_own_keys(path):
@@ -131,7 +145,7 @@ def _create_keyring(path: Path, roots: tuple[int, int] | None, passphrase: bool)
         write_keyring(path, make_test_keyring(policy))
         return
     secret = prompt_secret("passphrase for the new keys") if passphrase else ""
-    keyring = generate_keyring(path, *roots, secret, policy)
+    keyring = generate_keyring(path, *roots, secret, policy, _own_channels(path))
     if discard_test_keys(path):
         click.echo("the test keys were removed; a repository signed with them cannot be migrated:")
         click.echo("publish to a new --repository, and reinstall existing machines")

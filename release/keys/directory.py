@@ -33,12 +33,13 @@ from release.keys.ceremony import (
     key_files,
     make_root,
     make_targets,
+    require_channels,
     same_content,
     sign,
     signatures,
 )
 from release.keys.errors import KeysError, ThresholdError, WrongKeyError
-from release.keys.keyring import ALL_ROLES, KeyEntry, Keyring, load_keyring
+from release.keys.keyring import KeyEntry, Keyring, load_keyring
 from release.keys.source import Prompt, load_public_key, open_signer
 from services.lib import files
 from services.lib.trust.layout import KEY_NAME, KEYS, key_usage, labelled_keys
@@ -209,6 +210,8 @@ class KeyDirectory:
         accepted = [
             each for each in all_targets if complete and _accepts(complete[-1].signed, each)
         ]
+        for each in accepted[-1:]:
+            require_channels(self.keyring.channels, each.signed)
         versions = len(complete) + 1, max((each.signed.version for each in accepted), default=0) + 1
         root = make_root(self.keyring, keys, versions[0], now)
         targets = make_targets(self.keyring, keys, versions[1], now, files)
@@ -301,7 +304,7 @@ class KeyDirectory:
             role: [
                 known.get(key.name) or self._public_key(key) for key in self.keyring.keys_for(role)
             ]
-            for role in ALL_ROLES
+            for role in self.keyring.all_roles
         }
 
     def _public_key(self, entry: KeyEntry) -> Key:
