@@ -8,11 +8,13 @@ import re
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from pathlib import Path
 
 import click
 
 from cli import schedule
+from cli.channel_name import ChannelName, require_channel
 from cli.commands.build import run_build
 from cli.hints import shell_path, suggest
 from cli.paths import CallerPath, assembled_product, resolve_from_caller
@@ -36,12 +38,11 @@ from release.git import WorkTree
 from release.keys import open_signer
 from release.keys.keyring import QUALIFIERS
 from release.keys.policy import GATED, LONG, SHORT, QualificationPolicy
-from release.qualification.decision import previous_channel
 from release.qualification.gate import TURN_ON
 from release.qualification.record import Status
 from release.repository import Store
 from services.lib.trust import Session, is_url
-from services.lib.trust.layout import CHANNELS
+from services.lib.trust.layout import CHANNELS, previous_channel
 from services.lib.version import parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -84,7 +85,7 @@ def _parse_shard(
 @click.option(
     "--for",
     "channel",
-    type=click.Choice(GATED),
+    type=ChannelName(GATED),
     help="The channel whose checks to run.  [default: the release's next one, or beta]",
 )
 @click.option("--newest", is_flag=True, help="Test the newest release of the channel before it.")
@@ -165,6 +166,8 @@ def qualify(
         if is_wrong:
             raise click.UsageError(message)
     own, key_directory = load_brand(brand_dir(brand)), open_keys(keys, brand)
+    if channel:
+        require_channel(channel, own, key_directory.keyring)
     request = runs.Request(
         repo_root(), own, key_directory, channel or GATED[0], (), now, output, key or ""
     )
@@ -186,7 +189,7 @@ def qualify(
         return
     with history_session(location, brand, key_directory.complete_roots()[-1].to_bytes()) as session:
         if release := _find(session, version, request.channel, choice):
-            following = CHANNELS[min(CHANNELS.index(release.channel) + 1, len(CHANNELS) - 1)]
+            following = dict(pairwise(CHANNELS)).get(release.channel, release.channel)
             request = replace(request, channel=channel or following)
             _qualify_release(request, policy, choice, release, location, additions)
 

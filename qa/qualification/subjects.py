@@ -20,7 +20,7 @@ from release.cut.stage import Stage, collect
 from release.git import GitError, WorkTree
 from release.manifest import Manifest, parse_manifest
 from release.product import settings as product_settings
-from release.qualification.decision import previous_channel, upgraded_from
+from release.qualification.decision import upgraded_from
 from release.reproduce import commit_of
 from release.reproduce.published import PROVENANCE
 from release.signing import parse_bundle, parse_statement
@@ -28,7 +28,7 @@ from release.signing.bundle import Envelope
 from services.lib import files
 from services.lib.trust import Session
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import CHANNELS, target_path
+from services.lib.trust.layout import previous_channel, target_path
 from services.lib.version import Version
 from tools.brand import Brand
 
@@ -68,8 +68,8 @@ class Published:
 
 def find(session: Session, version: Version) -> Published:
     """Return a release from the last channel that has it. Raises QualifyError, TrustError."""
-    for name in reversed(CHANNELS):
-        if name in session.channel_names() and session.channel(name).offer(version):
+    for name in reversed(session.channel_names()):
+        if session.channel(name).offer(version):
             return _published(session, name, version)
     raise QualifyError(
         f"no channel contains {version}", "list the releases", command="./strake channels"
