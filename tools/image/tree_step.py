@@ -23,8 +23,7 @@ from pathlib import Path
 
 from services.lib import textfile
 from services.lib.notices import COMMON, Notice
-from services.lib.version import load_version
-from tools.brand import Brand, load_brand, rebrand, render_files
+from tools.brand import Brand, load_brand, load_for_image, rebrand, render_files
 from tools.elf.policy import Policy, parse_policy
 from tools.image import flavor
 from tools.image.base_step import PYTHON_ROOTS
@@ -140,7 +139,8 @@ def _add_flavor(
 def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
     if brand.overlay is not None:
         apply.overlay(tree, from_directory(brand.overlay, "brand"))
-    files = render_files(brand, load_version(step.inputs["version"]), flavor.of(step))
+    brand, version = load_for_image(brand.directory, step.inputs["version"])
+    files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
 
 

@@ -24,8 +24,7 @@ from pathlib import Path
 from services.lib import textfile
 from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
-from services.lib.version import load_version
-from tools.brand import Brand, load_brand, loader_release
+from tools.brand import Brand, load_for_image, loader_release
 from tools.image import flavor
 from tools.image.boot import authenticode, bios, cmdline, signatures
 from tools.image.errors import ImageError
@@ -41,7 +40,7 @@ POLICY = "the TPM policy"
 def build(step: guest.Step) -> None:
     """Build and sign the UKI and the boot loader, and write uki.json."""
     step = flavor.with_plain_inputs(step)
-    brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
+    brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     arguments = tuple(
         argument
