@@ -1,0 +1,41 @@
+"""Read the owner's demand for rebuilders. One that cannot be read forbids every installation."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from services.lib import rebuilders
+from services.lib.errors import StrakeError
+from services.lib.rebuilders import DIRECTORY, KEY, Demand, DemandError
+from services.update.settings.host import SettingsHost
+from services.update.settings.model import RebootRestriction
+
+
+def read(
+    host: SettingsHost, values: Mapping[str, str], limits: Sequence[RebootRestriction]
+) -> Demand:
+    """Return the demand in the merged keys. `limits` has what was not understood in them."""
+    for limit in limits:
+        if limit.about_rebuilders:
+            return Demand(error=DemandError(limit.cause, limit.remedy))
+    try:
+        required = rebuilders.parse_required(values.get(KEY, "0").strip())
+        if not required:
+            return Demand()
+        texts = {name: host.read(f"{DIRECTORY}/{name}") or "" for name in _key_files(host)}
+        return rebuilders.demand(required, texts)
+    except StrakeError as error:
+        return Demand(error=error)
+
+
+def notes(host: SettingsHost, values: Mapping[str, str], demand: Demand) -> list[str]:
+    """Return the line of `strakectl status` about keys that nothing uses."""
+    try:
+        unused = KEY not in values and not demand.applies and _key_files(host)
+    except StrakeError:
+        return []
+    return [f"the keys in {DIRECTORY} have no effect: set {KEY} in update.conf"] if unused else []
+
+
+def _key_files(host: SettingsHost) -> list[str]:
+    return [name for name in host.names(DIRECTORY) if rebuilders.is_key_file(name)]
