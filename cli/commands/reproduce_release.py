@@ -28,6 +28,7 @@ from release.reproduce import (
     statement,
 )
 from release.reproduce.published import PublishedRelease, find
+from release.reproduce.signer import self_verified
 from release.signing import BundleError, KeySigner, Verifier, parse_bundle, parse_statement
 from release.signing.bundle import Envelope
 from release.sources import archive
@@ -95,21 +96,24 @@ def reproduce_release(version: Version, options: Options) -> None:
 def _read_statement(path: Path, published: PublishedRelease) -> bytes:
     """Read a rebuilder's statement and check that it is about this release.
 
-    The signer is not checked here.
+    Its signature must fit the key that it names. Whether that key is trusted is not checked here.
 
     Raises:
-        BundleError: the file is unreadable, is not a statement, or is about another release.
+        ReleaseError: the file is unreadable, is not a statement, or is about another release.
     """
     try:
         data = resolve_from_caller(path).read_bytes()
     except OSError as error:
         raise BundleError(f"no statement in {path}: {error.strerror}") from error
-    content = parse_bundle(data, str(path)).content
+    bundle = parse_bundle(data, str(path))
+    content = bundle.content
     if not isinstance(content, Envelope):
         raise BundleError(f"{path} is the signature of a file, not a statement")
     rebuild_report = parse_report(parse_statement(content.payload, str(path)), str(path))
     if rebuild_report.release != published.manifest.digest:
         raise BundleError(f"{path} is not about release {published.manifest.version}")
+    if bundle.hint is not None:
+        self_verified(bundle, str(path))
     return data
 
 

@@ -3,6 +3,7 @@
 - `published`: finds the manifest and source commit of a published release.
 - `rebuild`: builds the release in a clean clone and compares every artifact.
 - `statement`: the signed in-toto statement in which a rebuilder reports the resulting digests.
+- `signer`: checks a statement's signature without having its key.
 - `store`: keeps the statements in the repository directory, outside the TUF metadata.
 - `tally`: verifies and counts the statements.
 

@@ -15,10 +15,10 @@ from release.canonical import Json, encode
 from release.manifest import Manifest
 from release.provenance.statement import STATEMENT
 from release.signing import BundleError, Statement, parse_statement
+from services.lib.trust import statements
 from services.lib.version import Version, VersionError, parse_version
 
-PREDICATE = "https://strake.example.org/reproduction/v1"
-"""The predicate type. It is the same for every brand."""
+PREDICATE = statements.PREDICATE
 
 
 @dataclass(frozen=True, slots=True)

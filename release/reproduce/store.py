@@ -1,18 +1,28 @@
-"""Storage for rebuilder statements, below `reproductions/` in the repository directory."""
+"""Storage for rebuilder statements. `services.lib.trust.statements` describes the layout."""
 
 from __future__ import annotations
 
+import datetime
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
+from release.errors import ReleaseError
 from release.manifest import Manifest
 from release.repository import store as repositories
 from release.repository.statements import Fetch, StatementFolder
+from release.reproduce.signer import self_verified
+from release.reproduce.statement import parse_report
 from release.reproduce.tally import Tally, tally
-from release.signing import Verifier
+from release.signing import Verifier, parse_bundle
+from services.lib import locks
+from services.lib.trust import statements
 from services.lib.version import Version
 
-REPRODUCTIONS = StatementFolder("reproductions", max_statements=256)
+REPRODUCTIONS = StatementFolder(statements.FOLDER, max_statements=statements.MAX_LISTED)
+
+_MAX_COPIED, _MAX_COPIED_BYTES = 4096, 64 << 20
+"""The limits for the statements about one release that a copy of the repository takes."""
 
 
 class Store:
@@ -24,7 +34,15 @@ class Store:
 
     def add(self, version: Version, bundle: bytes) -> Path:
         """Store a statement durably and return its path. Adding it again has no effect."""
-        return REPRODUCTIONS.add(self._repository, version, bundle)
+        path = REPRODUCTIONS.add(self._repository, version, bundle)
+        key, finished = statements.claimed_key_id(bundle), _finished(bundle, version)
+        if key is not None and finished is not None:
+            copy = self._repository.directory / statements.path_by_key(version, key)
+            with locks.held(copy.parent):
+                before = _finished(copy.read_bytes(), version) if copy.exists() else None
+                if before is None or before <= finished:
+                    self._repository.replace(copy, bundle)
+        return path
 
     def tally(self, manifest: Manifest, rebuilders: Verifier) -> Tally:
         """Count the statements about this exact release that trusted keys have signed."""
@@ -34,3 +52,25 @@ class Store:
 def fetch_statements(version: Version, fetch: Fetch) -> Iterator[tuple[str, bytes]]:
     """Yield the file name and content of each statement that a repository has for a version."""
     return REPRODUCTIONS.fetch(version, fetch)
+
+
+def copy_statements(version: Version, fetch: Fetch) -> bool:
+    """Fetch every file that a copy of the repository needs. Return False if there are too many."""
+    keys, size, count = set(), 0, 0
+    for _, bundle in replace(REPRODUCTIONS, max_statements=_MAX_COPIED).fetch(version, fetch):
+        size, count = size + len(bundle), count + 1
+        if (key := statements.claimed_key_id(bundle)) and key not in keys:
+            keys.add(key)
+            size += len(fetch(statements.path_by_key(version, key), statements.MAX_BYTES) or b"")
+        if size > _MAX_COPIED_BYTES or count == _MAX_COPIED:
+            return False
+    return True
+
+
+def _finished(bundle: bytes, version: Version) -> datetime.datetime | None:
+    """Return when a rebuild ended, if the key that the bundle names has signed a report of it."""
+    try:
+        report = parse_report(self_verified(parse_bundle(bundle, ""), ""), "")
+    except ReleaseError:
+        return None
+    return report.finished.astimezone(datetime.UTC) if report.version == version else None

@@ -104,7 +104,11 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
         targets.append(manifest := _find(session, target_path(name, offer.version, MANIFEST)))
         if offer in chosen[name]:
             targets += _release_files(session, name, offer, manifest, filters[name].without_kinds)
-            list(reproductions.fetch_statements(offer.version, keep))
+            if not reproductions.copy_statements(offer.version, keep):
+                raise ExportError(
+                    f"{offer.version} has too many statements of rebuilders for an export",
+                    f"remove those of unknown keys from reproductions/{offer.version}",
+                )
             list(RESULTS.fetch(offer.version, keep))
     for name, kept in chosen.items():
         targets += _supplements(session, name, kept)

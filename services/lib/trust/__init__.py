@@ -5,6 +5,8 @@ Servers, mirrors and the network are not trusted. Starting from a pinned root, T
 metadata lists every target file with its length and SHA-256. python-tuf does the verification.
 
 - `session`: the entry point. It refreshes the metadata and downloads verified targets.
+- `rebuilds`: requires that the owner's rebuilders have reproduced a file. `statements` reads what
+  they have signed.
 - `source`: the location of a repository, and `expiry`: how old its metadata may be.
 - `fetch`: the fetchers for a local directory and for HTTP.
 - `oci_fetch`: the fetcher for an OCI export, in one of the `oci_stores`.

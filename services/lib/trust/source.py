@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tuf.ngclient.fetcher import FetcherInterface
 
 from services.lib.oci import reference
 from services.lib.oci.endpoints import Places
+from services.lib.rebuilders import Demand
 from services.lib.trust.expiry import Expiry
 from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher
 from services.lib.trust.oci_fetch import OciFetcher
@@ -20,7 +21,8 @@ class Source:
     """The location of a repository: its metadata and targets URLs, and the fetcher to use.
 
     `base` is the URL of the common parent directory, or empty if there is none. `expiry` says how
-    old the metadata from this source may be.
+    old the metadata from this source may be. `demand` names the rebuilders who must have reproduced
+    its files, and `kept_statements` is a directory for their statements. See `rebuilds`.
     """
 
     metadata: str
@@ -28,6 +30,8 @@ class Source:
     fetcher: FetcherInterface
     base: str = ""
     expiry: Expiry = Expiry()
+    demand: Demand = field(default_factory=Demand)
+    kept_statements: Path | None = None
 
     @classmethod
     def at(

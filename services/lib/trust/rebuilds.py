@@ -1,0 +1,232 @@
+"""Count the rebuilders who have reproduced the files that a machine is about to install.
+
+TUF shows that the vendor has published a file. A rebuilder's statement shows that the file is what
+the release's commit builds. The owner chooses the rebuilders (`services.lib.rebuilders`), and
+nothing in the repository can add one.
+
+What always holds: `require` returns only if, for each file, enough distinct rebuilders have signed
+its name and digest with keys that the vendor does not sign with.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    PublicFormat,
+    load_pem_public_key,
+)
+
+from services.lib import files
+from services.lib.errors import StrakeError
+from services.lib.plural import counted
+from services.lib.rebuilders import DIRECTORY, KEY, Demand, DemandError, Rebuilder
+from services.lib.trust import statements
+from services.lib.trust.errors import EndlessDataError
+from services.lib.trust.layout import KEYS, Blob, custom_fields, labelled_keys
+from services.lib.trust.session import Session, Target
+from services.lib.version import Version
+
+_KEPT_RELEASES = 24
+"""The number of releases whose statements stay on the machine."""
+_NAMED_FILES = 3
+
+_Digests = Mapping[str, str]
+
+
+class NotReproducedError(StrakeError):
+    """Too few rebuilders have reproduced a file so far.
+
+    Attributes:
+        signed: the lowest number of rebuilders among the files.
+        disputed: whether a rebuilder has built one of the files with another digest.
+    """
+
+    def __init__(
+        self, message: str, hint: str, version: Version, signed: int, *, disputed: bool
+    ) -> None:
+        super().__init__(message, hint)
+        self.version, self.signed, self.disputed = version, signed, disputed
+
+
+def require(
+    session: Session, channel: str, version: Version, needed: Iterable[Blob | Target]
+) -> None:
+    """Check files of a release against the demand of the session's source, if it has one.
+
+    Raises:
+        NotReproducedError: the demand is not met yet.
+        DemandError: it is invalid, or can never be met.
+        TrustError: the repository cannot be read.
+    """
+    demand = session.source.demand
+    if demand.error is not None:
+        raise DemandError(f"nothing is installed: {demand.error.message}", demand.error.hint)
+    if not demand.required:
+        return
+    wanted = {_name(each): each.sha256 for each in needed}
+    rebuilders = _independent(demand, _vendor_keys(session, channel, version, wanted))
+    found: dict[Rebuilder, list[_Digests]] = {each: [] for each in rebuilders}
+    kept = _Kept(session.source.kept_statements, version)
+    for rebuilder, key, bundle in _candidates(session, version, rebuilders, kept):
+        digests = statements.rebuilt_digests(bundle, key, version)
+        if digests is None:
+            continue
+        found[rebuilder].append(digests)
+        if wanted.items() <= digests.items():
+            kept.put(key, bundle)
+        if shortfall(version, wanted, demand.required, found) is None:
+            return
+    if error := shortfall(version, wanted, demand.required, found):
+        raise error
+
+
+def shortfall(
+    version: Version,
+    wanted: _Digests,
+    required: int,
+    found: Mapping[Rebuilder, Sequence[_Digests]],
+) -> NotReproducedError | None:
+    """Return what is missing, given the digests in each rebuilder's verified statements."""
+    agreed = {
+        rebuilder: {name for each in built for name in wanted if each.get(name) == wanted[name]}
+        for rebuilder, built in found.items()
+    }
+    counts = {name: sum(name in names for names in agreed.values()) for name in wanted}
+    short = {name for name, count in counts.items() if count < required}
+    if not short:
+        return None
+    silent, reasons, disputed = [], [], False
+    for rebuilder, built in found.items():
+        lacking = short - agreed[rebuilder]
+        if different := {name for name in lacking for each in built if each.get(name)}:
+            reasons.append(f"{rebuilder.name} got another digest for {_some(different)}")
+            disputed = True
+        elif lacking and built:
+            reasons.append(f"{rebuilder.name} has not built {_some(lacking)}")
+        elif lacking:
+            silent.append(rebuilder.name)
+    reasons += [f"no statement from {', '.join(silent)}"] if silent else []
+    signed = min(counts.values())
+    hint = (
+        "ask the vendor and the rebuilder why the builds differ"
+        if disputed
+        else "the machine checks again by itself; a mirror, registry or medium must be copied again"
+        " once the statements are published"
+    )
+    return NotReproducedError(
+        f"{version} waits for rebuilders: {signed} of {required} have reproduced it;"
+        f" {'; '.join(reasons)}",
+        hint,
+        version,
+        signed,
+        disputed=disputed,
+    )
+
+
+def _some(names: set[str]) -> str:
+    more = len(names) - _NAMED_FILES
+    return ", ".join(sorted(names)[:_NAMED_FILES]) + (f" and {more} more" if more > 0 else "")
+
+
+def _name(file: Blob | Target) -> str:
+    return file.name if isinstance(file, Blob) else file.path.rpartition("/")[2]
+
+
+def _independent(demand: Demand, vendor: set[str]) -> list[Rebuilder]:
+    """Return the rebuilders that have none of the vendor's keys. Raises DemandError."""
+    own = [
+        each for each in demand.rebuilders if vendor.intersection(map(statements.key_id, each.keys))
+    ]
+    others = [each for each in demand.rebuilders if each not in own]
+    if len(others) < demand.required:
+        raise DemandError(
+            f"{KEY}={demand.required} cannot be met: the release's own key does not count"
+            f" ({', '.join(each.name for each in own)}), which leaves"
+            f" {counted(len(others), 'rebuilder')}",
+            f"add the public key of an independent rebuilder to {DIRECTORY}",
+        )
+    return others
+
+
+def _vendor_keys(session: Session, channel: str, version: Version, names: _Digests) -> set[str]:
+    """Return the IDs of the keys that sign the repository's metadata and releases.
+
+    The metadata no longer lists a key that was replaced, so one file's signature is read as well.
+    """
+    keys = (*labelled_keys(session.root).values(), *labelled_keys(session.targets).values())
+    pems = [str(key.keyval.get("public", "")).encode() for key in keys]
+    for path, file in session.targets.targets.items():
+        signs = path.startswith(f"{KEYS}/") and custom_fields(file.custom).get("usage")
+        if signs == "artifacts" and (target := session.find(path)):
+            pems.append(session.read(target))
+    found = set()
+    for pem in pems:
+        with suppress(ValueError, UnsupportedAlgorithm):  # Ed25519 keys are not in PEM.
+            key = load_pem_public_key(pem)
+            der = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+            found.add(statements.key_id(der))
+    signatures = {name + statements.SUFFIX for name in names}
+    for target in session.files(channel, version):
+        if _name(target) in signatures and target.size <= statements.MAX_BYTES:
+            return found | {statements.claimed_key_id(session.read(target)) or ""}
+    return found
+
+
+def _candidates(
+    session: Session, version: Version, rebuilders: Sequence[Rebuilder], kept: _Kept
+) -> Iterator[tuple[Rebuilder, bytes, bytes]]:
+    """Yield unverified statements, each after its rebuilder and key. The cheapest come first."""
+    keys = {statements.key_id(key): (each, key) for each in rebuilders for key in each.keys}
+    for rebuilder, key in keys.values():
+        yield rebuilder, key, kept.get(key)
+    for name, (rebuilder, key) in keys.items():
+        yield rebuilder, key, _download(session, statements.path_by_key(version, name))
+    index = _download(session, statements.index_path(version))
+    for path in statements.listed_paths(version, index):
+        bundle = _download(session, path)
+        if signer := keys.get(statements.claimed_key_id(bundle) or ""):
+            yield *signer, bundle
+
+
+def _download(session: Session, path: str) -> bytes:
+    """Return a file outside TUF, or nothing if it is missing or too large to be a statement."""
+    try:
+        return session.unsigned(path, statements.MAX_BYTES) or b""
+    except EndlessDataError:
+        return b""
+
+
+class _Kept:
+    """The statements that have counted before. They are verified again at each use.
+
+    With them, a release that came from a medium stays staged while the mirror lacks the statements.
+    """
+
+    def __init__(self, top: Path | None, version: Version) -> None:
+        self._directory = top / str(version) if top else None
+
+    def get(self, key: bytes) -> bytes:
+        with suppress(OSError):
+            return (self._directory / _file(key)).read_bytes() if self._directory else b""
+        return b""
+
+    def put(self, key: bytes, bundle: bytes) -> None:
+        if self._directory is None or self.get(key) == bundle:
+            return
+        with suppress(OSError):  # The repository still has it.
+            self._directory.mkdir(parents=True, exist_ok=True)
+            files.write(self._directory / _file(key), bundle)
+            others = [each for each in self._directory.parent.iterdir() if each != self._directory]
+            others.sort(key=lambda each: each.stat().st_mtime_ns, reverse=True)
+            for old in others[_KEPT_RELEASES - 1 :]:
+                shutil.rmtree(old)
+
+
+def _file(key: bytes) -> str:
+    return statements.key_id(key) + statements.SUFFIX

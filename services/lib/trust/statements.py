@@ -1,0 +1,99 @@
+"""Where a repository keeps the statements of rebuilders, and how a machine verifies one.
+
+    reproductions/<version>/index.json                  the names of all statements
+    reproductions/<version>/<16 digits>.sigstore.json   a statement
+    reproductions/<version>/key-<ID>.sigstore.json      a copy of one key's newest statement
+
+Anyone can hand in a statement, and clients read only the beginning of the index. The copy lets a
+machine find the statement of a key however long the index is. Older publishers wrote no copies.
+
+A statement is an in-toto statement in a DSSE envelope, in a Sigstore bundle. `release.reproduce`
+writes it.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_der_public_key
+
+from services.lib.trust.layout import CUSTOM_KEY
+from services.lib.version import Version
+
+FOLDER = "reproductions"
+SUFFIX = ".sigstore.json"
+PREDICATE = f"https://{CUSTOM_KEY}.example.org/reproduction/v1"
+"""The predicate type. It is the same for every brand."""
+MAX_BYTES = 1 << 20
+MAX_LISTED = 256
+"""The number of entries of the index that a client reads."""
+
+_PAYLOAD_TYPE = b"application/vnd.in-toto+json"
+_STATEMENT_TYPE = "https://in-toto.io/Statement/v1"
+_LISTED = re.compile(rf"[0-9a-f]{{16}}{re.escape(SUFFIX)}")
+_MALFORMED = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
+
+
+def key_id(der: bytes) -> str:
+    """Return the ID of a public key: the SHA-256 of its DER form. A bundle's hint has the same."""
+    return hashlib.sha256(der).hexdigest()
+
+
+def claimed_key_id(bundle: bytes) -> str | None:
+    """Return the ID of the key that a bundle names. The signature is not checked."""
+    try:
+        hint = json.loads(bundle)["verificationMaterial"]["publicKey"]["hint"]
+        digest = base64.b64decode(hint, validate=True)
+    except _MALFORMED:
+        return None
+    return digest.hex() if len(digest) == hashlib.sha256().digest_size else None
+
+
+def path_by_key(version: Version, key: str) -> str:
+    """Return the path of the newest statement by the key with this ID."""
+    return f"{FOLDER}/{version}/key-{key}{SUFFIX}"
+
+
+def index_path(version: Version) -> str:
+    """Return the path of the index."""
+    return f"{FOLDER}/{version}/index.json"
+
+
+def listed_paths(version: Version, index: bytes) -> list[str]:
+    """Return the paths of the first statements in an index. A malformed index lists none."""
+    try:
+        names = [name for name in json.loads(index) if _LISTED.fullmatch(str(name))]
+    except _MALFORMED:
+        return []
+    return [f"{FOLDER}/{version}/{name}" for name in names[:MAX_LISTED]]
+
+
+def rebuilt_digests(bundle: bytes, der: bytes, version: Version) -> Mapping[str, str] | None:
+    """Return the SHA-256 of each file that the holder of a key has built, by file name.
+
+    These are in the predicate. The subjects are the published digests, even after a failed rebuild.
+    The result is None unless the bundle is a statement about `version` that the key has signed.
+    """
+    key = load_der_public_key(der)
+    assert isinstance(key, ec.EllipticCurvePublicKey)
+    try:
+        envelope = json.loads(bundle)["dsseEnvelope"]
+        payload = base64.b64decode(envelope["payload"], validate=True)
+        (signature,) = envelope["signatures"]
+        signed = b"DSSEv1 %d %b %d %b" % (len(_PAYLOAD_TYPE), _PAYLOAD_TYPE, len(payload), payload)
+        key.verify(base64.b64decode(signature["sig"], validate=True), signed, ec.ECDSA(SHA256()))
+        statement = json.loads(payload)
+        predicate = statement["predicate"]
+        kind = statement["_type"], statement["predicateType"], predicate["version"]
+        if kind != (_STATEMENT_TYPE, PREDICATE, str(version)):
+            return None
+        return {name: str(digest) for name, digest in predicate["rebuilt"].items()}
+    except (InvalidSignature, *_MALFORMED):
+        return None
