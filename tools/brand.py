@@ -60,7 +60,7 @@ _TAG = StringFormat(
     r":[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
     "a full image name with a tag, such as registry.example.org/acme/agent:1",
 )
-_KEY_URI = re.compile(r"(file|env|pkcs11):")
+_KEY_URI = re.compile(r"(file|env|pkcs11|awskms|vault|command):")
 _LICENCE = StringFormat(
     r"(?!.*LicenseRef)[A-Za-z0-9(][A-Za-z0-9.+() -]*", "an SPDX expression such as MIT OR ISC"
 )

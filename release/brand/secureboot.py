@@ -50,13 +50,21 @@ def generate_key_pair(
         if not isinstance(loaded, rsa.RSAPrivateKey):
             raise TypeError("not an RSA key")
         key = loaded
+    certificate = issue_certificate(name, now, key.public_key(), key)
+    return pki.encode_key(key).encode(), certificate.public_bytes(serialization.Encoding.PEM)
+
+
+def issue_certificate(
+    name: str, now: datetime.datetime, public: rsa.RSAPublicKey, key: rsa.RSAPrivateKey
+) -> x509.Certificate:
+    """Return a brand's Secure Boot certificate for `public`, signed with `key`."""
     short = name.encode()[: _MAX_COMMON_NAME - len(_NAME_SUFFIX)].decode("utf-8", "ignore")
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, short + _NAME_SUFFIX)])
-    certificate = (
+    return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(subject)
-        .public_key(key.public_key())
+        .public_key(public)
         .serial_number(x509.random_serial_number())
         .not_valid_before(now)
         .not_valid_after(now + datetime.timedelta(days=_VALIDITY_DAYS))
@@ -64,7 +72,6 @@ def generate_key_pair(
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return pki.encode_key(key).encode(), certificate.public_bytes(serialization.Encoding.PEM)
 
 
 def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
@@ -83,10 +90,10 @@ def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
     if brand.keys.secure_boot_key is None:
         raise SecureBootKeyError(
             f"{brand.name} already signs with {brand.keys.key_uri}",
-            "to use a different key, edit the [keys] table of brand.toml",
+            "to use a different key, pass --service or --uri, or edit [keys] in brand.toml",
         )
     brand_toml = brand.directory / "brand.toml"
-    text = _with_own_key(brand_toml)
+    text = with_own_key(brand_toml, f"file:{PRIVATE}", CERTIFICATE)
     path = brand.directory / PRIVATE
     existing = path.read_bytes() if path.exists() else None
     try:
@@ -107,11 +114,11 @@ def replace_test_key(brand: Brand, now: datetime.datetime) -> Path:
     return path
 
 
-def _with_own_key(path: Path) -> str:
+def with_own_key(path: Path, uri: str, certificate: Path) -> str:
     """Return the text of brand.toml, edited to use the new key pair. Raises SecureBootKeyError."""
     expected = {
-        "secure_boot_key": f"file:{PRIVATE}",
-        "secure_boot_certificate": str(CERTIFICATE),
+        "secure_boot_key": uri,
+        "secure_boot_certificate": str(certificate),
         "test": False,
     }
     text = textfile.read(path, SecureBootKeyError)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from tuf.api.exceptions import RepositoryError
@@ -54,10 +54,12 @@ def generate_keyring(
     passphrase: str,
     policy: QualificationPolicy | None = None,
     lines: Sequence[str] = (),
+    provide: Callable[[Sequence[str]], Mapping[str, str]] | None = None,
 ) -> Keyring:
     """Generate a git-ignored key file for each role, and `roots` key files for the root role.
 
-    `lines` are the channels that the brand defines.
+    `lines` are the channels that the brand defines. `provide` receives the names of the keys, and
+    returns the URIs of those that are kept elsewhere and need no file.
 
     Raises:
         KeysError: the threshold cannot be met, or a key file already exists.
@@ -68,7 +70,13 @@ def generate_keyring(
     names += ["targets-1", "online-1", *(f"{channel}-1" for channel in (*CHANNELS, *lines))]
     names.append(f"{ARTIFACTS}-1")
     names += [QUALIFIER] if policy else []
-    entries = tuple(_generate(directory, name, passphrase) for name in names)
+    uris = provide(names) if provide else {}
+    entries = tuple(
+        KeyEntry(name, roles_of(name), uris[name])
+        if name in uris
+        else _generate(directory, name, passphrase)
+        for name in names
+    )
     return Keyring(entries, {"root": threshold}, qualification=policy, lines=tuple(lines))
 
 
