@@ -1,10 +1,12 @@
-"""Lets one build step serve all flavors."""
+"""Lets one build step serve all flavors and architectures."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from services.lib import flavors
+from services.lib import architectures, flavors, variants
+from services.lib.architectures import Architecture
+from services.lib.variants import Variant
 from tools.sandbox.guest import Step
 
 
@@ -13,8 +15,18 @@ def of(step: Step) -> str:
     return str(step.params.get("flavor", flavors.DEFAULT))
 
 
+def architecture(step: Step) -> Architecture:
+    """Return the architecture that a step builds for, which is its parameter `architecture`."""
+    return architectures.named(step.params.get("architecture", architectures.DEFAULT.name))
+
+
+def variant(step: Step) -> Variant:
+    """Return the variant that a step builds."""
+    return variants.of(architecture(step), of(step))
+
+
 def with_plain_inputs(step: Step) -> Step:
-    """Remove the flavor from the names of a step's inputs, so that `metal-slot` becomes `slot`."""
-    prefix = f"{of(step)}-"
+    """Remove the variant from the names of a step's inputs, so that `metal-slot` becomes `slot`."""
+    prefix = f"{variant(step)}-"
     inputs = {name.removeprefix(prefix): path for name, path in step.inputs.items()}
     return replace(step, inputs=inputs)
