@@ -152,7 +152,7 @@ def check(selected: Brand) -> None:
     built = artifact_set(root, selected, load(root).version)
     clean = allow_internal_names(selected.clean, root)
     traces: set[str] = set()
-    for names in (("tree", "image"), *((f"{name}-tree", name) for name in selected.flavors)):
+    for names in ((each.role("tree"), each.image_role) for each in selected.variants):
         tree, image = (built.addresses[name] for name in names)
         run_build(tree, image)
         outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}

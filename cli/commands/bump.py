@@ -139,10 +139,10 @@ def _print_result(result: bumps.Result, names: Sequence[str], as_json: bool) -> 
 def _check(root: Path, brand: Brand) -> None:
     """Build what a release of the brand needs from packages, and boot each of its flavors."""
     built = artifact_set(root, brand, versions.load(root).version)
-    name, every_flavor = brand.directory.name, (flavors.DEFAULT, *brand.flavors)
+    name = brand.directory.name
     # The formats only wrap the disk image.
     formats = {each.name for each in table.load(root / FORMATS_FILE)}
-    wrappers = {flavors.qualified(each, flavor) for each in formats for flavor in every_flavor}
+    wrappers = {variant.role(each) for each in formats for variant in brand.variants}
     targets = [each for each in built.targets if each.partition(":")[2] not in wrappers]
     inventories: dict[tuple[str, ...], Path] = {}
     if assembled_product() is None:
@@ -154,12 +154,11 @@ def _check(root: Path, brand: Brand) -> None:
     if (brand.directory / "inventory.json").exists():
         inventories["--brand", name] = built.output("tree", "root.tar", root)
     _build(root, targets)
-    for flavor in every_flavor:
-        log(f"boot the {flavor} flavor")
-        role = "image" if flavor == flavors.DEFAULT else flavor
-        if problems := boot_problems(built.output(role, "disk.raw.zst", root).parent):
+    for variant in brand.variants:
+        log(f"boot the {variant.title}")
+        if problems := boot_problems(built.output(variant.image_role, "disk.raw.zst", root).parent):
             lines = "".join(f"\n  {each}" for each in problems)
-            raise BumpError(f"the updated {flavor} flavor does not boot to a healthy state:{lines}")
+            raise BumpError(f"the updated {variant.title} does not boot to a healthy state:{lines}")
     log("update the inventory of the image")
     for options, root_tar in inventories.items():
         argv = (str(root / "strake"), "config", "inventory", *options, "--root-tar", str(root_tar))

@@ -10,6 +10,7 @@ from pathlib import Path
 import click
 
 from cli import schedule
+from cli.architecture_options import drop_option
 from cli.byte_progress import DelayedProgressBar
 from cli.gate import open_gate, print_admission, waiver_options
 from cli.hints import suggest
@@ -80,6 +81,10 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     )
     for name, channel in entries:
         click.echo(_row(name, channel))
+    currents = [(name, each.current) for name, each in entries if each and each.current]
+    if any(offer.architectures for _, offer in currents):
+        for name, offer in currents:
+            click.echo(f"{offer.version} in {name} is for {' and '.join(offer.architecture_names)}")
     for (name, version), record in passed.items():
         if record and record.policy:
             click.echo(f"{version} entered {name} with: {record.summary()}")
@@ -104,6 +109,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 @click.option(
     "--rollout", type=click.IntRange(0, 100), help="Percentage of machines to offer it to."
 )
+@drop_option
 @waiver_options
 @repository_option
 @keys_option
@@ -113,6 +119,7 @@ def promote(
     destination: str,
     floor: str | None,
     rollout: int | None,
+    dropped: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
     repository: Path | None,
@@ -137,7 +144,7 @@ def promote(
     """
     min_version = parse_version(floor) if floor else None
     repo = open_repository(repository, keys, brand)
-    promotion = Promotion(parse_version(version), source, destination)
+    promotion = Promotion(parse_version(version), source, destination, dropped)
     gate, own = open_gate(repo, destination, waive, why), load_brand(brand_dir(brand))
     if destination != TEST_KEY_CHANNEL and not own.keys.test:
         refuse_committed_key(own, WorkTree(repo_root()))
@@ -351,6 +358,7 @@ def _as_json(
                 "manifest": offer.manifest.sha256,
                 "floor": str(offer.floor) if offer.floor else None,
                 "rollout": offer.rollout,
+                "architectures": list(offer.architecture_names),
                 "qualification": (record := passed[channel.name, offer.version])
                 and record.as_json(),
             }

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from cli.architecture_options import drop_option
 from cli.byte_progress import DelayedProgressBar
 from cli.commands.build import run_build
 from cli.commands.package import make_packages
@@ -60,6 +61,7 @@ from tools.workspace import repo_root, store_dir
     type=CallerPath(dir_okay=False),
     help="Trust config of a private Sigstore instance, for keyless signing.",
 )
+@drop_option
 @waiver_options
 @repository_option
 @keys_option
@@ -71,6 +73,7 @@ def cut(
     floor: str | None,
     rollout: int,
     trust_config: Path | None,
+    dropped: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
     repository: Path | None,
@@ -108,6 +111,7 @@ def cut(
         version=parse_version(requested) if requested else None,
         policy=Policy(parse_version(floor) if floor else None, rollout),
         gate=gate,
+        dropped_architectures=dropped,
     )
     with DelayedProgressBar("publishing") as bar:
         effects = cuts.SideEffects(

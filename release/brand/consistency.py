@@ -30,7 +30,8 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_kernel(brand, built="kernel=True" in text),
         *_check_extensions(brand, text),
         *_check_containers(brand, text),
-        *_check_flavors(brand, text),
+        *_check_listed(brand, text, "flavors", brand.flavors),
+        *_check_listed(brand, text, "architectures", brand.architectures),
         *_check_symlinks(brand),
     ]
 
@@ -114,14 +115,14 @@ def _check_containers(brand: Brand, build_file: str) -> list[str]:
     return problems
 
 
-def _check_flavors(brand: Brand, build_file: str) -> list[str]:
-    argument = re.search(r"\bflavors\s*=\s*[\[(]([^\])]*)", re.sub(r"#.*", "", build_file))
+def _check_listed(brand: Brand, build_file: str, key: str, listed: tuple[str, ...]) -> list[str]:
+    argument = re.search(rf"\b{key}\s*=\s*[\[(]([^\])]*)", re.sub(r"#.*", "", build_file))
     built = set(re.findall(r"\w+", argument[1] if argument else ""))
     # The targets of the default brand are not in its directory.
-    if built == set(brand.flavors) or "brand_image(" not in build_file:
+    if built == set(listed) or "brand_image(" not in build_file:
         return []
     remedy = f"./strake brand lock {brand.directory.name}"
-    return [f"brand.toml and BUILD list different flavors: {remedy}"]
+    return [f"brand.toml and BUILD list different {key}: {remedy}"]
 
 
 def _check_symlinks(brand: Brand) -> list[str]:

@@ -197,6 +197,8 @@ kernel_fragments = []
 extensions = []
 # ["metal"] adds images for physical servers. After a change, run ./strake brand lock {values.id}.
 flavors = []
+# ["arm64"] adds that architecture. After a change, run ./strake brand lock {values.id}.
+architectures = []
 
 # A Containerfile beside this file extends the system with FROM {DEFAULT_BRAND}.
 # Releases can also carry container images, each built from images/NAME/Containerfile.

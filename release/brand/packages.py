@@ -34,7 +34,7 @@ CONTAINERFILE = "Containerfile"
 _EMPTY_LOCK = Lock(0, (), (), {})
 _PLAIN_CALL = re.compile(
     r"^brand_image\((?:\s*(?:(?:packages|kernel|containerfile)=\w+"
-    r"|(?:extensions|flavors)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
+    r"|(?:extensions|flavors|architectures)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
     re.MULTILINE,
 )
 _DEPENDENCY = re.compile(r"([a-z0-9][a-z0-9.+-]*)(?::\w+)?(?: \((<<|<=|=|>=|>>) ([^)]+)\))?")
@@ -106,6 +106,7 @@ def _update_build_file(brand: Brand) -> None:
     arguments += ["containerfile=True"] if own_file else []
     arguments += [f"images={json.dumps([e.name for e in brand.images])}"] if brand.images else []
     arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
+    arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
     call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
     if (after := _PLAIN_CALL.sub(call, before)) != before:

@@ -10,6 +10,7 @@ results stay cached, so a retry is fast. A lock makes a second, concurrent cut f
 - `stage`: manages the staging directory.
 - `checks`: the checks that run before signing. `modules` implements the unused-module check.
 - `promotion`: asks the gate and runs the checks that a cut skipped, before a promotion.
+- `architectures`: refuses a release that lacks an architecture which its channel has.
 - `secureboot`: signs EFI binaries with a Secure Boot key that is not committed.
 """
 

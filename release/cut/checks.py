@@ -24,18 +24,15 @@ from tuf.api.metadata import Metadata, Root
 
 from release.brand.names import allow_internal_names
 from release.brand.traces import find_traces
-from release.cut import modules
+from release.cut import architectures, modules
 from release.errors import ManifestError
 from release.manifest import Artifact, Kind, Manifest
-from services.lib import flavors
+from services.lib import variants
 from services.lib.disk import verity
 from services.lib.files import link_or_copy
+from services.lib.variants import Variant
 from services.lib.version import Version
 from tools.brand import PINNED_ROOT, Brand
-from tools.debian import lock
-
-_LOCK = Path("os/packages/packages.lock")
-
 
 BootTest = Callable[[Path], tuple[str, ...]]
 """Boots the disk image in a directory and returns the problems found."""
@@ -47,21 +44,21 @@ class ReleaseFiles:
 
     Attributes:
         directory: contains the artifacts. Checks put temporary files beside it.
-        flavor: the flavor to check. Kinds of artifacts refer to its own.
+        variant: the flavor and architecture to check. Kinds of artifacts refer to its own.
     """
 
     directory: Path
     manifest: Manifest
     boot_test: BootTest
-    flavor: str = flavors.DEFAULT
+    variant: Variant = variants.DEFAULT
     _json_cache: dict[str, Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def artifact(self, kind: str) -> Artifact:
-        """Return the flavor's only artifact of the given kind."""
-        return self.manifest.by_kind(flavors.qualified(kind, self.flavor))
+        """Return the variant's only artifact of the given kind."""
+        return self.manifest.by_kind(self.variant.kind(kind))
 
     def path(self, kind: str) -> Path:
-        """Return the path of the flavor's only artifact of the given kind."""
+        """Return the path of the variant's only artifact of the given kind."""
         return self.directory / self.artifact(kind).name
 
     def read_json(self, kind: str) -> Any:
@@ -81,7 +78,7 @@ class Candidate(ReleaseFiles):
 
     Attributes:
         root: the root of the source tree.
-        tree: the tar archive of the flavor's root file system.
+        tree: the tar archive of the variant's root file system.
         roots: the TUF root metadata from the key ceremony.
         log: prints a notice that is not an error.
         archives: the tar archives of system extensions that have one, by artifact name.
@@ -131,9 +128,11 @@ def _identity(candidate: Candidate) -> Iterator[str]:
     for name in uki.get("unsigned", ()):
         yield f"{name} is not signed for Secure Boot"
     version, name = str(candidate.version), f"{candidate.brand.id}_{candidate.version}"
+    architecture = candidate.variant.architecture.name
     for what, found, expected in (
         ("the UKI's version", uki["release"], version),
         ("the UKI's name", uki["name"], name),
+        ("the disk image's architecture", image.get("architecture", "x86-64"), architecture),
         ("the disk image's version", image["release"], version),
         ("the disk image's kernel command line", image["cmdline"], uki["cmdline"]),
     ):
@@ -172,7 +171,7 @@ def _sboms(candidate: Candidate) -> Iterator[str]:
     licences = {each["name"]: each["licenseDeclared"] for each in spdx["packages"]}
     versions = {each["name"]: each["versionInfo"] for each in spdx["packages"]}
     components = {each["name"] for each in cyclonedx["components"]}
-    for package in lock.load(candidate.root / _LOCK).subset("image"):
+    for package in architectures.image_packages(candidate.root, candidate.variant):
         if versions.get(package.name) != package.version or package.name not in components:
             yield f"{package.name} {package.version} is missing from at least one SBOM"
         elif licences[package.name] in ("", "NOASSERTION"):
@@ -220,12 +219,12 @@ def _modules(candidate: Candidate) -> Iterator[str]:
 
 
 def _traces(candidate: Candidate) -> Iterator[str]:
-    # The check of the default flavor covers the artifacts of all flavors.
+    # The check of the default variant covers the artifacts of all variants.
     artifacts = [
         candidate.directory / each.name
         for each in candidate.manifest.artifacts
-        if candidate.flavor == flavors.DEFAULT
-        and not each.kind.endswith(Kind.SLOT)
+        if candidate.variant == variants.DEFAULT
+        and not variants.plain_kind(each.kind).endswith(Kind.SLOT)
         and each.name not in candidate.archives
     ]
     clean = allow_internal_names(candidate.brand.clean, candidate.root)
@@ -244,6 +243,8 @@ def _boot(files: ReleaseFiles) -> Iterator[str]:
     with tempfile.TemporaryDirectory(dir=files.directory.parent) as scratch:
         image = Path(scratch)
         link_or_copy(files.path("disk"), image / "disk.raw.zst")
+        if not files.variant.is_x86:  # The facts say which machine to emulate.
+            link_or_copy(files.path("image-facts"), image / "image.json")
         yield from files.boot_test(image)
 
 
@@ -281,10 +282,10 @@ def run_checks(
 
 
 def errors_in_any_flavor(check: Check[ReleaseFiles], files: ReleaseFiles) -> Iterator[str]:
-    """Run a check on each flavor of a finished release. A file that it lacks is an error."""
-    for flavor in files.manifest.flavors:
-        prefix = "" if flavor == flavors.DEFAULT else f"{flavor}: "
+    """Run a check on each variant of a finished release. A file that it lacks is an error."""
+    for variant in files.manifest.variants:
+        prefix = "" if variant == variants.DEFAULT else f"{variant}: "
         try:
-            yield from (prefix + error for error in check.run(replace(files, flavor=flavor)))
+            yield from (prefix + error for error in check.run(replace(files, variant=variant)))
         except ManifestError as error:
             yield prefix + error.message

@@ -13,7 +13,7 @@ from release import provenance, versions
 from release.artifacts import BRANDS, ArtifactSet, artifact_set
 from release.brand.consistency import find_inconsistencies
 from release.canonical import Json
-from release.cut import secureboot
+from release.cut import architectures, secureboot
 from release.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
 from release.cut.stage import Stage, check_free_space, collect, finish, report_full_disk, staging
 from release.errors import ReleaseError
@@ -24,7 +24,7 @@ from release.qualification.gate import Gate, NotQualifiedError
 from release.qualification.record import Record
 from release.repository import DeltaGenerator, GenerateDelta, Repository, add
 from release.signing import ArtifactSigner, sign_release
-from services.lib import flavors, locks
+from services.lib import locks
 from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL
 from services.lib.version import Version
 from tools.brand import Brand
@@ -61,6 +61,7 @@ class Request:
     version: Version | None = None
     policy: Policy = field(default_factory=Policy)
     gate: Gate | None = None
+    dropped_architectures: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,10 +219,11 @@ def _check(
     checks = [check for check in CHECKS if not (is_deferred and check is BOOT)]
     verdicts = run_checks(candidate, effects.log, checks)
     _require_checks_passed(verdicts)
-    for flavor in request.brand.flavors:
-        tree = built.output(flavors.qualified("tree", flavor), "root.tar", request.root)
-        own = replace(candidate, tree=tree, archives={}, flavor=flavor)
-        _require_checks_passed(run_checks(own, _prefixed(effects.log, flavor), checks))
+    for variant in request.brand.variants[1:]:
+        tree = built.output(variant.role("tree"), "root.tar", request.root)
+        own = replace(candidate, tree=tree, archives={}, variant=variant)
+        found = run_checks(own, _prefixed(effects.log, variant.name), checks)
+        _require_checks_passed(found, f" ({variant})")
     return verdicts
 
 
@@ -291,7 +293,7 @@ def _sign_for_secure_boot(
     signer = request.boot_signing() if new_version else None
     built = artifact_set(request.root, brand, version)
     effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
-    roles = [flavors.qualified("uki", flavor) for flavor in (flavors.DEFAULT, *brand.flavors)]
+    roles = [variant.role("uki") for variant in brand.variants]
 
     def build_unsigned() -> tuple[bytes, ...]:
         effects.build(tuple(built.addresses[role] for role in roles))
@@ -335,6 +337,13 @@ def _choose_version(request: Request) -> Version:
     else:
         version = versions.next_version(tree, request.channel, request.now.date(), taken)
     request.policy.check(version)
+    architectures.require_kept(
+        request.repository.state(),
+        request.channel,
+        version,
+        [each.architecture.name for each in request.brand.variants],
+        request.dropped_architectures,
+    )
     return version
 
 
@@ -342,6 +351,7 @@ def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     """Return the additional manifest fields. They are identical in every clone."""
     return {
         "architecture": "x86-64",
+        **architectures.manifest_fields(request.brand),
         "brand": request.brand.id,
         "name": request.brand.name,
         "tree": tree.tree_id(),
@@ -434,8 +444,8 @@ def refuse_committed_key(brand: Brand, tree: WorkTree) -> None:
         )
 
 
-def _require_checks_passed(verdicts: tuple[CheckResult, ...]) -> None:
-    errors = [f"{each.check.name}: {error}" for each in verdicts for error in each.errors]
+def _require_checks_passed(verdicts: tuple[CheckResult, ...], where: str = "") -> None:
+    errors = [f"{each.check.name}: {error}{where}" for each in verdicts for error in each.errors]
     if errors:
         lines = "".join(f"\n  {error}" for error in errors)
         raise CutError(f"release checks failed, nothing was published:{lines}")

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from release.cut import architectures
 from release.cut.checks import DEFERRABLE, KEYS, BootTest, Check, ReleaseFiles, errors_in_any_flavor
 from release.manifest import parse_manifest
 from release.qualification.gate import Gate
@@ -25,6 +26,7 @@ class Promotion:
     version: Version
     source: str
     destination: str
+    dropped_architectures: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,8 @@ def approve(
     """
     version, source, store = promotion.version, promotion.source, repository.store
     state, offer = check_promotion(repository, version, source, promotion.destination, now)
+    has, dropped = offer.architecture_names, promotion.dropped_architectures
+    architectures.require_kept(state, promotion.destination, version, has, dropped)
     path = published_file(store, source, version, offer.manifest)
     manifest = parse_manifest(path.read_bytes(), str(path))
     approval, settled = Approval(), set()

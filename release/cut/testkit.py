@@ -7,6 +7,7 @@ import hashlib
 import io
 import json
 import os
+import re
 import shutil
 import tarfile
 from collections.abc import Mapping, Sequence
@@ -28,7 +29,7 @@ from release.repository import Repository
 from release.signing import ArtifactSigner, KeySigner
 from release.testkit import make_keys
 from release.versions import load
-from services.lib import flavors
+from services.lib import variants
 from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.version import Version
@@ -112,6 +113,13 @@ class FakeTree:
         self.git("commit", "-q", "-m", "Take a key of our own")
         return private
 
+    def set_architectures(self, *names: str) -> None:
+        """Commit the architectures that the brand has besides x86-64."""
+        path = self.brand.directory / "brand.toml"
+        text = re.sub(r"(?m)^architectures = .*\n", "", path.read_text())
+        path.write_text(text.replace("[add]\n", f"[add]\narchitectures = {json.dumps(names)}\n"))
+        self.git("commit", "-q", "-a", "-m", "Change the architectures")
+
     def build(self, targets: Sequence[str]) -> None:
         """Write small but mutually consistent outputs for all release targets."""
         self.built.append(targets)
@@ -120,21 +128,24 @@ class FakeTree:
             blob.write_bytes(DEB)
         version = load(self.root).version
         specs = artifact_set(self.root, self.brand, version).specs
-        files = self._files(str(version))
+        names = {each.architecture.name for each in self.brand.variants}
+        files = {name: self._files(str(version), name) for name in names}
         for each in specs:
             path = each.path(self.root)
             path.parent.mkdir(parents=True, exist_ok=True)
-            content = files.get(
-                each.kind.removeprefix("metal-"), f"{each.kind} of {version}".encode()
-            )
+            own = files[variants.architecture_of_kind(each.kind).name]
+            kind = variants.plain_kind(each.kind).removeprefix("metal-")
+            content = own.get(kind, f"{each.kind} of {version}".encode())
             path.write_bytes(content if isinstance(content, bytes) else _json(content))
         built = artifact_set(self.root, self.brand, version)
-        for flavor in (flavors.DEFAULT, *self.brand.flavors):
-            tree, uki = (flavors.qualified(role, flavor) for role in ("tree", "uki"))
+        for variant in self.brand.variants:
+            tree, uki = variant.role("tree"), variant.role("uki")
             write_tar(built.output(tree, "root.tar", self.root), self.image)
             facts = built.output(uki, "uki.json", self.root)
             facts.parent.mkdir(parents=True, exist_ok=True)
-            facts.write_bytes(_json({"unsigned": self._unsigned(str(version))}))
+            facts.write_bytes(
+                _json({"unsigned": self._unsigned(_label(version, variant.architecture))})
+            )
 
     def _unsigned(self, version: str) -> dict[str, str]:
         """Return the data that needs a Secure Boot signature. A committed key leaves none."""
@@ -147,13 +158,14 @@ class FakeTree:
                 return {name: data.hex()}
         return {}
 
-    def _files(self, version: str) -> dict[str, Any]:
+    def _files(self, version: str, architecture: str = "x86-64") -> dict[str, Any]:
+        label = _label(version, architecture)
         scratch = self.root / "dist/slot"
         scratch.parent.mkdir(exist_ok=True)
-        scratch.write_bytes(f"root of {version}".encode().ljust(8192, b"\0"))
+        scratch.write_bytes(f"root of {label}".encode().ljust(8192, b"\0"))
         salt = "12" * 32
         found = verity.append(scratch, bytes.fromhex(salt), UUID(int=0))
-        slot, disk, uki = scratch.read_bytes(), b"disk " + version.encode(), b"uki"
+        slot, disk, uki = scratch.read_bytes(), b"disk " + label.encode(), b"uki"
         cmdline = f"root={found.root_hash} {found.root_hash} quiet"
         sums = {}
         for name, data in (("disk.raw.zst", disk), ("root.slot", slot), ("strake.efi", uki)):
@@ -185,11 +197,12 @@ class FakeTree:
                 "name": f"{self.name}_{version}",
                 "cmdline": cmdline,
                 "test_key": self.brand.keys.test,
-                "unsigned": self._unsigned(version),
+                "unsigned": self._unsigned(label),
             },
             "image-facts": {
                 "release": version,
                 "cmdline": cmdline,
+                "architecture": architecture,
                 "files": sums,
                 "slot": {"root_hash": found.root_hash, "salt": salt, "erofs_bytes": 8192},
             },
@@ -279,6 +292,10 @@ def _at(tree: FakeTree, *numbers: int) -> str:
     from services.lib.version import Version
 
     return with_version((tree.root / "release/version.toml").read_text(), Version(*numbers))
+
+
+def _label(version: object, architecture: object) -> str:
+    return f"{version} for {architecture}".removesuffix(" for x86-64")
 
 
 def _owned(kind: str, **more: Any) -> dict[str, Any]:

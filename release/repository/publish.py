@@ -37,7 +37,7 @@ from release.repository.errors import (
 from release.repository.state import State, load_state
 from release.repository.store import Copy, Progress, Store, Transaction, file_sha256
 from release.repository.supplements import Change, File, carry_over
-from services.lib.flavors import DEFAULT, qualified
+from services.lib.flavors import DEFAULT
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
     Blob,
@@ -145,10 +145,10 @@ def add(
         )
         transaction.copy(copies, progress)
         new = {
-            each.flavor: Payload(
+            each.variant.name: Payload(
                 offer.version, sources[each.slot.name][0], sources[each.uki.name][0]
             )
-            for each in offer.all_flavors
+            for each in offer.all_files
         }
         generated = _add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
         _add_to_channel(edit, channel, offer, blobs, generated, record)
@@ -243,8 +243,8 @@ def promote(
             if old in needed
         ]
         new = {
-            each.flavor: _payload(repository, edit.state, source, version, offer, each)
-            for each in offer.all_flavors
+            each.variant.name: _payload(repository, edit.state, source, version, offer, each)
+            for each in offer.all_files
         }
         generated = _add_deltas(
             repository, edit, transaction, destination, promoted, new, delta_generator, ready.keys()
@@ -376,8 +376,13 @@ def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str,
 
 def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
     default, *others = (
-        FlavorFiles(flavor, *(_blob(manifest, qualified(k, flavor)) for k in (Kind.SLOT, Kind.UKI)))
-        for flavor in manifest.flavors
+        FlavorFiles(
+            each.flavor,
+            _blob(manifest, each.kind(Kind.SLOT)),
+            _blob(manifest, each.kind(Kind.UKI)),
+            each.architecture,
+        )
+        for each in manifest.variants
     )
     return Offer(
         version=manifest.version,
@@ -387,7 +392,8 @@ def _offer(manifest: Manifest, policy: Policy, now: datetime.datetime) -> Offer:
         since=now.replace(microsecond=0),
         floor=policy.min_version,
         rollout=policy.rollout,
-        flavors=tuple(others),
+        flavors=tuple(each for each in others if each.variant.is_x86),
+        architectures=tuple(each for each in others if not each.variant.is_x86),
     )
 
 
@@ -472,24 +478,25 @@ def _add_deltas(
 ) -> list[TargetFile]:
     """Generate the deltas that a channel's machines need, and copy them into `targets/`.
 
-    `new` has the release's files by flavor. The source versions and flavors in `ready` are skipped.
-    Return the TUF target entries of the new deltas.
+    `new` has the release's files by the name of their variant. The source versions and variants in
+    `ready` are skipped. Return the TUF target entries of the new deltas.
     """
     if delta_generator is None:
         return []
     versions = delta_sources(edit.state.channel(channel), offer.version, offer.floor)
     targets = []
-    for files in offer.all_flavors:
+    for files in offer.all_files:
+        variant = files.variant.name
         olds = [
             _payload(repository, edit.state, channel, each, offer, files)
             for each in versions
-            if (each, files.flavor) not in ready
+            if (each, variant) not in ready
         ]
         with tempfile.TemporaryDirectory() as scratch:
-            for made in generate_deltas(delta_generator, olds, new[files.flavor], Path(scratch)):
+            for made in generate_deltas(delta_generator, olds, new[variant], Path(scratch)):
                 content = made.sha256, made.size
                 file = delta_target(
-                    channel, offer.version, made.old, made.root_hash, content, files.flavor
+                    channel, offer.version, made.old, made.root_hash, content, variant
                 )
                 transaction.copy([Copy(made.path, location(file), *content)])
                 targets.append(file)

@@ -32,7 +32,6 @@ from release.verify.metadata import check_published_metadata
 from release.verify.report import FileReport, Problem, ReleaseReport, Report
 from services.lib.errors import StrakeError
 from services.lib.files import sha256
-from services.lib.flavors import qualified
 from services.lib.trust import Channel, Delta, NotFoundError, Offer, Session, Target, TrustError
 from services.lib.trust.fetch import open_file
 from services.lib.trust.file_names import MANIFEST
@@ -306,10 +305,16 @@ def _compare(release: _Release, offer: Offer) -> None:
     if manifest.version != offer.version:
         release.fail(MANIFEST, f"is the manifest of {manifest.version}")
     offered = [
-        (qualified(kind, each.flavor), blob)
-        for each in offer.all_flavors
+        (each.variant.kind(kind), blob)
+        for each in offer.all_files
         for kind, blob in ((Kind.SLOT, each.slot), (Kind.UKI, each.uki))
     ]
+    for name in sorted(set(manifest.architectures) - set(offer.architecture_names)):
+        release.fail(
+            MANIFEST,
+            f"has {name}, which the channel does not offer: an older tool changed this release;"
+            " withdraw it, or cut a new one",
+        )
     for kind, blob in offered:
         same = [each for each in manifest.artifacts if each.kind == kind]
         if [(each.name, each.sha256, each.size) for each in same] != [

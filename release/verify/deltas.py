@@ -39,7 +39,7 @@ def check_deltas(
     offers = session.channel(channel)
     for delta in session.differences(channel, version):
         ends = (offers.offer(each) for each in (delta.version, version))
-        old, new = (each and each.of_flavor(delta.flavor) for each in ends)
+        old, new = (each and each.of_variant(delta.variant) for each in ends)
         if old is None or new is None:
             continue
         try:

@@ -26,6 +26,11 @@ Flavors: an `Offer` has the root slot and UKI of the default flavor, and those o
 under `flavors`. Their deltas are named `from-<older version>.<flavor>-difference`. Agents that know
 no flavors ignore both.
 
+Architectures: all of the above is for x86-64. The files of other architectures are under
+`architectures`, by architecture and flavor. Agents that know no architectures never read that
+field, whatever flavor they are told to install. The deltas for arm64 end in `.arm-difference`,
+because older tools take only a name with letters there for a delta, which they then skip.
+
 Supplements: signed files that can change without a new release. Each kind has a role
 `<channel>-<kind>` with the channel's keys, for the paths `<channel>/<kind>/*`. `advisories` has the
 documents for scanners and people, and `vulnerabilities` the small lists for machines, which
@@ -51,9 +56,12 @@ from typing import Any
 from securesystemslib.signer import Key
 from tuf.api.metadata import Root, TargetFile, Targets
 
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from services.lib.flavors import DEFAULT, qualified
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.file_names import MANIFEST, is_file_name
+from services.lib.variants import Variant
 from services.lib.version import BRANCHES, STABLE, Version, VersionError, parse_version
 
 CHANNELS = BRANCHES
@@ -91,6 +99,7 @@ PINNED_ROOT = Path("/usr/lib/strake/trust/root.json")
 
 _HASH = re.compile(r"[0-9a-f]{64}", re.ASCII)
 _DELTA = re.compile(r".*\.(?:(?P<flavor>[a-z]+)-)?difference", re.S)
+_DELTA_LABELS = {architectures.ARM64.name: "arm"}
 _TIME = "%Y-%m-%dT%H:%M:%SZ"
 
 
@@ -105,11 +114,17 @@ class Blob:
 
 @dataclass(frozen=True, slots=True)
 class FlavorFiles:
-    """The root slot and the UKI of one flavor of a release."""
+    """The root slot and the UKI of one flavor of a release, for one architecture."""
 
     flavor: str
     slot: Blob
     uki: Blob
+    architecture: Architecture = architectures.DEFAULT
+
+    @property
+    def variant(self) -> Variant:
+        """The system that these files are."""
+        return Variant(self.architecture, self.flavor)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +139,7 @@ class Offer:
         floor: the minimum version that can update directly to this release.
         rollout: the percentage of machines that get the release. See `release.manifest.Policy`.
         flavors: the files of the flavors other than the default one.
+        architectures: the files of the architectures other than x86-64.
     """
 
     version: Version
@@ -134,22 +150,40 @@ class Offer:
     floor: Version | None = None
     rollout: int = 100
     flavors: tuple[FlavorFiles, ...] = ()
+    architectures: tuple[FlavorFiles, ...] = ()
 
     @property
     def all_flavors(self) -> tuple[FlavorFiles, ...]:
-        """The files of every flavor, the default one first."""
+        """The files of every flavor for x86-64, the default one first."""
         return (FlavorFiles(DEFAULT, self.slot, self.uki), *self.flavors)
 
+    @property
+    def all_files(self) -> tuple[FlavorFiles, ...]:
+        """The files of every flavor and architecture, the default one first."""
+        return (*self.all_flavors, *self.architectures)
+
+    @property
+    def architecture_names(self) -> tuple[str, ...]:
+        """The architectures that the release has, x86-64 first."""
+        return tuple(dict.fromkeys(each.architecture.name for each in self.all_files))
+
     def of_flavor(self, flavor: str) -> Offer | None:
-        """Return the offer with a flavor's slot and UKI, or None if the release lacks it."""
-        found = next((each for each in self.all_flavors if each.flavor == flavor), None)
-        return replace(self, slot=found.slot, uki=found.uki, flavors=()) if found else None
+        """Like `of_variant`, for a flavor on x86-64."""
+        return self.of_variant(Variant(architectures.DEFAULT, flavor))
+
+    def of_variant(self, variant: Variant) -> Offer | None:
+        """Return the offer with a variant's slot and UKI, or None if the release lacks it."""
+        for each in self.all_files:
+            if each.variant == variant:
+                return replace(self, slot=each.slot, uki=each.uki, flavors=(), architectures=())
+        return None
 
     def as_custom(self) -> dict[str, object]:
         """Return the `custom` field for the target of the release's manifest."""
-        flavors = {
-            each.flavor: {"slot": _blob_fields(each.slot), "uki": _blob_fields(each.uki)}
-            for each in self.flavors
+        flavors = _flavor_fields(self.flavors)
+        others = {
+            name: _flavor_fields(e for e in self.architectures if e.architecture.name == name)
+            for name in self.architecture_names[1:]
         }
         return {
             CUSTOM_KEY: {
@@ -160,6 +194,7 @@ class Offer:
                 "floor": str(self.floor) if self.floor else None,
                 "rollout": self.rollout,
                 **({"flavors": flavors} if flavors else {}),
+                **({"architectures": others} if others else {}),
             }
         }
 
@@ -264,14 +299,15 @@ def supplement_role(channel: str, kind: str) -> str:
 
 
 def delta_name(old: Version, flavor: str = DEFAULT) -> str:
-    """Return the file name of a flavor's delta from version `old`."""
-    return f"from-{old}.{qualified('difference', flavor)}"
+    """Return the file name of a delta from version `old`. `flavor` is a `Variant.name`."""
+    return f"from-{old}.{qualified('difference', _DELTA_LABELS.get(flavor, flavor))}"
 
 
 def delta_flavor(path: str) -> str | None:
-    """Return the flavor of the delta with this path, or None if it is not a delta's path."""
+    """Return the `Variant.name` of the delta with this path, or None if it is not a delta's."""
     match = _DELTA.fullmatch(path)
-    return match and (match["flavor"] or DEFAULT)
+    label = match and (match["flavor"] or DEFAULT)
+    return next((name for name, own in _DELTA_LABELS.items() if own == label), label)
 
 
 def delta_custom(old: Version, root_hash: str) -> dict[str, object]:
@@ -355,9 +391,11 @@ def parse_offer(channel: str, path: str, sha256: str, size: int, custom: object)
             since=parse_time(fields["since"]),
             floor=None if floor is None else parse_version(str(floor)),
             rollout=rollout,
-            flavors=tuple(
-                FlavorFiles(name, *(_blob(_json_object(files)[key]) for key in ("slot", "uki")))
-                for name, files in sorted(_json_object(fields.get("flavors", {})).items())
+            flavors=_flavor_files(fields.get("flavors", {}), architectures.DEFAULT),
+            architectures=tuple(
+                files
+                for name, flavors in sorted(_json_object(fields.get("architectures", {})).items())
+                for files in _flavor_files(flavors, architectures.named(name))
             ),
         )
     except (KeyError, TypeError, VersionError) as error:
@@ -409,6 +447,18 @@ def _json_object(value: object) -> Mapping[str, object]:
     if not isinstance(value, Mapping):
         raise TypeError("not a JSON object")
     return value
+
+
+def _flavor_files(value: object, architecture: Architecture) -> tuple[FlavorFiles, ...]:
+    found = ((name, _json_object(files)) for name, files in sorted(_json_object(value).items()))
+    return tuple(
+        FlavorFiles(name, _blob(files["slot"]), _blob(files["uki"]), architecture)
+        for name, files in found
+    )
+
+
+def _flavor_fields(files: Iterable[FlavorFiles]) -> dict[str, object]:
+    return {e.flavor: {"slot": _blob_fields(e.slot), "uki": _blob_fields(e.uki)} for e in files}
 
 
 def _blob(value: object) -> Blob:

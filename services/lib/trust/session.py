@@ -27,6 +27,7 @@ from tuf.ngclient import Updater, UpdaterConfig
 from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
 from tuf.ngclient.fetcher import FetcherInterface
 
+from services.lib import variants
 from services.lib.files import atomic_writer
 from services.lib.flavors import DEFAULT
 from services.lib.trust.cache import Cache
@@ -124,7 +125,12 @@ class Delta:
     @property
     def flavor(self) -> str:
         """The flavor of both releases."""
-        return delta_flavor(self.target.path) or DEFAULT
+        return self.variant.flavor
+
+    @property
+    def variant(self) -> variants.Variant:
+        """The flavor and the architecture of both releases."""
+        return variants.named(delta_flavor(self.target.path) or DEFAULT)
 
 
 @contextmanager

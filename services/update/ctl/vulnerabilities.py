@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from services.lib import flavors, trust
+from services.lib import architectures, trust, variants
 from services.lib.cli.table import format_table, printable
 from services.lib.errors import StrakeError
 from services.lib.plural import counted
@@ -46,7 +46,7 @@ def run(name: str | None, *, everything: bool, as_json: bool) -> None:
         raise UpdateError(
             f"{name[:40]!r} is not a vulnerability's ID", "write it as CVE-2026-12345"
         )
-    version, flavor, store = parse_version(running()), flavors.running(), HistoryStore()
+    version, flavor, store = parse_version(running()), variants.running().name, HistoryStore()
     try:
         found = local.look(lambda session, channel: fetch(store, session, channel, version, flavor))
         knowledge = from_lists(store, version, flavor, found, "")
@@ -134,9 +134,11 @@ def describe(
     age = max(now - own.as_of, datetime.timedelta())
     if age > STALE_AFTER:
         notes.append(f"this is {age.days} days old, so later vulnerabilities are missing")
+    variant = variants.named(knowledge.flavor)
     document = {
         "version": str(knowledge.version),
-        "flavor": knowledge.flavor,
+        "flavor": variant.flavor,
+        "architecture": variant.architecture.name,
         "as_of": format_time(own.as_of),
         "age": int(age.total_seconds()),
         "vulnerabilities": shown,
@@ -163,7 +165,8 @@ def lines(document: Mapping[str, Any]) -> Iterator[str]:
     """Yield the text of a description."""
     rows, days = document["vulnerabilities"], document["age"] // 86400
     age = counted(days, "day") if days else counted(document["age"] // 3600, "hour")
-    yield f"release: {document['version']}, {document['flavor']} flavor"
+    variant = variants.of(architectures.named(document["architecture"]), document["flavor"])
+    yield f"release: {document['version']}, {variant.title}"
     yield f"as of:   {document['as_of'][:10]}, {age} ago"
     if "id" in document:
         yield f"{document['id']} {_STATUSES[document['status']]}"

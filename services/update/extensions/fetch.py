@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import trust
+from services.lib import trust, variants
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from services.lib.version import Version
@@ -102,10 +102,12 @@ class Fetcher:
         manifest = self._session.find(path)
         if manifest is None:
             raise IntegrityError(f"the repository metadata does not list {path}")
+        variant = variants.running().base
+        ending = variant.suffixed("") + ".raw"
         try:
             for artifact in json.loads(self._session.read(manifest))["artifacts"]:
-                if artifact["kind"] == _KIND:
-                    name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(".raw")
+                if artifact["kind"] == variant.kind(_KIND):
+                    name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(ending)
                     yield name, targets[target_path(channel, version, artifact["name"])]
         except (ValueError, KeyError, TypeError, AttributeError) as error:
             raise IntegrityError(f"{path} is not a valid manifest: {error}") from error

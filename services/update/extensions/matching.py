@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from services.lib import architectures
 from services.lib.version import Version
 from services.update.extensions.host import Kind
 
 Fields = Mapping[str, str]
 """The content of an os-release or extension-release file."""
 
-_ARCHITECTURE = "x86-64"
 _ANY = "_any"
 
 
@@ -26,8 +26,9 @@ def mismatch(extension: Fields, system: Fields, kind: Kind) -> str:
         return "it has no extension-release file that matches its name"
     if "system" not in extension.get(scope_key, "system").split():
         return f"its {scope_key} does not include system"
-    if (architecture := extension.get("ARCHITECTURE", "")) not in ("", _ANY, _ARCHITECTURE):
-        return _differs("ARCHITECTURE", architecture, _ARCHITECTURE)
+    own = architectures.running().systemd
+    if (architecture := extension.get("ARCHITECTURE", "")) not in ("", _ANY, own):
+        return _differs("ARCHITECTURE", architecture, own)
     identifier = extension.get("ID", "")
     if identifier == _ANY:
         return ""

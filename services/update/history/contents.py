@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from services.lib import files, flavors, trust
+from services.lib import files, trust, variants
 from services.lib.debian_changelog import fixed_cves
 from services.lib.trust.layout import release_role
 from services.lib.version import Version, VersionError, parse_version
@@ -116,8 +116,9 @@ class Lists:
         if self.session is None:
             raise NotOfferedError(f"the {what} of {version} is not on this machine")
         targets = self.session.files(self._channel_with(self.session, version), version)
-        own = suffix.replace(".", flavors.suffixed("", flavors.running()) + ".", 1)
-        for ending in (own, suffix, suffix.removesuffix(".xz")):
+        variant = variants.running()
+        own = suffix.replace(".", variant.suffixed("") + ".", 1)
+        for ending in (own, suffix, suffix.removesuffix(".xz")) if variant.is_x86 else (own,):
             for target in targets:
                 if target.path.endswith(ending):
                     return self.session, target

@@ -13,7 +13,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import trust
+from services.lib import architectures, trust, variants
 from services.lib.errors import StrakeError
 from services.lib.version import Version
 from services.update.delta import hashtree
@@ -106,9 +106,10 @@ class Keeper:
     ) -> None:
         """Download what is published about the running and the staged release, for use offline."""
         for version, of in ((self.machine.version, self.machine.flavor), (staged, flavor)):
+            variant = variants.of(architectures.running(), of)
             with suppress(StrakeError, OSError):
-                if version is not None:
-                    vulnerabilities.fetch(self.store, session, channel, version, of)
+                if version is not None and variant in variants.ALL:
+                    vulnerabilities.fetch(self.store, session, channel, version, variant.name)
 
     def saw(self, channel: trust.Channel) -> catalog.Catalog:
         """Record the releases and withdrawals of a verified channel."""

@@ -6,5 +6,6 @@ From top to bottom:
     attempt                check the channel, and install from it; `preview` describes a dry run
     download               download and verify a release before the disk is modified
     bootable, encryption   refuse a release that could not boot this machine
+    architecture           choose only among the releases for this machine's architecture
     request, choice        an attempt's inputs and result, and the pure choice of a release
 """

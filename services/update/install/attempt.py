@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import flavors, trust
+from services.lib import architectures, trust, variants
 from services.lib.systemd import machine_id
 from services.lib.trust.layout import Offer
 from services.lib.version import Version
@@ -20,8 +20,9 @@ from services.update.extensions import follow
 from services.update.extensions.host import ExtensionHost
 from services.update.history.contents import Lists
 from services.update.history.keep import Keeper
+from services.update.install.architecture import choose_built
 from services.update.install.bootable import flavor_of, require_bootable
-from services.update.install.choice import ReleaseChoice, ReleaseCriteria, choose
+from services.update.install.choice import ReleaseChoice, ReleaseCriteria
 from services.update.install.download import Downloader, clear
 from services.update.install.preview import Preview, describe
 from services.update.install.request import Outcome, UpdateRequest
@@ -183,7 +184,7 @@ def _check_channel(
             request.settings.wariness,
             request.grant,
         )
-        choice = choose(offered, criteria)
+        choice = choose_built(offered, criteria)
         held = obstacle(choice.offer.version) if choice.offer else None
         yield _CheckResult(session, offered, choice, next_boot_version, cancel, extensions, held)
 
@@ -236,6 +237,7 @@ class _Job:
         self._machine = machine
         self._flavor = request.settings.flavor or machine.flavor
         self._offer = flavor_of(offer, self._flavor)
+        self._variant = variants.Variant(architectures.running(), self._flavor)
         self._report = request.report
         self._extensions = check.extensions
         self._downloader = Downloader(
@@ -271,7 +273,7 @@ class _Job:
         release = slots.SlotRelease(
             version,
             verity.partition,
-            self._offer.uki.name.removesuffix(flavors.suffixed("", self._flavor) + ".efi"),
+            self._offer.uki.name.removesuffix(self._variant.suffixed("") + ".efi"),
             self._offer.uki.size,
             self._offer.slot.size,
         )

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from services.lib import architectures
 from services.lib.disk import pe
 from services.lib.trust.layout import Offer
+from services.lib.variants import Variant
 from services.lib.version import Version
 from services.update.errors import UnsupportedError
+from services.update.install.architecture import require_built
 from services.update.install.encryption import require_unlockable
 from services.update.machine.disk import BootDisk
 
 
 def flavor_of(offer: Offer, flavor: str) -> Offer:
-    """Return the offer of a release's flavor. Raises UnsupportedError if it has no such flavor."""
-    if (found := offer.of_flavor(flavor)) is None:
-        published = ", ".join(each.flavor for each in offer.all_flavors)
+    """Return the offer of a flavor for this machine's architecture. Raises UnsupportedError."""
+    architecture = architectures.running()
+    require_built(offer, architecture)
+    if (found := offer.of_variant(Variant(architecture, flavor))) is None:
+        published = ", ".join(e.flavor for e in offer.all_files if e.architecture == architecture)
         raise UnsupportedError(
             f"{offer.version} cannot boot this machine: it needs the flavor {flavor}, and that"
             f" release has only: {published}",

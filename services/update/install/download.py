@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
 
-from services.lib import files, flavors, trust
+from services.lib import architectures, files, flavors, trust, variants
 from services.lib.trust.layout import Offer, target_path
 from services.update import delta
 from services.update.delta import blocks, hashtree, uki
@@ -54,7 +54,7 @@ class Downloader:
         self._session = session
         self._channel = channel
         self._offer = offer
-        self._flavor = flavor
+        self._variant = variants.Variant(architectures.running(), flavor)
         self._work = work
         self._report = report
         self._delta_path: Path | None = None
@@ -116,8 +116,8 @@ class Downloader:
         if self._machine.active_release is None:
             return None
         found = self._session.differences(self._channel, self._offer.version)
-        wanted = self._machine.running.root_hash, self._flavor
-        return next((each for each in found if (each.root_hash, each.flavor) == wanted), None)
+        wanted = self._machine.running.root_hash, self._variant
+        return next((each for each in found if (each.root_hash, each.variant) == wanted), None)
 
     def _rebuild_uki_from_delta(self) -> bool:
         """Download the delta and rebuild the UKI from it. Return whether that succeeded."""

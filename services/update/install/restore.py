@@ -80,7 +80,7 @@ def _repository_decides(keeper: Keeper, local: LocalRelease, channel: trust.Chan
         return True
     kept = KeptRelease(keeper.store, keeper.machine, local.version, keeper.host, use_inactive=True)
     parts = kept.record.parts
-    published = {(each.slot.sha256, each.uki.sha256) for each in offer.all_flavors}
+    published = {(each.slot.sha256, each.uki.sha256) for each in offer.all_files}
     if (parts[ROOT].sha256, parts[KERNEL].sha256) not in published:
         return True
     extensions = ExtensionInventory.take(keeper.host) if keeper.host else None

@@ -2,8 +2,9 @@
 
     update-engine services.update.repository.published VERSION SUFFIX FILE
 
-SUFFIX is the end of the artifact's name, such as `-toolbox.tar`. The artifact comes from the update
-repository. FILE is created only if the download matches the channel's signed metadata.
+SUFFIX is the end of the artifact's name, such as `-toolbox.tar`. Another architecture gets its own
+file instead. The artifact comes from the update repository.
+FILE is created only if the download matches the channel's signed metadata.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from services.lib import trust
+from services.lib import trust, variants
 from services.lib.cli.exits import report_errors
 from services.lib.version import Version, parse_version
 from services.update import settings
@@ -50,6 +51,7 @@ def fetch(session: trust.Session, channel: str, version: Version, suffix: str, f
     Raises:
         StrakeError: the release has no such artifact, or the download failed.
     """
+    suffix = variants.running().file_name(suffix, str(version))
     found = next((f for f in session.files(channel, version) if f.path.endswith(suffix)), None)
     if found is None:
         raise NotOfferedError(f"{version} was published without a file *{suffix}")
