@@ -1,0 +1,43 @@
+"""The BUILD file macro for a brand's own kernel modules. `brand_image` calls it."""
+
+
+def module_steps(debs, packages):
+    """Define `modules-compiled` and `modules`. Return the inputs of the steps that ship modules.
+
+    Args:
+        debs: the addresses of the package sets in the brand's image.
+        packages: whether the modules need Debian packages, which modules/packages.lock then has.
+    """
+    files(name="module-sources", sources=["brand.toml", "modules/**"])  # noqa: F821
+    tools, dkms_packages = ["os/packages:dkms"], []
+    if packages:
+        lock = "modules/packages.lock"
+        debian_packages(name="module-tools", lock=lock, set="module-tools")  # noqa: F821
+        tools.append(":module-tools")
+        # The step picks the DKMS packages from this set. The others are what those depend on.
+        debian_packages(name="module-debs", lock=lock, set="module-tools")  # noqa: F821
+        dkms_packages.append(":module-debs")
+    outputs = ["modules.tar", "index.json", "modules.json"]
+    strake_step(  # noqa: F821
+        name="modules-compiled",
+        program="tools.modules.compile_step",
+        tools=tools,
+        debs=dkms_packages,
+        dependencies=[":module-sources"],
+        outputs=outputs,
+    )
+    strake_step(  # noqa: F821
+        name="modules",
+        program="tools.modules.install_step",
+        tools="os/packages:mkimage",
+        debs=[*debs, "os/packages:metal"],
+        dependencies=[
+            ":brand",
+            ":metal-base",
+            ":modules-compiled",
+            "os/metal:modules.toml",
+            "os/modules:overlay",
+        ],
+        outputs=outputs,
+    )
+    return [":modules"]

@@ -1,0 +1,84 @@
+"""SBOM components for a brand's kernel modules, from the outputs of their build step."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from release.sbom import collect, debs
+from release.sbom.model import Component, File, Role
+from tools.brand import Brand
+from tools.debian.deb import Deb
+from tools.image.tree.nodes import Node, content
+from tools.modules import bundle
+from tools.sandbox import guest
+
+
+@dataclass(frozen=True, slots=True)
+class Described:
+    """The drivers in the image or in one extension.
+
+    Attributes:
+        packages: the DKMS packages among them, by name.
+        origins: the origins that tree.json records for their files.
+        other_files: the part's files that belong to no driver.
+    """
+
+    components: tuple[Component, ...]
+    packages: Mapping[str, debs.PackageInfo]
+    origins: frozenset[str]
+    other_files: tuple[File, ...]
+
+
+def describe(
+    step: guest.Step, brand: Brand, version: str, system: Component | None, extension: str = ""
+) -> Described:
+    """Describe the drivers in an extension, or else in the image. `version` is the release's."""
+    drivers = [each for each in brand.kernel_modules if each.extension == extension]
+    if bundle.INPUT not in step.inputs or not drivers:
+        return Described((), {}, frozenset(), ())
+    built = bundle.load(step.inputs[bundle.INPUT])
+    nodes = built.files(bundle.part_of(extension)).values()
+    components, packages, origins = [], {}, set()
+    for driver in drivers:
+        facts = built.facts["drivers"][driver.name]
+        own = Component(
+            name=f"{brand.id}-kernel-module-{driver.name}",
+            version=facts["version"] or version,
+            role=Role.OWN,
+            supplier=brand.vendor,
+        )
+        if name := facts["package"]:
+            path = step.build / f"{driver.name}.deb"
+            path.write_bytes(content(built.files(bundle.PACKAGES), path.name))
+            packages[name] = debs.describe({name: path}, 1)[name]
+            own = _of_package(path, packages[name], system)
+            # A purl would make scanners take a vendor's package for one of Debian's.
+            own = replace(own, role=Role.OWN, purl="", source=None) if driver.path else own
+        origins.add(facts["origin"])
+        components.append(
+            replace(
+                own,
+                licence=driver.licence or own.licence,
+                summary=own.summary or f"Kernel modules for Linux {built.facts['kernel']}",
+                files=tuple(sorted(_files(n for n in nodes if n.origin == facts["origin"]))),
+            )
+        )
+    others = _files(node for node in nodes if node.origin not in origins)
+    return Described(tuple(components), packages, frozenset(origins), tuple(others))
+
+
+def _of_package(path: Path, info: debs.PackageInfo, system: Component | None) -> Component:
+    name, digest = info.metadata.name, hashlib.sha256(path.read_bytes()).hexdigest()
+    entry = {"name": name, "arch": Deb(path).control().get("architecture", "all"), "sha256": digest}
+    (component,) = collect.packages({name: info}, [entry], {}, system)
+    return replace(component, links=())
+
+
+def _files(nodes: Iterable[Node]) -> Iterator[File]:
+    for node in nodes:
+        if node.blob is not None:
+            sha1 = hashlib.sha1(node.blob.read(), usedforsecurity=False).hexdigest()
+            yield File(node.path, node.blob.sha256, sha1)

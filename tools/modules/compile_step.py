@@ -1,0 +1,106 @@
+"""Build step that compiles a brand's kernel modules for the headers in its tools tree.
+
+Input: `module-sources`, with the brand's brand.toml and modules/. Debs: the DKMS packages that come
+from Debian. Outputs: a `bundle` with the unsigned modules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from services.lib import textfile, toml
+from tools.image.tree.nodes import Node, file
+from tools.modules import bundle, settings, signature, sources
+from tools.modules.builder import Builder, Built, MissingDependencyError
+from tools.modules.errors import ModuleError
+from tools.modules.settings import Driver
+from tools.modules.sources import Sources
+from tools.sandbox import guest
+
+_KERNELS = Path("/usr/lib/modules")
+
+
+def build(step: guest.Step) -> None:
+    """Write the bundle."""
+    (headers,) = _KERNELS.glob("*/build")
+    release, path = headers.parent.name, step.inputs["module-sources"] / "brand.toml"
+    drivers = settings.read(toml.parse(textfile.read(path, ModuleError), str(path), ModuleError))
+    debs = {each.name: deb for each in drivers if (deb := _package(each, step))}
+    unpacked = {each: _unpack(each, debs.get(each.name), step) for each in drivers}
+    built = _build_all(
+        unpacked, Builder(headers, release, step.build / "work", step.epoch, step.jobs), step
+    )
+    parts: dict[str, list[Node]] = {
+        bundle.PACKAGES: [file(f"{name}.deb", deb.read_bytes(), "") for name, deb in debs.items()]
+    }
+    facts = {}
+    for driver, source in unpacked.items():
+        results = [built[directory] for directory in source.directories]
+        origin = source.package or f"kernel-module:{driver.name}"
+        folder = f"{_KERNELS.relative_to('/')}/{release}/updates/{driver.name}"
+        parts[driver.name] = [
+            *source.files,
+            *(
+                file(f"{folder}/{each.name}", signature.without(each.read_bytes()), origin)
+                for result in results
+                for each in result.modules
+            ),
+        ]
+        facts[driver.name] = {
+            "origin": origin,
+            "package": source.package,
+            "version": source.version or results[0].version,
+            "notice": source.notice,
+            "load": source.load,
+        }
+    bundle.Bundle(parts, {"kernel": release, "drivers": facts}).write(step.out, step.epoch)
+
+
+def _package(driver: Driver, step: guest.Step) -> Path | None:
+    if driver.path is not None:
+        return step.inputs["module-sources"] / driver.path if driver.package else None
+    if driver.package not in step.debs:
+        raise ModuleError(
+            f"{driver.name}: {driver.package} is not locked",
+            "lock the brand's packages",
+            command="./strake brand lock NAME",
+        )
+    return step.debs[driver.package]
+
+
+def _unpack(driver: Driver, deb: Path | None, step: guest.Step) -> Sources:
+    scratch = step.build / "drivers" / driver.name
+    if deb is None:
+        source = step.inputs["module-sources"] / settings.DIRECTORY / driver.name
+        return sources.from_source_directory(driver, source, scratch, step.epoch)
+    found = sources.from_package(driver, deb, scratch, step.epoch)
+    if found.left_out:
+        guest.progress(f"{driver.name}: leave out {', '.join(found.left_out)}")
+    return found
+
+
+def _build_all(
+    unpacked: Mapping[Driver, Sources], builder: Builder, step: guest.Step
+) -> dict[Path, Built]:
+    """Build in the order of brand.toml, but put off what BUILD_DEPENDS on a later driver."""
+    todo = {path: driver for driver, each in unpacked.items() for path in each.directories}
+    built: dict[Path, Built] = {}
+    while todo:
+        waiting: list[MissingDependencyError] = []
+        for directory, driver in todo.items():
+            guest.progress(f"compile {driver.name}")
+            shown = step.inputs["module-sources"] / settings.DIRECTORY / driver.name
+            shown = Path("/usr/src", directory.name) if driver.package else shown
+            try:
+                built[directory] = builder.build(driver.name, directory, shown)
+            except MissingDependencyError as error:
+                waiting.append(error)
+        if len(waiting) == len(todo):
+            raise waiting[0]
+        todo = {path: driver for path, driver in todo.items() if path not in built}
+    return built
+
+
+if __name__ == "__main__":
+    guest.main(build)
