@@ -3,7 +3,7 @@
 Inputs: `modules-compiled`, `metal-base`, `brand`, `modules.toml` (for the modules of the initrd)
 and `overlay` (the scripts and the unit in os/modules). Debs: the packages of the metal flavor.
 
-Outputs: a `bundle`. Its facts list the drivers, and under `unsigned` the digest of each module
+Outputs: a `bundle`. Its facts list the drivers, and under `unsigned` the path of each module
 whose detached signature is missing.
 
 The image gets the index of all modules, also of those in extensions, because only one set of index
@@ -135,15 +135,19 @@ def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
 
 def _sign(
     modules: Iterable[Module], nodes: dict[str, Node], brand: Brand, certificate: bytes
-) -> dict[str, str]:
-    """Sign the modules in `nodes`. Return the digests of those that lack a signature, by path."""
-    sign, unsigned = signatures.brand_signer(brand, certificate), {}
+) -> list[str]:
+    """Sign the modules in `nodes`. Return the paths of those that lack a signature."""
+    if brand.keys.secure_boot_key is not None:
+        sign = authenticode.openssl_signer(brand.keys.secure_boot_key)
+    else:
+        sign = signatures.signer(signatures.load(brand.directory), certificate)
+    unsigned = []
     for path in (module.path for module in modules):
         data = content(nodes, path)
         try:
             signed = signature.append(data, certificate, sign(data))
         except signatures.NotSignedError:
-            unsigned[path] = hashlib.sha256(data).hexdigest()
+            unsigned.append(path)
         else:
             nodes[path] = replace(nodes[path], blob=Blob.of(signed))
     return unsigned
