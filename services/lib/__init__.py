@@ -15,6 +15,7 @@ The layers, from top to bottom:
     disk                               GUID partition tables, dm-verity, LUKS and PE files
     cli, web, colours, metrics         flags, help, tables, durations; the style sheet; Prometheus
     problems                           how a service adds to the machine's list of problems
+    rebuilders                         the owner's demand for rebuilders, and their public keys
     notices                            the archives of copyright notices
     variants                           the bootable systems of a release, and their names
     architectures                      the names of CPU architectures, and this machine's

@@ -132,6 +132,7 @@ UPDATE = {
     "reboot_strategy": Key(variable="REBOOT_STRATEGY", pattern="etcd-lock|reboot|best-effort|off"),
     "group": Key(variable="GROUP"),
     "server": Key(variable="SERVER"),
+    "rebuilders": Key(variable="UPDATE_REBUILDERS"),
 }
 
 OEM = _keys("id name version_id home_url bug_report_url")

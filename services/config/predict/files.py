@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 from services.config import writable_paths
 from services.config.apply import quadlets
 from services.config.apply.reloads import EXTENSION_LISTS
+from services.config.predict import rebuilders
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import STANDARD_EXTENSIONS, ProvisionedMachine
 from services.config.predict.unit_files import TYPES
@@ -111,6 +112,7 @@ def check(setup: ProvisionedMachine) -> Iterator[Notice]:
     yield from _secrets(setup)
     yield from _homes(setup)
     yield from _extensions(setup)
+    yield from rebuilders.check(setup)
     if not setup.has_docker:
         yield from _docker(setup)
 

@@ -13,7 +13,7 @@ import datetime
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Protocol
@@ -119,6 +119,22 @@ class Installation:
 
 
 @dataclass(frozen=True, slots=True)
+class Awaited:
+    """A release that the machine would install, if more rebuilders had reproduced it.
+
+    Attributes:
+        signed: the number of rebuilders who have.
+        disputed: whether one of the others got another digest.
+    """
+
+    version: str
+    signed: int
+    disputed: bool
+    message: str
+    hint: str
+
+
+@dataclass(frozen=True, slots=True)
 class State:
     """The agent's persistent state.
 
@@ -134,6 +150,7 @@ class State:
         staged_size: the full size of the staged version, in bytes.
         retry_after: the time before which the server asked not to be contacted again.
         errors: the number of consecutive failed attempts.
+        awaited: the release that waited for rebuilders at the last check.
         unknown: keys of state.json that this release does not know.
     """
 
@@ -149,6 +166,7 @@ class State:
     last_check: datetime.datetime | None = None
     last_error: Failure | None = None
     errors: int = 0
+    awaited: Awaited | None = None
     unknown: Mapping[str, object] = field(default_factory=dict, repr=False)
 
     @property
@@ -162,6 +180,13 @@ class State:
         """Whether two reboots in a row have passed over the version that is staged again."""
         earlier = [one for one in self.history[-3:-1] if one.version == self.staged]
         return len(earlier) == 2 and all(one.passed_over for one in earlier)
+
+    def has_run(self, version: Version) -> bool:
+        """Return whether the history shows that this machine has run a version."""
+        return any(
+            each.previous == version or (each.version == version and each.result is Result.GOOD)
+            for each in self.history
+        )
 
     def after_check(self, now: datetime.datetime) -> State:
         """Return the state after a successful update check."""
@@ -315,6 +340,7 @@ def _state_to_json(state: State) -> dict[str, object]:
         "last_check": _text(state.last_check),
         "last_error": _failure_to_json(state.last_error),
         "errors": state.errors,
+        "awaited": asdict(state.awaited) if state.awaited else None,
     }
 
 
@@ -335,6 +361,7 @@ def _failure(document: Mapping[str, str] | None) -> Failure | None:
 def _state_from_json(document: dict[str, Any]) -> State:
     known = _state_to_json(State())
     downgraded_from = frozenset(map(parse_version, document.get("downgraded_from", ())))
+    awaited = document.get("awaited")
     return State(
         pin=_version(document.get("pin")),
         channel=str(document.get("channel", "")),
@@ -348,6 +375,7 @@ def _state_from_json(document: dict[str, Any]) -> State:
         last_check=_time(document.get("last_check")),
         last_error=_failure(document.get("last_error")),
         errors=int(document.get("errors", 0)),
+        awaited=Awaited(**known_fields(Awaited, awaited)) if awaited else None,
         unknown={key: value for key, value in document.items() if key not in known},
     )
 

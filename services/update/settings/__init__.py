@@ -6,6 +6,7 @@ Everything is read from the running system at each `load`, so it does not matter
 there.
 
     merge        combines the sources below into the `Settings` of `model`
+    demand       the rebuilders who must have reproduced a release
     update_conf  the syntax and the keys of update.conf
     units        masks, presets, conditions and drop-ins of the units that update and reboot
     unit_files   finds and parses the files of a unit, as systemd does

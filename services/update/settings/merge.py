@@ -18,11 +18,11 @@ from dataclasses import replace
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from services.lib import reboot_windows
+from services.lib import reboot_windows, rebuilders
 from services.lib.errors import StrakeError
 from services.lib.oci import reference
 from services.lib.version import BRANCHES
-from services.update.settings import model, units, update_conf, zincati
+from services.update.settings import demand, model, units, update_conf, zincati
 from services.update.settings.host import SettingsHost
 from services.update.settings.model import (
     RebootRestriction,
@@ -78,12 +78,16 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     if host.has(_CONFIG_FAILED):
         cause = "the user data was not applied, and it may limit updates"
         limits.append(RebootRestriction(cause, "to see why, run: sudo strakectl config status"))
+    demanded = demand.read(host, defaults | owner, limits)
+    if demanded.error and not any(limit.about_rebuilders for limit in limits):
+        limits.append(RebootRestriction.of(demanded.error, stops_updates=True))
     settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments)
     notes = (*settings.notes, *from_units.notes, *fragments.notes, *_exposed(host, ordered))
+    notes += tuple(demand.notes(host, defaults | owner, demanded))
     explicit = "GROUP" in owner
     if group_is_not_a_channel(settings):
         settings, explicit = replace(settings, channel=defaults.get("GROUP", "").lower()), False
-    return replace(settings, channel_is_explicit=explicit, notes=notes)
+    return replace(settings, channel_is_explicit=explicit, demand=demanded, notes=notes)
 
 
 def _exposed(host: SettingsHost, sources: Sequence[Source]) -> Iterator[str]:
@@ -147,7 +151,9 @@ def _merged(
         elif other and value != other:
             cause = f"{name} and {other_name} set {key} differently"
             downloads = key in ("GROUP", "SERVER", update_conf.RATE_LIMIT, *UPDATE_SERVER_KEYS)
-            limits.append(RebootRestriction(cause, "remove one of the two", downloads))
+            demands = key == rebuilders.KEY
+            remedy = "remove one of the two"
+            limits.append(RebootRestriction(cause, remedy, downloads or demands, demands))
     return values
 
 

@@ -13,6 +13,7 @@ from services.lib import reboot_windows
 from services.lib.errors import StrakeError
 from services.lib.oci import reference
 from services.lib.omaha.paths import REPOSITORY_PATH, UPDATE_PATH
+from services.lib.rebuilders import Demand
 from services.update.errors import UpdateError
 from services.update.machine.status import State
 
@@ -41,11 +42,15 @@ class Strategy(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RebootRestriction:
-    """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well."""
+    """A reason not to reboot automatically. With `stops_updates`, periodic checks stop as well.
+
+    `about_rebuilders` marks a setting that may be meant to demand rebuilders.
+    """
 
     cause: str
     remedy: str = ""
     stops_updates: bool = False
+    about_rebuilders: bool = False
 
     @classmethod
     def of(cls, error: StrakeError, *, stops_updates: bool = False) -> RebootRestriction:
@@ -81,6 +86,7 @@ class Settings:
         keep_releases: the number of earlier releases that stay available without a network.
         wariness: the machine's place in a phased rollout, from 0 (first) to 1 (last), if it is set.
         check_interval_s: the least time between two periodic checks, or 0 for the timer's pace.
+        demand: the rebuilders who must have reproduced whatever is installed.
         notes: lines for `strakectl status`. Each names a setting and its consequence.
     """
 
@@ -106,6 +112,7 @@ class Settings:
     keep_releases: int = DEFAULT_KEEP_RELEASES
     wariness: float | None = None
     check_interval_s: int = 0
+    demand: Demand = field(default_factory=Demand, repr=False)
     notes: tuple[str, ...] = ()
 
     def effective_channel(self, state: State) -> str:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from services.lib import textfile
+from services.lib import rebuilders, textfile
 from services.lib.cli import durations
 from services.update.settings.model import (
     DEFAULT_KEEP_RELEASES,
@@ -56,6 +56,7 @@ KEYS = frozenset(
         "REGISTRY_AUTH_FILE",
         MAX_AGE,
         KEEP_RELEASES,
+        rebuilders.KEY,
         TOKEN,
         "MACHINE_ALIAS",
         "MACHINE_ZONE",
@@ -67,7 +68,8 @@ KEYS = frozenset(
     }
 )
 _OLD_NAMES = {key.removeprefix("LOCKSMITHD_"): key for key in WINDOW_KEYS}
-_ABOUT_UPDATES = re.compile(r"LOCKSMITH|REBOOT|STRATEGY|WINDOW|UPDATE|FLEET_LOCK")
+_OLD_NAMES[rebuilders.SHORT_KEY] = rebuilders.KEY
+_ABOUT_UPDATES = re.compile(r"LOCKSMITH|REBOOT|STRATEGY|WINDOW|UPDATE|FLEET_LOCK|REBUILDER")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([^\s=]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1(?:\s*#.*)?""")
 _RATE = re.compile(r"(\d{1,15}(?:\.\d+)?) ?(?:([kKmMgG])i?)?(?:B(?:/s)?)?", re.ASCII)
@@ -100,7 +102,10 @@ def read(name: str, text: str, *, shared: bool = False) -> Source:
     source = checked(name, parse(text), shared=shared)
     malformed = (
         RebootRestriction(
-            f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}", "correct or remove it"
+            f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}",
+            "correct or remove it",
+            stops_updates=rebuilders.is_meant(line),
+            about_rebuilders=rebuilders.is_meant(line),
         )
         for number, line in _lines(text)
         if not _ASSIGNMENT.fullmatch(line) and (not shared or is_about_updates(line))
@@ -183,7 +188,12 @@ def parse_keep_releases(text: str) -> int:
 
 
 def _unknown_key(name: str, key: str) -> RebootRestriction:
-    nearest = next(iter(difflib.get_close_matches(key, sorted(KEYS), 1, 0.6)), "")
+    if rebuilders.is_meant(key):
+        cause, remedy = f"{name}: the key {key} is unknown", f"did you mean {rebuilders.KEY}?"
+        return RebootRestriction(cause, remedy, stops_updates=True, about_rebuilders=True)
+    nearest = next(
+        iter(difflib.get_close_matches(key, sorted(KEYS - {rebuilders.KEY}), 1, 0.6)), ""
+    )
     return RebootRestriction(
         f"{name}: the key {key} is unknown",
         f"did you mean {nearest}?" if nearest else "correct or remove it",
