@@ -139,7 +139,7 @@ def _has_files(source: trust.Source, channel: str, offer: trust.Offer) -> bool:
     def has(blob: trust.Blob) -> bool:
         return has_file(source, f"targets/{channel}/{offer.version}/{blob.sha256}.{blob.name}")
 
-    return has(offer.manifest) and any(has(f.slot) and has(f.uki) for f in offer.all_flavors)
+    return has(offer.manifest) and any(has(f.slot) and has(f.uki) for f in offer.all_files)
 
 
 def _notes(session: trust.Session, channel: str, version: str) -> str:
