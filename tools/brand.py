@@ -23,6 +23,7 @@ from services.lib.errors import StrakeError
 from services.lib.toml import StringFormat, Table
 from services.lib.variants import Variant
 from services.lib.version import BRANCHES, Version, line_name_problem, load_version_file
+from tools.modules import settings as modules
 
 DEFAULT_BRAND = "strake"
 
@@ -152,6 +153,7 @@ class Brand:
         images: the container images that releases carry, which are built from `images/`.
         flavors: the flavors that releases have besides the default one.
         architectures: the architectures that releases have besides x86-64.
+        kernel_modules: the drivers that are compiled for the metal flavor on x86-64.
         manual: whether releases carry the manual's site.
         licence: the SPDX expression for the brand's own files, or empty if unspecified.
     """
@@ -183,6 +185,7 @@ class Brand:
     lines: Mapping[str, Line] = field(default_factory=dict)
     line: str = ""
     architectures: tuple[str, ...] = ()
+    kernel_modules: tuple[modules.Driver, ...] = ()
 
     @property
     def variants(self) -> tuple[Variant, ...]:
@@ -229,6 +232,13 @@ def read_brand(top: Table, directory: Path) -> Brand:
     urls, text, channels = top.table("urls"), top.table("text"), top.table("channels")
     add, clean = top.table("add", required=False), top.table("clean", required=False)
     lines = _lines(channels)
+    drivers = modules.read(top)
+    extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
+    if drivers and flavors.METAL not in add.strings("flavors", _FLAVOR, ()):
+        top.fail(
+            "only the metal flavor's kernel can load a [[kernel_module]]",
+            'set flavors = ["metal"] in the [add] table',
+        )
     return Brand(
         directory=directory,
         id=top.string("id", _ID),
@@ -251,7 +261,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
         kernel_fragments=_paths(add, "kernel_fragments", directory),
         clean=ScanRules(clean.strings("words", LINE, ()), clean.strings("allow", LINE, ())),
         licence=top.string("licence", _LICENCE, ""),
-        extensions=tuple(dict.fromkeys(add.strings("extensions", _EXTENSION, ()))),
+        extensions=tuple(dict.fromkeys(extensions)),
+        kernel_modules=drivers,
         images=_images(top),
         flavors=tuple(dict.fromkeys(add.strings("flavors", _FLAVOR, ()))),
         architectures=tuple(dict.fromkeys(add.strings("architectures", _ARCHITECTURE, ()))),
