@@ -1,0 +1,48 @@
+"""Signature lists, the format of PK, KEK, db, dbx and the shim's MokList (UEFI 2.10, 32.4.1)."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+from typing import NamedTuple
+
+_X509 = bytes.fromhex("a159c0a5e494a74a87b5ab155c2bf072")
+_SHA256 = bytes.fromhex("2616c4c14c509240aca941f936934328")
+_HEADER = struct.Struct("<16sIII")
+_OWNER_BYTES = 16
+_TIME_BYTES = 16
+
+
+class Database(NamedTuple):
+    """The entries of a key database: DER certificates, and Authenticode digests of programs."""
+
+    certificates: tuple[bytes, ...] = ()
+    digests: tuple[bytes, ...] = ()
+
+
+def encode(certificates: Iterable[bytes], owner: bytes) -> bytes:
+    """Return a list for each DER certificate. `owner` is a GUID, in the firmware's byte order."""
+    entries = (owner + certificate for certificate in certificates)
+    return b"".join(
+        _HEADER.pack(_X509, _HEADER.size + len(entry), 0, len(entry)) + entry for entry in entries
+    )
+
+
+def parse(data: bytes) -> Database:
+    """Return the entries of consecutive lists, up to the first list that is damaged."""
+    found: dict[bytes, list[bytes]] = {_X509: [], _SHA256: []}
+    at = 0
+    while at + _HEADER.size <= len(data):
+        kind, size, header, each = _HEADER.unpack_from(data, at)
+        if size < _HEADER.size or at + size > len(data) or each <= _OWNER_BYTES:
+            break
+        for start in range(at + _HEADER.size + header, at + size - each + 1, each):
+            found.setdefault(kind, []).append(data[start + _OWNER_BYTES : start + each])
+        at += size
+    return Database(tuple(found[_X509]), tuple(found[_SHA256]))
+
+
+def parse_signed(update: bytes) -> Database:
+    """Return the entries of a signed update, such as the file `db.auth`."""
+    signature = int.from_bytes(update[_TIME_BYTES : _TIME_BYTES + 4], "little")
+    return parse(update[_TIME_BYTES + signature :])
