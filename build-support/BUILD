@@ -7,7 +7,7 @@ python_requirements(
 )
 
 # Standalone bootstrap scripts and their lock. They run on any Python 3 and are never imported.
-files(name="files", sources=["*.lock", "*.sh", "*.py", "!macros.py"])
+files(name="files", sources=["*.lock", "*.sh", "*.py", "!*macros.py"])
 
 # The macros for BUILD files. A test checks them against the data files that they mirror.
 file(name="macros", source="macros.py")

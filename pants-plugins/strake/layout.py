@@ -77,6 +77,16 @@ def package_set(lock: str, name: str, path: str) -> PackageSet:
     return PackageSet(name, f"[\n{lines}\n]\n", epoch, path)
 
 
+def union(sets: Sequence[PackageSet]) -> PackageSet:
+    """Return one set with the packages of all. Of two packages with one name, the first counts."""
+    if len(sets) == 1:
+        return sets[0]
+    packages = {p["name"]: p for each in reversed(sets) for p in json.loads(each.text)}
+    lines = ",\n".join(json.dumps(packages[name], sort_keys=True) for name in sorted(packages))
+    name, epoch = "+".join(each.name for each in sets), max(each.epoch for each in sets)
+    return PackageSet(name, f"[\n{lines}\n]\n", epoch, sets[0].lock)
+
+
 def python_version(tools: PackageSet) -> str:
     """Return the version of the Python in a package set, such as 3.13.
 

@@ -15,6 +15,7 @@ from strake.layout import (
     python_version,
     source_inputs,
     spec,
+    union,
 )
 
 LOCK = json.dumps(
@@ -159,3 +160,15 @@ def test_python_version_comes_from_the_interpreter_package() -> None:
     assert python_version(package_set(lock, "a", "x.lock")) == "3.13"
     with pytest.raises(LayoutError, match="has no Python"):
         python_version(package_set(LOCK, "kbuild", "x.lock"))
+
+
+def test_a_further_set_of_tools_adds_packages_but_replaces_none():
+    base = package_set(LOCK, "kbuild", "packages.lock")
+    rows = [{"name": name, "sha256": "dd", "sets": ["own"]} for name in ("make", "file")]
+    own = package_set(json.dumps({"epoch": 1760000000, "packages": rows}), "own", "own.lock")
+    both = union([base, own])
+    hashes = [(each["name"], each["sha256"]) for each in json.loads(both.text)]
+    assert hashes == [("bash", "bb"), ("file", "dd"), ("make", "aa")]
+    assert both.epoch == own.epoch
+    assert both.path not in (base.path, own.path)
+    assert union([base]) == base

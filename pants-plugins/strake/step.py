@@ -223,7 +223,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
         Get(Digest, RemovePrefix(own.snapshot.digest, address.spec_path)),
         *(Get(StepInput, StepInputRequest(target)) for target in others),
     )
-    tools, *debs = packages.sets
+    count = len(step.tools.value or ())
+    tools, debs = layout.union(packages.sets[:count]), packages.sets[count:]
     if resolve := step.site_packages.value:
         site = await Get(SitePackages, SitePackagesRequest(resolve, layout.python_version(tools)))
         name = layout.SITE_PACKAGES
@@ -249,7 +250,7 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     source_tree, payload_tree, files = await MultiGet(
         Get(Digest, AddPrefix(sources.digest, layout.SOURCES)),
         Get(Digest, AddPrefix(code_of_payload, layout.PAYLOAD)),
-        Get(Digest, CreateDigest(_small_files(spec, packages))),
+        Get(Digest, CreateDigest(_small_files(spec, (tools, *debs)))),
     )
     merged = await Get(
         Digest, MergeDigests([own_digest, payload_tree, *(i.digest for i in inputs)])
@@ -301,8 +302,8 @@ def _package_addresses(step: StepFieldSet) -> UnparsedAddressInputs:
     )
 
 
-def _small_files(spec: str, packages: PackageSets) -> list[FileContent | Directory]:
-    lists = {one.path: one.text for one in packages.sets}
+def _small_files(spec: str, sets: Iterable[layout.PackageSet]) -> list[FileContent | Directory]:
+    lists = {one.path: one.text for one in sets}
     files = [FileContent(path, text.encode()) for path, text in sorted(lists.items())]
     return [FileContent(layout.SPEC, spec.encode()), Directory(layout.OUT), *files]
 

@@ -30,15 +30,18 @@ class StepProgramField(StringField):
 class StepToolsField(SpecialCasedDependencies):
     alias = "tools"
     required = True
-    help = "The address of the `debian_packages` that form the sandbox's root file system."
+    help = (
+        "The address of the `debian_packages` that form the sandbox's root file system. In a list "
+        "of addresses, the later sets add packages to the first."
+    )
 
     @classmethod
     def compute_value(cls, raw_value: Optional[Any], address: Address) -> Optional[tuple[str, ...]]:
-        if not isinstance(raw_value, str):
-            raise InvalidFieldException(
-                f"tools of {address}: expected a single address as a string"
-            )
-        return (raw_value,)
+        value = [raw_value] if isinstance(raw_value, str) else raw_value
+        is_list = isinstance(value, (list, tuple)) and all(isinstance(x, str) for x in value)
+        if not value or not is_list:
+            raise InvalidFieldException(f"tools of {address}: expected an address, or a list")
+        return tuple(value)
 
 
 class StepDebsField(SpecialCasedDependencies):

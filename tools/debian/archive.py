@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import lzma
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import product
 from pathlib import Path
@@ -76,6 +76,31 @@ def fetch_suite(
         parts.append(_index(base, file, verified.by_hash, transport, store, suite.name))
     locked = LockedSuite(suite.name, hashlib.sha256(signed).hexdigest(), verified.epoch)
     return SuiteIndex(suite, locked, text, "\n\n".join(filter(None, parts)), architecture)
+
+
+def with_components(
+    index: SuiteIndex,
+    components: Sequence[str],
+    mirror: DebianMirror,
+    transport: Transport,
+    store: Path,
+) -> SuiteIndex:
+    """Add those of the components that a verified suite has. Raises like `fetch_suite`."""
+    suite, verified = index.suite, release.parse(index.release_text)
+    base = f"{mirror.archive_url(suite.archive)}/dists/{suite.name}"
+    added = [each for each in components if each not in suite.components]
+    architectures = (index.architecture, *(["all"] if verified.splits_arch_all else []))
+    paths = (f"{each}/binary-{arch}/Packages.xz" for each, arch in product(added, architectures))
+    parts = [
+        _index(base, verified.files[path], verified.by_hash, transport, store, suite.name)
+        for path in paths
+        if path in verified.files
+    ]
+    return replace(
+        index,
+        suite=replace(suite, components=(*suite.components, *added)),
+        packages="\n\n".join(filter(None, (index.packages, *parts))),
+    )
 
 
 def fetch_sources(

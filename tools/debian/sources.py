@@ -29,6 +29,7 @@ SHIPPED_SETS = frozenset(
         "image",
         "kubernetes",
         "metal",
+        "modules",
         "shim",
         "source",
         "toolbox",
