@@ -115,6 +115,8 @@ class Keys:
     secure_boot_certificate: Path
     test: bool
     key_uri: str = ""
+    sign_shim: bool = False
+    """Whether the key also signs Debian's shim, with which the disk images then begin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -314,7 +316,8 @@ def _keys(table: Table, directory: Path) -> Keys:
     if not _KEY_URI.match(address):
         private, address = _file(table, "secure_boot_key", directory), ""
     certificate = _file(table, "secure_boot_certificate", directory)
-    return Keys(private, certificate, table.boolean("test"), address)
+    sign_shim = "sign_shim" in table and table.boolean("sign_shim")
+    return Keys(private, certificate, table.boolean("test"), address, sign_shim)
 
 
 def _template(table: Table, key: str) -> str:
