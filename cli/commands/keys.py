@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -13,6 +13,7 @@ import click
 from cli.add_channel import add_channel
 from cli.groups import SubcommandGroup
 from cli.hints import suggest
+from cli.key_services import service_option, service_uri, uri_option
 from cli.paths import CallerPath, with_product_paths
 from cli.release_options import brand_dir, keys_dir, keys_option, now, prompt_secret
 from release.artifacts import DEFAULT_BRAND
@@ -29,8 +30,10 @@ from release.keys import (
     require_key_directory,
     write_keyring,
 )
-from release.keys.keyring import FILE
+from release.keys.keyring import FILE, KeyEntry
 from release.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
+from release.keys.replacement import online_keys, provide_online_keys, replace_keys
+from release.keys.service import ServiceUri
 from release.keys.setup import add_policy
 from services.lib.trust.layout import labelled_keys
 from tools.brand import load_brand
@@ -58,13 +61,15 @@ def keys() -> None:
     ./strake keys sign --key root-2 --brand acme   add a signature; each key holder runs this
     ./strake keys show --brand acme                list keys, missing signatures and expiry
     ./strake keys rotate --brand acme              apply keyring.toml edits, or renew
+    ./strake keys replace --service vault:transit/acme   move online keys to a key service
     ./strake keys gate --brand acme                require qualification in an older keyring
     ./strake keys add-channel lts2027 --brand acme  add a key for a channel of your own
 
     A brand's key directory is os/brands/BRAND/trust, unless you pass --keys DIR. It contains every
     version of the TUF root and targets metadata, and keyring.toml, which gives the URI of each
-    private key (file:, env:, pkcs11: or test:). Apart from generated key files it has no secrets,
-    so key holders can pass it around. The next cut or refresh publishes fully signed metadata.
+    private key (file:, env:, pkcs11:, awskms:, vault:, command: or test:). Apart from generated key
+    files it has no secrets, so key holders can pass it around. The next cut or refresh publishes
+    fully signed metadata.
     """
 
 
@@ -82,19 +87,32 @@ keys.add_command(add_channel)
 @click.option(
     "--passphrase", is_flag=True, help="Prompt for a passphrase to encrypt the key files."
 )
+@service_option
 def init(
-    directory: Path, test: bool, generate: bool, roots: int, threshold: int, passphrase: bool
+    directory: Path,
+    test: bool,
+    generate: bool,
+    roots: int,
+    threshold: int,
+    passphrase: bool,
+    service: str | None,
 ) -> None:
     """Create a key directory with the first, unsigned root and targets metadata.
 
     Without --test or --generate, keyring.toml must already exist. --test also signs the metadata.
     --generate replaces the test keys that a new brand starts with. Both write a keyring that
     requires qualification for beta and stable.
+
+    With --service, only the root and targets keys are files. The others are in the key service,
+    under names such as PREFIX-alpha-1.
     """
+    if service is not None and not generate:
+        raise click.UsageError("--service needs --generate")
+    prefix = None if service is None else service_uri(service, directory)
     if test and generate:
         raise click.UsageError("choose one of --test and --generate")
     if test or generate:
-        _create_keyring(directory, None if test else (roots, threshold), passphrase)
+        _create_keyring(directory, None if test else (roots, threshold), passphrase, prefix)
     key_directory = KeyDirectory(directory, prompt_secret)
     if key_directory.roots():
         message = f"{directory} already has root metadata"
@@ -129,10 +147,17 @@ def _own_channels(directory: Path) -> tuple[str, ...]:
     return tuple(load_brand(own).lines)
 
 
-def _create_keyring(path: Path, roots: tuple[int, int] | None, passphrase: bool) -> None:
+def _create_keyring(
+    path: Path, roots: tuple[int, int] | None, passphrase: bool, prefix: ServiceUri | None
+) -> None:
     """Write a keyring. `roots` is (root key count, threshold), or None for the test keys."""
     if has_own_keys(path):
         load_keyring(path)
+        if prefix:
+            raise KeysError(
+                f"{path} already has a keyring",
+                "move its keys to the service with ./strake keys replace --service PREFIX",
+            )
         raise KeysError(
             f"{path} already has a keyring",
             "rotate the keys instead",
@@ -145,7 +170,10 @@ def _create_keyring(path: Path, roots: tuple[int, int] | None, passphrase: bool)
         write_keyring(path, make_test_keyring(policy))
         return
     secret = prompt_secret("passphrase for the new keys") if passphrase else ""
-    keyring = generate_keyring(path, *roots, secret, policy, _own_channels(path))
+    provide = partial(provide_online_keys, prefix, path, log=click.echo) if prefix else None
+    if provide:
+        path.mkdir(parents=True, exist_ok=True)  # A command's path may lead through it.
+    keyring = generate_keyring(path, *roots, secret, policy, _own_channels(path), provide)
     if discard_test_keys(path):
         click.echo("the test keys were removed; a repository signed with them cannot be migrated:")
         click.echo("publish to a new --repository, and reinstall existing machines")
@@ -188,6 +216,65 @@ def gate(directory: Path, checks: str | None, passphrase: bool) -> None:
 
 @keys.command()
 @_key_directory_argument
+@service_option
+@uri_option
+@click.option(
+    "--key",
+    "names",
+    multiple=True,
+    help="Replace this key of the keyring; may be repeated.  [default: all online keys]",
+)
+def replace(directory: Path, service: str | None, uri: str | None, names: tuple[str, ...]) -> None:
+    """Replace keys with new ones in a key service, and draft the metadata that lists them.
+
+    Without --key, this replaces every key except those of root, targets and rebuilders, and those
+    that are in such a service already. The holders of the offline keys must then sign.
+
+    \b
+    ./strake keys replace --service vault:transit/acme
+    ./strake keys replace --service awskms:alias/acme --key stable-1
+    ./strake keys replace --key stable-2 --uri 'vault:transit/acme-stable-2?version=2'
+    """
+    if (service is None) == (uri is None):
+        raise click.UsageError("pass one of --service and --uri")
+    if uri is not None and len(names) != 1:
+        raise click.UsageError("--uri needs exactly one --key")
+    place = service_uri(service or uri or "", directory)
+    key_directory = KeyDirectory(directory, prompt_secret)
+    if not has_own_keys(directory):
+        raise KeysError(
+            f"{directory} has only test keys, which cannot be rotated",
+            "start with ./strake keys init --generate --service PREFIX",
+        )
+    entries = _named(key_directory, names) or online_keys(key_directory.keyring, place)
+    for each in replace_keys(key_directory, entries, place, click.echo, is_prefix=uri is None):
+        click.echo(f"{each.new.name} replaces {each.old.name}")
+        if each.retired:
+            click.echo(
+                f"  {each.old.name} stays listed as a public key, so that what it signed still "
+                f"verifies; if it was stolen, remove it from {FILE} and rotate"
+            )
+    if not entries:
+        click.echo("all online keys are in such a service already; to replace one, pass --key")
+    drafts = KeyDirectory(directory, prompt_secret).draft(now())
+    _print_drafts(drafts)
+    if drafts:
+        suggest(
+            "once that is complete, commit it, and publish it with access to all the new keys",
+            command="./strake refresh",
+        )
+
+
+def _named(key_directory: KeyDirectory, names: Iterable[str]) -> list[KeyEntry]:
+    known = {entry.name: entry for entry in key_directory.keyring.keys}
+    for name in names:
+        if name not in known:
+            raise KeysError(f"no key {name} in the keyring", f"its keys are: {', '.join(known)}")
+    return [known[name] for name in dict.fromkeys(names)]
+
+
+@keys.command()
+@_key_directory_argument
 @click.option("--renew", is_flag=True, help="Extend the expiry even if no key has changed.")
 def rotate(directory: Path, renew: bool) -> None:
     """Draft new root and targets metadata to match keyring.toml.
@@ -210,13 +297,10 @@ def rotate(directory: Path, renew: bool) -> None:
 def sign(directory: Path, names: tuple[str, ...], all_keys: bool) -> None:
     """Sign the newest root and targets metadata."""
     key_directory = KeyDirectory(directory, prompt_secret)
-    known = {entry.name: entry for entry in key_directory.keyring.keys}
-    for name in names:
-        if name not in known:
-            raise KeysError(f"no key {name} in the keyring", f"its keys are: {', '.join(known)}")
+    named = _named(key_directory, names)
     if not names and not all_keys:
         raise click.UsageError("pass --key or --all")
-    entries = key_directory.ceremony_keys() if all_keys else [known[name] for name in names]
+    entries = key_directory.ceremony_keys() if all_keys else named
     _print_drafts(key_directory.sign(entries))
 
 

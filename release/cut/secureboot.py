@@ -7,13 +7,12 @@ the key.
 
 from __future__ import annotations
 
+import hashlib
 import json
+from collections.abc import Iterable
 from pathlib import Path
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
-from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import (
     Certificate,
@@ -23,6 +22,7 @@ from cryptography.x509 import (
 
 from release.errors import ReleaseError
 from release.keys import RsaSigner
+from release.keys.service.key import verifies
 from tools.brand import Brand
 from tools.image.boot import signatures
 
@@ -57,21 +57,26 @@ def sign(brand: Brand, payloads: tuple[bytes, ...], signer: RsaSigner) -> Path:
             signatures.
         WrongKeyError: the key cannot be used.
     """
+    return _store(brand, ((data, hashlib.sha256(data).digest(), signer(data)) for data in payloads))
+
+
+def sign_digests(brand: Brand, digests: Iterable[bytes], signer: RsaSigner) -> Path:
+    """Like `sign`, for the SHA-256 digests of large files. A digest identifies its signature."""
+    return _store(brand, ((digest, digest, signer.sign_sha256(digest)) for digest in digests))
+
+
+def _store(brand: Brand, signed: Iterable[tuple[bytes, bytes, bytes]]) -> Path:
+    """Verify and save signatures. Each comes after what identifies it, and the signed digest."""
     certificate = brand.keys.secure_boot_certificate
     loaded = load_certificate(certificate)
     public, der = loaded.public_key(), loaded.public_bytes(Encoding.DER)
     found = signatures.load(brand.directory)
-    for data in payloads:
-        signature = signer(data)
-        try:
-            if not isinstance(public, RSAPublicKey):
-                raise InvalidSignature
-            public.verify(signature, data, PKCS1v15(), SHA256())
-        except InvalidSignature as error:
+    for data, digest, signature in signed:
+        if not (isinstance(public, RSAPublicKey) and verifies(public, signature, digest)):
             raise WrongCertificateError(
                 f"{brand.keys.key_uri} does not match the certificate {certificate}",
                 "set a matching key and certificate in [keys] of brand.toml",
-            ) from error
+            )
         found[signatures.signature_id(data, der)] = signature
     path = brand.directory / signatures.SIGNATURES_FILE
     path.write_text(signatures.dump(found))

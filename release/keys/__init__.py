@@ -1,6 +1,8 @@
 """Signing keys and the TUF key ceremony.
 
 - `source`: opens a private key by URI, from a file, a PKCS#11 token or the environment.
+- `service`: keys in AWS KMS, in Vault or OpenBao, or behind an external command.
+- `replacement`: creates the keys of a keyring in a key service, or replaces them with others.
 - `signers`: signer classes that can sign a precomputed digest.
 - `rsa`: RSA signers for Secure Boot.
 - `keyring`: parses `keyring.toml`, which assigns keys to roles.

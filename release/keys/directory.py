@@ -40,7 +40,8 @@ from release.keys.ceremony import (
 )
 from release.keys.errors import KeysError, ThresholdError, WrongKeyError
 from release.keys.keyring import KeyEntry, Keyring, load_keyring
-from release.keys.source import Prompt, load_public_key, open_signer
+from release.keys.service import ServiceError
+from release.keys.source import Prompt, check_access, load_public_key, open_signer
 from services.lib import files
 from services.lib.trust.layout import KEY_NAME, KEYS, key_usage, labelled_keys
 
@@ -101,7 +102,11 @@ class KeyDirectory:
         found, reasons = [], []
         for entry in self.keyring.keys_for(role):
             try:
-                found.append(self.signer(entry))
+                signer = self.signer(entry)
+                check_access(signer)
+                found.append(signer)
+            except ServiceError as error:
+                reasons.append("; ".join(filter(None, (error.message, error.hint))))
             except WrongKeyError as error:
                 reasons.append(error.message)
         threshold = self.keyring.threshold(role)
@@ -298,6 +303,10 @@ class KeyDirectory:
             for key in self.keyring.keys
             if key.uri and not {"root", "targets"}.isdisjoint(key.roles)
         ]
+
+    def known_keys(self) -> dict[str, Key]:
+        """Return the public keys that any version of the metadata lists, by key name."""
+        return self._known(self.roots(), self._targets())
 
     def _public_keys(self, known: Mapping[str, Key]) -> RoleKeys:
         return {

@@ -7,14 +7,25 @@ have changed since it was checked.
 
 from __future__ import annotations
 
+import hashlib
+
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed
 from cryptography.hazmat.primitives.hashes import SHA256
 from pkcs11 import Mechanism, Token
 from pkcs11.util.ec import encode_ecdsa_signature
-from securesystemslib.signer import CryptoSigner, HSMSigner, SSlibKey
+from securesystemslib.signer import (
+    CryptoSigner,
+    HSMSigner,
+    Key,
+    SecretsHandler,
+    Signature,
+    Signer,
+    SSlibKey,
+)
 
 from release.keys.errors import WrongKeyError
+from release.keys.service import KeyType, ServiceKey
 
 SCHEME = "ecdsa-sha2-nistp256"
 """The only signature scheme that supports signing a digest."""
@@ -36,6 +47,36 @@ class PemSigner(CryptoSigner):
         if not isinstance(self._private, ec.EllipticCurvePrivateKey):
             raise WrongKeyError(f"keys of scheme {self.public_key.scheme} cannot sign a digest")
         return self._private.sign(digest, ec.ECDSA(Prehashed(SHA256())))
+
+
+class ServiceSigner(Signer):
+    """A signer for a key in a key service, which is sent only digests."""
+
+    def __init__(self, key: ServiceKey) -> None:
+        self.key = key
+        scheme = SCHEME if key.type is KeyType.P256 else "rsa-pkcs1v15-sha256"
+        self._public = SSlibKey.from_crypto(key.public, scheme=scheme)
+
+    @classmethod
+    def from_priv_key_uri(
+        cls, priv_key_uri: str, public_key: Key, secrets_handler: SecretsHandler | None = None
+    ) -> Signer:
+        """Refuse, because securesystemslib does not know these URIs."""
+        raise ValueError("open this key with release.keys.open_signer")
+
+    @property
+    def public_key(self) -> SSlibKey:
+        """The public key."""
+        return self._public
+
+    def sign(self, payload: bytes) -> Signature:
+        """Sign the SHA-256 digest of a payload."""
+        signature = self.sign_sha256(hashlib.sha256(payload).digest())
+        return Signature(self._public.keyid, signature.hex())
+
+    def sign_sha256(self, digest: bytes) -> bytes:
+        """Sign a SHA-256 digest and return the signature."""
+        return self.key.sign_sha256(digest)
 
 
 class TokenSigner(HSMSigner):

@@ -7,6 +7,8 @@
     pkcs11:token=LABEL;id=%02?module-path=/usr/lib/….so
                              an ECDSA key on a smart card, HSM or SoftHSM (RFC 7512);
                              prompts for the PIN, or reads it with pin-source=env:NAME
+    awskms:…, vault:…, command:…
+                             a key in a key service; see `release.keys.service`
     test:NAME                a publicly known test key
 
 Generated keys are ECDSA P-256, which tokens, cosign and TUF clients all support. An existing key
@@ -37,11 +39,14 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from pkcs11.exceptions import PinIncorrect, PinLenRange, PinLocked, PKCS11Error
 from securesystemslib.exceptions import Error as SslibError
+from securesystemslib.exceptions import UnverifiedSignatureError
 from securesystemslib.signer import Key, Signer, SSlibKey
 
 from release.keys import pem_text
 from release.keys.errors import KeysError, WrongKeyError
-from release.keys.signers import SCHEME, PemSigner, TokenSigner
+from release.keys.service import is_service_uri, open_key
+from release.keys.service.key import verifies
+from release.keys.signers import SCHEME, PemSigner, ServiceSigner, TokenSigner
 from release.keys.testkeys import make_test_signer
 
 Prompt = Callable[[str], str]
@@ -63,6 +68,8 @@ def open_signer(uri: str, base: Path, prompt: Prompt) -> Signer:
         WrongKeyError: there is no usable key at the URI.
         KeysError: the URI is invalid.
     """
+    if is_service_uri(uri):
+        return ServiceSigner(open_key(uri, base))
     scheme, _, rest = uri.partition(":")
     match scheme:
         case "test":
@@ -99,33 +106,58 @@ def private_key(uri: str, base: Path, prompt: Prompt) -> PrivateKeyTypes:
                     f"environment variable {rest} does not contain a key", "set it first"
                 )
             return _load_pem(text.encode(), f"${rest}", prompt)
-    raise KeysError(f"{uri!r} is not a key URI", "expected file:, env:, pkcs11: or test:")
+    raise KeysError(
+        f"{uri!r} is not a key URI",
+        "expected file:, env:, pkcs11:, awskms:, vault:, command: or test:",
+    )
+
+
+def check_access(signer: Signer) -> None:
+    """Raise WrongKeyError if a key service shows the signer's public key, but will not sign."""
+    if isinstance(signer, ServiceSigner):
+        signer.key.check_access()
 
 
 def sign_bytes(signer: Signer, data: bytes) -> bytes:
-    """Sign data and return the signature in the key type's encoding (DER for ECDSA).
+    """Sign data and return the verified signature in the key type's encoding (DER for ECDSA).
 
     Raises:
         WrongKeyError: the token or the key failed to sign.
     """
     try:
-        return bytes.fromhex(signer.sign(data).signature)
+        signature = signer.sign(data)
+        signer.public_key.verify_signature(signature, data)
+        return bytes.fromhex(signature.signature)
+    except UnverifiedSignatureError as error:
+        raise _invalid_signature(signer) from error
     except (SslibError, PKCS11Error, ValueError, OSError) as error:
         raise WrongKeyError(f"cannot sign: {describe_error(error)}") from error
 
 
 def sign_sha256(signer: Signer, digest: bytes) -> bytes:
-    """Sign a SHA-256 digest and return the DER-encoded signature.
+    """Sign a SHA-256 digest and return the verified, DER-encoded signature.
 
     Raises:
         WrongKeyError: the token or the key failed to sign, or the key is not ECDSA P-256.
     """
-    if not isinstance(signer, PemSigner | TokenSigner) or signer.public_key.scheme != SCHEME:
-        raise WrongKeyError(f"a key of scheme {signer.public_key.scheme} cannot sign a digest")
+    key = signer.public_key
+    if not isinstance(signer, PemSigner | TokenSigner | ServiceSigner) or key.scheme != SCHEME:
+        raise WrongKeyError(f"a key of scheme {key.scheme} cannot sign a digest")
     try:
-        return signer.sign_sha256(digest)
+        signature = signer.sign_sha256(digest)
     except (SslibError, PKCS11Error, ValueError, OSError) as error:
         raise WrongKeyError(f"cannot sign: {describe_error(error)}") from error
+    public = load_pem_public_key(key.keyval["public"].encode())
+    if not (isinstance(public, ec.EllipticCurvePublicKey) and verifies(public, signature, digest)):
+        raise _invalid_signature(signer)
+    return signature
+
+
+def _invalid_signature(signer: Signer) -> WrongKeyError:
+    return WrongKeyError(
+        f"key {signer.public_key.keyid[:12]} made a signature that does not match its public key",
+        "on a token, the private and the public key with this ID must belong together",
+    )
 
 
 def load_public_key(path: Path) -> Key:
