@@ -8,8 +8,10 @@ import click
 
 from cli.channel_name import require_defined
 from cli.hints import suggest
+from cli.key_services import service_option, service_uri
 from cli.release_options import brand_dir, keys_dir, keys_option, now, prompt_secret
 from release.keys import KeyDirectory, KeysError, has_own_keys, load_keyring, open_signer
+from release.keys.replacement import provide_online_keys
 from release.keys.setup import add_channel as add_to_keyring
 from services.lib.version import line_name_problem
 from tools.brand import load_brand
@@ -19,8 +21,11 @@ from tools.brand import load_brand
 @click.argument("channel")
 @click.option("--uri", default="", metavar="URI", help="Use this key instead of generating a file.")
 @click.option("--passphrase", is_flag=True, help="Prompt for a passphrase to encrypt the new key.")
+@service_option
 @keys_option
-def add_channel(channel: str, uri: str, passphrase: bool, keys: Path | None, brand: str) -> None:
+def add_channel(
+    channel: str, uri: str, passphrase: bool, service: str | None, keys: Path | None, brand: str
+) -> None:
     """Add a key for CHANNEL, which brand.toml defines under [channels.CHANNEL].
 
     Adds the channel and a new key to keyring.toml, and drafts targets metadata that delegates to
@@ -30,6 +35,8 @@ def add_channel(channel: str, uri: str, passphrase: bool, keys: Path | None, bra
     \b
     ./strake keys add-channel lts2027 --brand acme
     """
+    if service is not None and (uri or passphrase):
+        raise click.UsageError("--service excludes --uri and --passphrase")
     if uri and passphrase:
         raise click.UsageError("--passphrase is for a generated key, so it excludes --uri")
     if problem := line_name_problem(channel):
@@ -44,7 +51,10 @@ def add_channel(channel: str, uri: str, passphrase: bool, keys: Path | None, bra
             command="./strake keys init --generate",
         )
     if channel not in keyring.lines:
-        if uri:
+        if service is not None:
+            prefix = service_uri(service, directory)
+            (uri,) = provide_online_keys(prefix, directory, [f"{channel}-1"], click.echo).values()
+        elif uri:
             open_signer(uri, directory, prompt_secret)  # A wrong URI must not enter the keyring.
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
         entry = add_to_keyring(directory, channel, secret, uri)

@@ -24,6 +24,7 @@ from tools.vm.programs import Programs
 
 _WITH_ROOT = (
     "commands.brand",
+    "key_services",
     "commands.build",
     "commands.channels",
     "commands.cut",

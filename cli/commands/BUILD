@@ -18,6 +18,9 @@ python_tests(
         ("cut_test.py", "product_test.py", "promote_test.py", "qualify_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        "keys_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+        },
         "advise_test.py": {
             "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],
         },

@@ -16,6 +16,7 @@ from cli.commands.build import run_build
 from cli.completers import complete_brands
 from cli.groups import SubcommandGroup
 from cli.hints import shell_path, suggest
+from cli.key_services import service_option, service_uri, uri_option
 from cli.paths import assembled_product, with_product_paths
 from cli.progress import spinner
 from cli.release_options import brand_dir, now
@@ -29,6 +30,8 @@ from release.brand import (
     replace_test_key,
 )
 from release.brand.packages import load_brand_lock
+from release.brand.secureboot_service import KEY_NAME, use_service_key
+from release.keys.service import ServiceUri
 from release.sources.brand_lock import lock_brand_sources
 from release.versions import load
 from services.lib.plural import counted
@@ -76,10 +79,10 @@ def _brand_argument(function: _Command) -> _Command:
     """Add NAME and `--brand NAME` to a command, and pass it the loaded brand as `selected`."""
 
     @wraps(function)
-    def wrapper(name: str | None, brand: str | None) -> object:
+    def wrapper(name: str | None, brand: str | None, **options: object) -> object:
         if (brand_id := name or brand) is None:
             raise click.UsageError("missing the brand's NAME")
-        return function(selected=load_brand(brand_dir(brand_id)))
+        return function(selected=load_brand(brand_dir(brand_id)), **options)
 
     option = click.option(
         "--brand",
@@ -93,20 +96,53 @@ def _brand_argument(function: _Command) -> _Command:
 
 @brand.command("secure-boot")
 @_brand_argument
-def secure_boot(selected: Brand) -> None:
+@service_option
+@uri_option
+@click.option(
+    "--replace", is_flag=True, help="Replace the brand's own key and certificate with the new key."
+)
+def secure_boot(selected: Brand, service: str | None, uri: str | None, replace: bool) -> None:
     """Generate a Secure Boot key for brand NAME.
 
     The key signs the brand's unified kernel images (UKIs). The private key is stored outside the
     source tree, as beta and stable releases require. To use a key on a hardware token or in an
     environment variable instead, set its URI in [keys] of brand.toml. The URIs are the same as for
     ./strake keys.
+
+    With --service, the key is PREFIX-secure-boot in a key service, which signs its certificate.
+    With the --uri of the current key, imported into a service, the certificate stays the same.
     """
+    if service is not None and uri is not None:
+        raise click.UsageError("choose one of --service and --uri")
+    if service is not None or uri is not None:
+        place = service_uri(service or uri or "", selected.directory)
+        _use_service(selected, place.named(KEY_NAME) if service else place, bool(service), replace)
+        return
+    if replace:
+        raise click.UsageError("--replace needs --service or --uri")
     root = repo_root()
     path = replace_test_key(selected, now())
     certificate = load_brand(selected.directory).keys.secure_boot_certificate.relative_to(root)
     click.echo(with_product_paths(f"the private key is in {path}: keep a copy in a safe place"))
     click.echo(with_product_paths(f"enrol this certificate in the firmware: {certificate}"))
     click.echo(_commit_hint(selected, f"Add a Secure Boot key for {selected.name}"))
+
+
+def _use_service(selected: Brand, uri: ServiceUri, create: bool, replace: bool) -> None:
+    move = use_service_key(selected, uri, now(), create=create, replace=replace)
+    click.echo(f"{'created the' if move.is_new_key else 'adopted the existing'} key {move.uri}")
+    path = load_brand(selected.directory).keys.secure_boot_certificate.relative_to(repo_root())
+    if move.is_new_certificate:
+        click.echo(with_product_paths(f"enrol this certificate in the firmware: {path}"))
+    else:
+        click.echo(with_product_paths(f"it is the key of {path}, so machines need no change"))
+    if move.replaced:
+        click.echo(
+            f"warning: machines that trust only {move.replaced.name} cannot boot the next release, "
+            "and their TPM will not unlock encrypted disks for it; prepare them before you cut",
+            err=True,
+        )
+    click.echo(_commit_hint(selected, f"Keep the Secure Boot key of {selected.name} in a service"))
 
 
 @brand.command()

@@ -15,7 +15,7 @@ from qa.qualification.execute import Setting
 from qa.qualification.ledger import Ledger, SignedLedger
 from qa.qualification.plan import Job
 from qa.qualification.runner import Prepare, Run
-from qa.qualification.signer import secret_variables
+from qa.qualification.signer import hidden_variables
 from qa.qualification.subjects import Published
 from release import versions
 from release.artifacts import DEFAULT_BRAND
@@ -66,7 +66,7 @@ class Request:
     ) -> Setting:
         """Return the setting of the checks."""
         uris = (entry.uri for entry in self.keys.keyring.keys)
-        secrets = secret_variables((*uris, self.key, self.brand.keys.key_uri))
+        secrets = hidden_variables((*uris, self.key, self.brand.keys.key_uri))
         return Setting(self.root, self.brand.directory, source, subject, fields, secrets)
 
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from securesystemslib.signer import Signer
 
 from qa.qualification.errors import QualifyError
 from release.keys import KeyDirectory
 from release.keys.keyring import QUALIFIERS
+from release.keys.service import credential_variables
 from release.qualification.evidence import qualifiers
 from release.signing import KeySigner
 from release.signing.bundle import key_hint
@@ -35,6 +36,11 @@ def qualifier(keys: KeyDirectory, given: Signer | None = None) -> KeySigner:
         raise QualifyError(message, hint, command="./strake keys rotate")
     hint = "have the holder of the targets key sign the draft"
     raise QualifyError(message, hint, command="./strake keys sign --all")
+
+
+def hidden_variables(uris: Sequence[str]) -> tuple[str, ...]:
+    """Return the environment variables that a check must not see, since they unlock these keys."""
+    return (*secret_variables(uris), *(name for uri in uris for name in credential_variables(uri)))
 
 
 def secret_variables(uris: Iterable[str]) -> tuple[str, ...]:

@@ -1,7 +1,7 @@
 """Rebranding: create a vendor's brand, lock its packages, and scan its images for the base's name.
 
 new          creates `os/brands/NAME/` from templates
-secureboot   generates the brand's Secure Boot key pair
+secureboot   generates the brand's Secure Boot key pair; `secureboot_service` uses a key service
 packages     resolves the brand's extra Debian packages into a lock file
 consistency  checks that the brand's BUILD file and overlay match its brand.toml
 traces       scans an image and its artifacts for leftovers of another brand
