@@ -56,6 +56,21 @@ class Commit:
 
 
 @dataclass(frozen=True, slots=True)
+class Change:
+    """A commit, with its author date (Unix seconds), whole message and changed paths."""
+
+    id: str
+    authored: int
+    message: str
+    paths: tuple[str, ...]
+
+    @property
+    def subject(self) -> str:
+        """The first line of the message."""
+        return self.message.partition("\n")[0]
+
+
+@dataclass(frozen=True, slots=True)
 class WorkTree:
     """A git work tree."""
 
@@ -127,9 +142,13 @@ class WorkTree:
             self._git("ls-files", "-z", "--", f":(literal){path.relative_to(root)}")
         )
 
+    def is_shallow(self) -> bool:
+        """Return whether this clone lacks older commits. Raises GitError."""
+        return self._line("rev-parse", "--is-shallow-repository") == "true"
+
     def require_full_history(self) -> None:
         """Raise GitError if this is a shallow clone, since release notes need the history."""
-        if self._line("rev-parse", "--is-shallow-repository") == "true":
+        if self.is_shallow():
             raise GitError(
                 f"{self.root} is a shallow clone: release notes need the full history",
                 "fetch the history",
@@ -181,6 +200,81 @@ class WorkTree:
         text = self._git(*args, *where, output=Output.INTERACTIVE).decode("utf-8", "replace")
         rows = (line.split("\0", 2) for line in text.split("\n") if "\0" in line)
         return tuple(Commit(row[0], int(row[1]), row[2]) for row in rows)
+
+    def changes(self, span: str) -> tuple[Change, ...]:
+        """Return the non-merge commits of a range, children first. Raises GitError."""
+        args = (
+            "--no-merges",
+            "--topo-order",
+            "--encoding=UTF-8",
+            "--format=%x00%H%x00%at%x00%B%x00",
+        )
+        fields = self._git("rev-list", *args, span, "--").decode("utf-8", "replace").split("\0")
+        commits = fields[1::4]
+        paths: dict[str, list[str]] = {commit: [] for commit in commits}
+        current: list[str] = []
+        for name in map(os.fsdecode, self._diffs(commits, "--name-only", "-z").split(b"\0")):
+            if name in paths:
+                current = paths[name]
+            elif name:
+                current.append(name)
+        rows = zip(commits, fields[2::4], fields[3::4], strict=True)
+        return tuple(Change(name, int(time), text, tuple(paths[name])) for name, time, text in rows)
+
+    def patch_ids(self, commits: Sequence[str]) -> dict[str, str]:
+        """Return a digest of the lines that each commit changes, by commit. Raises GitError."""
+        diffs = self._diffs(commits, "--patch", "--unified=0", "--full-index", "--no-ext-diff")
+        listed = self._run([*self._base_argv(), "patch-id", "--stable"], stdin=diffs).text
+        return {commit: digest for digest, commit in map(str.split, listed.splitlines())}
+
+    def differing_paths(self, one: str, other: str) -> frozenset[str]:
+        """Return the paths that differ between two commits. Raises GitError."""
+        listed = self._git("diff-tree", "-r", "--no-renames", "--name-only", "-z", one, other)
+        return frozenset(map(os.fsdecode, listed.split(b"\0"))) - {""}
+
+    def is_ancestor(self, commit: str, of: str) -> bool:
+        """Return whether `of` is `commit` or descends from it. Raises GitError."""
+        return not self._git("rev-list", "--max-count=1", f"{of}..{commit}", "--")
+
+    def resolve(self, reference: str) -> str:
+        """Return the commit that a reference names, or "" if there is none."""
+        with suppress(GitError):
+            return self._line("rev-parse", "--verify", "--quiet", f"{reference}^{{commit}}")
+        return ""
+
+    def branch(self) -> str:
+        """Return the name of the current branch, or "" if HEAD is on none."""
+        with suppress(GitError):
+            return self._line("symbolic-ref", "--quiet", "HEAD").removeprefix("refs/heads/")
+        return ""
+
+    def tips(self) -> tuple[str, ...]:
+        """Return the commits of HEAD and all tags and branches, newest first. Raises GitError."""
+        return tuple(self._line("rev-list", "--no-walk", "--all").split())
+
+    def switch(self, branch: str, start: str = "") -> None:
+        """Check out a branch. With `start`, create it at that commit. Raises GitError."""
+        self._git(
+            "switch", "--quiet", "--no-guess", *(("-c", branch, start) if start else (branch,))
+        )
+
+    def delete_branch(self, branch: str) -> None:
+        """Delete a branch, merged or not. Raises GitError."""
+        self._git("branch", "--quiet", "-D", branch)
+
+    def take(self, commit: str, path: Path) -> None:
+        """Put a commit's files below `path` into the work tree and the index. Raises GitError."""
+        self._git("checkout", "--quiet", commit, "--", str(path))
+
+    def annotate(self, name: str, commit: str, message: str) -> None:
+        """Create an annotated tag, with the user's git configuration. Raises GitError."""
+        args = (*self._identity(), "tag", "--annotate", "--message", message, name, commit)
+        self._run([*self._base_argv(), *args], output=Output.INTERACTIVE)
+
+    def fetch_origin(self) -> None:
+        """Fetch all branches and tags of `origin`, even in a clone of one. Raises GitError."""
+        references = ("+refs/heads/*:refs/remotes/origin/*", "refs/tags/*:refs/tags/*")
+        self._git("fetch", "--quiet", "origin", *references, output=Output.INTERACTIVE)
 
     def ancestry(self, commit: str) -> tuple[str, ...]:
         """Return the IDs of a commit and all its ancestors, parents first. Raises GitError."""
@@ -289,6 +383,12 @@ class WorkTree:
         for args in ([*fetch, self.root, commit], ["checkout", "--quiet", "--detach", commit]):
             self._run([*copy._base_argv(), *_CONFIG_OVERRIDES, *args], env=no_user_config)
         return copy
+
+    def _diffs(self, commits: Sequence[str], *options: str) -> bytes:
+        """Return the ID and the diff of each commit that changes anything."""
+        args = ("diff-tree", "--stdin", "-r", "--root", "--no-renames", *options)
+        given = "".join(f"{commit}\n" for commit in commits).encode()
+        return self._run([*self._base_argv(), *_CONFIG_OVERRIDES, *args], stdin=given).stdout
 
     def _identity(self) -> tuple[str, ...]:
         """Return `-c` options that supply a default name and email if git has no identity.

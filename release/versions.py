@@ -3,7 +3,8 @@
 A version is BUILD.BRANCH.PATCH, where BUILD is the number of days since the epoch. An alpha release
 uses today's BUILD, and a second alpha on the same day increments PATCH. Beta and stable releases
 keep the BUILD of the checked-out tree. The first release on such a branch has PATCH 0, and each
-later release increments PATCH.
+later release increments PATCH. A brand's own channels share stable's BRANCH, and with it the series
+of PATCH numbers, so that a version means one release in all channels.
 
 The version thus depends only on the tree, the channel, the date and the published versions. A cut
 that was interrupted picks the same version again.
@@ -20,13 +21,41 @@ from pathlib import Path
 from release import settings
 from release.errors import ReleaseError
 from services.lib import textfile
-from services.lib.version import BRANCHES, Version, VersionError, VersionFile, parse_version_file
+from services.lib.version import (
+    BRANCHES,
+    STABLE,
+    Version,
+    VersionError,
+    VersionFile,
+    parse_version_file,
+)
 
 FILE = Path("release/version.toml")
+_LINE_COMMENT = "# The brand's own channel that the images follow."
 
 
 class VersionTakenError(ReleaseError):
     """The requested version is already published, or cannot be cut from this tree."""
+
+
+def branch_of(channel: str) -> int:
+    """Return the BRANCH of the releases that are cut for a channel."""
+    return BRANCHES.index(channel if channel in BRANCHES else STABLE)
+
+
+def line_of(channel: str) -> str:
+    """Return the version file's `line` for a channel."""
+    return "" if channel in BRANCHES else channel
+
+
+def require_channel(tree: VersionFile, channel: str) -> None:
+    """Raise VersionTakenError if the tree has moved past a channel. Alpha starts a new line."""
+    branch = branch_of(channel)
+    if 0 < branch < tree.version.branch or (branch and tree.line not in ("", channel)):
+        raise VersionTakenError(
+            f"the tree is at {tree.channel} version {tree.version} and cannot go back to {channel}",
+            "check out the release branch that you want to continue",
+        )
 
 
 def next_version(
@@ -35,16 +64,10 @@ def next_version(
     """Return the version for the next release in `channel`.
 
     Raises:
-        VersionTakenError: the tree's version is dated in the future, or the tree is on the stable
-            branch and `channel` is beta.
+        VersionTakenError: the tree's version is dated in the future, or see `require_channel`.
     """
-    branch = BRANCHES.index(channel)
-    current = tree.version
-    if 0 < branch < current.branch:
-        raise VersionTakenError(
-            f"the tree is at {current.channel} version {current} and cannot go back to {channel}",
-            "check out the release branch that you want to continue",
-        )
+    require_channel(tree, channel)
+    branch, current = branch_of(channel), tree.version
     build = tree.build_number_for(today) if branch == 0 else current.build
     if build < current.build:
         raise VersionTakenError(
@@ -53,9 +76,9 @@ def next_version(
         )
     same_line = (current.build, current.branch) == (build, branch)
     version = current if same_line else Version(build, branch, 0)
-    while version in published:
-        version = replace(version, patch=version.patch + 1)
-    return version
+    # A free number below a published one would sort before that release.
+    taken = (each.patch for each in published if (each.build, each.branch) == (build, branch))
+    return replace(version, patch=max(version.patch, max(taken, default=-1) + 1))
 
 
 def check_requested(
@@ -80,11 +103,13 @@ def check_requested(
             f"{version} is older than the tree's version {tree.version}",
             "check out an earlier commit, or omit --version to use the next free version",
         )
-    if version.channel != channel:
+    if version.branch != branch_of(channel):
         raise VersionTakenError(
             f"{version} is a version of {version.channel}, not of {channel}",
-            f"the BRANCH number of {channel} is {BRANCHES.index(channel)}",
+            f"the BRANCH number of {channel} is {branch_of(channel)}",
         )
+    if tree.line:
+        require_channel(tree, channel)
     if version.build > tree.build_number_for(today):
         day = tree.epoch + datetime.timedelta(days=version.build)
         raise VersionTakenError(
@@ -98,19 +123,19 @@ def load(root: Path) -> VersionFile:
     return parse_version_file(textfile.read(root / FILE, VersionError), str(FILE))
 
 
-def record(root: Path, version: Version) -> bool:
+def record(root: Path, version: Version, line: str = "") -> bool:
     """Write a version to the version file, keeping comments. Return whether the file changed."""
     path = root / FILE
     before = textfile.read(path, VersionError)
-    after = with_version(before, version)
+    after = with_version(before, version, line)
     if after == before:
         return False
     settings.rewrite(path, after)
     return True
 
 
-def with_version(text: str, version: Version) -> str:
-    """Return the text of a version file with the version replaced.
+def with_version(text: str, version: Version, line: str = "") -> str:
+    """Return the text of a version file with the version and the line replaced.
 
     Raises:
         VersionError: the text is not a valid version file, or its formatting prevents automatic
@@ -122,7 +147,11 @@ def with_version(text: str, version: Version) -> str:
         ("patch", version.patch),
     ):
         text = re.sub(rf"^{key}\s*=\s*\d+", f"{key} = {number}", text, count=1, flags=re.MULTILINE)
-    if parse_version_file(text, str(FILE)).version != version:
+    if f'\nline = "{line}"' not in text:
+        text = re.sub(rf"^(\n{_LINE_COMMENT}\n)?line\s*=.*\n?", "", text, flags=re.MULTILINE)
+        text = f'{text.rstrip()}\n\n{_LINE_COMMENT}\nline = "{line}"\n' if line else text
+    after = parse_version_file(text, str(FILE))
+    if (after.version, after.line) != (version, line):
         raise VersionError(
             f"{FILE}: cannot be edited automatically", "use unindented lines like build = 324"
         )

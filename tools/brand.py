@@ -233,7 +233,7 @@ def read_brand(top: Table, directory: Path) -> Brand:
     """Return the brand that a parsed brand.toml defines."""
     urls, text, channels = top.table("urls"), top.table("text"), top.table("channels")
     add, clean = top.table("add", required=False), top.table("clean", required=False)
-    lines = _lines(channels)
+    lines = read_lines(channels)
     drivers = modules.read(top)
     extensions = (*add.strings("extensions", _EXTENSION, ()), *modules.extensions(drivers))
     if drivers and flavors.METAL not in add.strings("flavors", _FLAVOR, ()):
@@ -273,7 +273,8 @@ def read_brand(top: Table, directory: Path) -> Brand:
     )
 
 
-def _lines(channels: Table) -> dict[str, Line]:
+def read_lines(channels: Table) -> dict[str, Line]:
+    """Return the channels that `[channels]` defines besides the built-in ones."""
     found = {}
     for name in channels.names():
         if name in BRANCHES:

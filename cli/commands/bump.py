@@ -14,6 +14,7 @@ import click
 
 from cli import remote, schedule
 from cli.audit_options import FeedFlags, open_feeds
+from cli.checkout import open_checkout
 from cli.commands.build import brand_option
 from cli.download_bar import download_bar
 from cli.hints import propagate_options, suggest
@@ -119,17 +120,17 @@ def bump(
             show=show,
         )
         result = bumps.bump(request, effects)
-    _print_result(result, names, as_json)
+    _print_result(result, names, open_checkout(root, brand).hotfix_channel() or "alpha", as_json)
 
 
-def _print_result(result: bumps.Result, names: Sequence[str], as_json: bool) -> None:
+def _print_result(result: bumps.Result, names: Sequence[str], channel: str, as_json: bool) -> None:
     if as_json:
         report = dataclasses.asdict(result.report)
         facts = {"commit": result.commit or None, "compiles_kernel": result.report.compiles_kernel}
         click.echo(json.dumps(facts | report, indent=2))
     if result.commit:
         log(f"committed {result.commit[:12]}: {result.report.subject()}")
-        suggest("release it", command="./strake cut alpha", err=True)
+        suggest("release it", command=f"./strake cut {channel}", err=True)
     elif result.report.changes:
         log(f"{counted(len(result.report.changes), 'package')} would change; nothing was committed")
     else:

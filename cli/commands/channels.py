@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import datetime
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from pathlib import Path
 
 import click
@@ -12,6 +13,8 @@ import click
 from cli import schedule
 from cli.architecture_options import drop_option
 from cli.byte_progress import DelayedProgressBar
+from cli.channel_name import require_channel
+from cli.checkout import open_checkout, regressions_option, warn_if_unsupported
 from cli.gate import open_gate, print_admission, waiver_options
 from cli.hints import suggest
 from cli.paths import assembled_product
@@ -33,15 +36,18 @@ from release.cut.cut import refuse_committed_key
 from release.cut.promotion import Promotion, approve
 from release.delta.sandboxed import generate_delta
 from release.git import WorkTree
+from release.hotfix.guard import Guard, Lack
+from release.hotfix.regressions import listing
 from release.keys.policy import EXEMPT
 from release.qualification.published import in_directory
 from release.qualification.record import Record
 from release.repository import DeltaGenerator, Repository, RepositoryError, State
+from services.lib.errors import StrakeError
 from services.lib.plural import counted
-from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
+from services.lib.trust.layout import TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
 from services.lib.trust.vulnerabilities import STALE_AFTER
 from services.lib.version import Version, parse_version
-from tools.brand import load_brand
+from tools.brand import Brand, load_brand
 from tools.workspace import repo_root
 
 
@@ -52,12 +58,17 @@ from tools.workspace import repo_root
 def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bool) -> None:
     """Show each channel's current release, its rollout, what it passed, and the expiry dates.
 
+    Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks.
+
     Reads the repository directory without verifying it. To check the repository as a machine would,
     use ./strake verify.
     """
     repo = open_repository(repository, keys, brand)
     state = _state(repo)
-    entries = [(name, state.channel(name)) for name in CHANNELS]
+    entries = [(name, state.channel(name)) for name in state.channel_names()]
+    own = load_brand(brand_dir(brand))
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
+    lacking = list(guard.lacking(state))
     passed = {
         (name, offer.version): in_directory(repo.store, state, name, offer)
         for name, channel in entries
@@ -71,16 +82,17 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
     }
     if as_json:
         document = {
-            "channels": {name: _as_json(channel, passed) for name, channel in entries},
+            "channels": {name: _as_json(channel, passed, own) for name, channel in entries},
+            "lacking": [_lack_as_json(each) for each in lacking],
             "expires": {role: format_time(time) for role, time in expiry.items()},
         }
         click.echo(json.dumps(document, indent=2))
         return
-    click.echo(
-        f"{'channel':<8}  {'version':<12}  {'since':<17}  {'rollout':>7}  {'held':>4}  expires"
-    )
+    width = max(8, *(len(name) for name, _ in entries))
+    headings = f"{'version':<12}  {'since':<17}  {'rollout':>7}  {'held':>4}  expires"
+    click.echo(f"{'channel':<{width}}  {headings}")
     for name, channel in entries:
-        click.echo(_row(name, channel))
+        click.echo(_row(name.ljust(width), channel))
     currents = [(name, each.current) for name, each in entries if each and each.current]
     if any(offer.architectures for _, offer in currents):
         for name, offer in currents:
@@ -98,6 +110,17 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
             click.echo(
                 f"{withdrawal.version} was withdrawn from {name} on {when}: {withdrawal.why}"
             )
+    for each in lacking:
+        click.echo(
+            f"{each.channel} {each.version} lacks what {each.of_channel} has in "
+            f"{each.of_version}:{listing(each.regressions)}"
+        )
+    for name in own.lines:
+        if name not in state.channel_names():
+            click.echo(f"{name} is defined in brand.toml, but not published yet")
+        elif end := own.support_end(name):
+            has = "has had no support since" if end <= now().date() else "has no support from"
+            click.echo(f"{name} {has} {end}")
     click.echo(", ".join(f"{role} expires {_time_left(time)}" for role, time in expiry.items()))
 
 
@@ -111,6 +134,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
 )
 @drop_option
 @waiver_options
+@regressions_option
 @repository_option
 @keys_option
 def promote(
@@ -122,6 +146,7 @@ def promote(
     dropped: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
+    allow_regressions: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -132,10 +157,13 @@ def promote(
     fix can go out with a waiver, which is published. Release checks that the cut skipped, and that
     have no signed result, are run here.
 
+    A release is refused if it lacks a fix that DESTINATION has, or has an older version of a
+    package. That comparison reads the git history of both releases.
+
     Every file is checked against the digests signed for SOURCE, then signed with the key of
     DESTINATION. The rollout percentage and minimum version are copied from SOURCE, unless you pass
     --rollout or --floor. Deltas from the latest releases of DESTINATION are generated and published
-    too. The channels are alpha, beta and stable.
+    too. The channels are alpha, beta, stable, and those that the brand defines.
 
     \b
     ./strake promote 360.0.0 alpha beta
@@ -145,10 +173,13 @@ def promote(
     min_version = parse_version(floor) if floor else None
     repo = open_repository(repository, keys, brand)
     promotion = Promotion(parse_version(version), source, destination, dropped)
-    gate, own = open_gate(repo, destination, waive, why), load_brand(brand_dir(brand))
+    own = load_brand(brand_dir(brand))
+    require_channel(destination, own, repo.keys.keyring)
+    gate = open_gate(repo, destination, waive, why)
     if destination != TEST_KEY_CHANNEL and not own.keys.test:
         refuse_committed_key(own, WorkTree(repo_root()))
-    approval = approve(repo, promotion, gate, now(), boot_problems, log)
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), log, allow_regressions)
+    approval = approve(repo, promotion, gate, now(), boot_problems, log, guard)
     files = (repo.store.targets / source / version).glob("*")
     size = sum(path.stat().st_size for path in files if delta_flavor(path.name) is None)
     with DelayedProgressBar("checking the release's files") as bar:
@@ -167,6 +198,15 @@ def promote(
         )
     click.echo(f"published {offer.version} in {destination}, {size / 1_000_000:,.0f} MB")
     print_admission(approval.record, destination)
+    _update_feeds(repo, own, [destination])
+    warn_if_unsupported(own, destination, now())
+    if destination in own.lines:
+        suggest(
+            f"warning: its images follow {offer.version.channel} unless update.conf says "
+            f"GROUP={destination}; for images that follow {destination}, cut a release after",
+            command=f"./strake hotfix {destination}",
+            err=True,
+        )
     suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
 
 
@@ -186,7 +226,7 @@ def rollout(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Offer VERSION to PERCENT of the machines in CHANNEL (alpha, beta or stable).
+    """Offer VERSION to PERCENT of the machines in CHANNEL.
 
     The percentage is signed, and needs no server. For stages that advance and stop by themselves,
     use `updateservicectl rollout`.
@@ -235,10 +275,9 @@ def withdraw(
     another release. A withdrawn version cannot be published again.
     """
     repo = open_repository(repository, keys, brand)
-    withdrawn_from = repositories.withdraw(
-        repo, parse_version(version), why, now(), names or CHANNELS
-    )
+    withdrawn_from = repositories.withdraw(repo, parse_version(version), why, now(), names)
     click.echo(f"{version} is withdrawn from {', '.join(withdrawn_from)}")
+    _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
 
 
 @click.command()
@@ -289,7 +328,7 @@ def refresh(
                 f"warning: {offline.type} expires {_time_left(offline.expires)}",
                 command="./strake keys rotate --renew",
             )
-    for name in CHANNELS:
+    for name in state.channel_names():
         channel = state.channel(name)
         if channel and channel.expires - now() < datetime.timedelta(days=14):
             click.echo(
@@ -308,6 +347,18 @@ def refresh(
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
         click.echo(f"{files} will be removed after {keep_days} days")
+
+
+def _update_feeds(repo: Repository, brand: Brand, channels: Iterable[str]) -> None:
+    """Put a change into the channels' feeds. A failure must not look as if it had undone that."""
+    try:
+        advisories.update_feeds(repo, brand, channels, now())
+    except StrakeError as error:
+        suggest(
+            f"warning: the feeds of advisories are not up to date: {error.message}; update them",
+            command="./strake advise",
+            err=True,
+        )
 
 
 def _daily_task(repo: Repository, keep_days: int, keys: Path | None, brand: str) -> schedule.Task:
@@ -344,13 +395,19 @@ def _row(name: str, channel: Channel | None) -> str:
     )
 
 
+def _lack_as_json(lack: Lack) -> dict[str, object]:
+    return asdict(lack) | {"version": str(lack.version), "of_version": str(lack.of_version)}
+
+
 def _as_json(
-    channel: Channel | None, passed: Mapping[tuple[str, Version], Record | None]
+    channel: Channel | None, passed: Mapping[tuple[str, Version], Record | None], brand: Brand
 ) -> dict[str, object] | None:
     if channel is None:
         return None
+    support_end = brand.support_end(channel.name)
     return {
         "expires": format_time(channel.expires),
+        "support_end": support_end.isoformat() if support_end else None,
         "releases": [
             {
                 "version": str(offer.version),

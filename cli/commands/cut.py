@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import textwrap
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,6 +13,8 @@ import click
 
 from cli.architecture_options import drop_option
 from cli.byte_progress import DelayedProgressBar
+from cli.channel_name import require_channel
+from cli.checkout import open_checkout, regressions_option, warn_if_unsupported
 from cli.commands.build import run_build
 from cli.commands.package import make_packages
 from cli.download_bar import download_bar
@@ -34,13 +36,19 @@ from cli.release_options import (
 from qa.qualification import runs
 from qa.qualification.release_check import boot_problems
 from release import cut as cuts
+from release import versions
 from release.delta.sandboxed import generate_delta
+from release.hotfix import contents
+from release.hotfix.checkout import Checkout
+from release.hotfix.guard import Guard
 from release.keys import open_rsa
+from release.keys.policy import EXEMPT
 from release.manifest import Policy
 from release.repository import Repository
 from release.reproduce import Store, Tally
 from release.signing import ArtifactSigner, KeySigner, find_token, keyless_signer
 from release.sources import archive
+from services.lib.errors import StrakeError
 from services.lib.version import parse_version
 from tools.brand import Brand, load_brand
 from tools.workspace import repo_root, store_dir
@@ -63,6 +71,7 @@ from tools.workspace import repo_root, store_dir
 )
 @drop_option
 @waiver_options
+@regressions_option
 @repository_option
 @keys_option
 @rebuilders_option
@@ -76,21 +85,25 @@ def cut(
     dropped: tuple[str, ...],
     waive: tuple[str, ...],
     why: str,
+    allow_regressions: bool,
     repository: Path | None,
     keys: Path | None,
     brand: str,
     trusted: Path | None,
     as_json: bool,
 ) -> None:
-    """Cut a release of the current commit and publish it in CHANNEL: alpha, beta or stable.
+    """Cut a release of the current commit and publish it in CHANNEL.
 
     Picks the next version and commits it, builds and checks every artifact, writes the SBOMs and
     provenance, signs the release, and adds it to the repository directory. Any static web server
-    can serve that directory. If a step fails, nothing is published.
+    can serve that directory. If a step fails, nothing is published. Otherwise the commit gets the
+    tag vVERSION, which you push.
 
     The Debian packages that the build used are archived in .packages in the repository.
 
-    A cut into beta or stable also qualifies its staged files, as ./strake qualify would.
+    CHANNEL is alpha, beta, stable, or a channel that the brand defines. A cut into any but alpha
+    also qualifies its staged files, as ./strake qualify would. It is refused if the channel would
+    lose a fix or get an older package.
 
     \b
     ./strake cut alpha
@@ -99,7 +112,13 @@ def cut(
     root = repo_root()
     selected = load_brand(brand_dir(brand))
     repo = open_or_create_repository(repository, keys, brand)
+    require_channel(channel, selected, repo.keys.keyring)
     gate = open_gate(repo, channel, waive, why)
+    checkout = open_checkout(root, brand)
+    # Alpha may follow any branch, but a cut for it on a hotfix branch is likely a mistake.
+    is_free = channel in EXEMPT and not checkout.hotfix_channel()
+    warn_if_unsupported(selected, channel, now())
+    _tag_interrupted_cut(checkout, selected, repo)
     request = cuts.Request(
         root=root,
         brand=selected,
@@ -111,6 +130,7 @@ def cut(
         version=parse_version(requested) if requested else None,
         policy=Policy(parse_version(floor) if floor else None, rollout),
         gate=gate,
+        guard=Guard(repo.store, checkout, log, allow_regressions or is_free, fetch=not is_free),
         dropped_architectures=dropped,
     )
     with DelayedProgressBar("publishing") as bar:
@@ -131,10 +151,11 @@ def cut(
             )
             effects = replace(effects, qualify=qualify)
         result = cuts.cut(request, effects)
+    tag = _tag(checkout, selected, result)
     print_admission(result.qualification, channel)
     tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
     if as_json:
-        click.echo(json.dumps(_as_json(result, tally), indent=2))
+        click.echo(json.dumps(_as_json(result, tally) | {"tag": tag}, indent=2))
         return
     click.echo(render(result, tally))
     directory = repo.store.directory
@@ -143,6 +164,11 @@ def cut(
         f"{result.version} is in {channel}, {size / 1_000_000:,.0f} MB, published in {directory}",
         err=True,
     )
+    if tag and checkout.own.origin():
+        branch = "HEAD " if checkout.own.branch() else ""
+        suggest("push its commit and tag", command=f"git push origin {branch}{tag}", err=True)
+    if checkout.hotfix_channel():
+        suggest("see which newer lines still lack the fix", command="./strake channels", err=True)
     suggest("verify it", command="./strake verify", err=True)
     suggest("collect its sources", command=f"./strake sources {result.version} DIR", err=True)
     if not any(tally.count(each.name) for each in result.manifest.artifacts):
@@ -188,6 +214,31 @@ def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
         },
         "qualification": result.qualification.as_json() if result.qualification else None,
     }
+
+
+def _tag(checkout: Checkout, brand: Brand, result: cuts.Result) -> str | None:
+    """Tag the release and return the tag. A failure is only a warning, since it is published."""
+    try:
+        checkout.tag(result.version, result.commit, brand.pretty_name(result.version))
+    except StrakeError as error:
+        log(f"warning: {error.message}" + (f"; {error.hint}" if error.hint else ""))
+        return None
+    log(f"tagged the commit as {checkout.tag_name(result.version)}")
+    return checkout.tag_name(result.version)
+
+
+def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repository) -> None:
+    """Tag the tree's version, if the cut that published it made no tag."""
+    with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
+        version, state = versions.load(checkout.built.root).version, repository.state()
+        name = checkout.tag_name(version)
+        if state is None or checkout.own.resolve(f"refs/tags/{name}"):
+            return
+        for channel in state.channel_names():
+            if commit := contents.published_commit(repository.store, state, channel, version):
+                checkout.tag(version, commit, brand.pretty_name(version))
+                log(f"added the missing tag {name} of the previous release")
+                return
 
 
 def _archive(root: Path, brand: Brand, repository: Repository) -> None:

@@ -1,7 +1,8 @@
 """Render a channel's advisories for people, as an Atom feed (RFC 4287).
 
-There is an entry for each release, with what it fixes, and one for each publication that added
-vulnerabilities. The feed is derived from the assessments alone, so it needs no state of its own.
+There is an entry for each release, with what it fixes, for each withdrawal, and for each
+publication that added vulnerabilities. The feed is derived from the assessments and the channel, so
+it needs no state of its own.
 """
 
 from __future__ import annotations
@@ -12,8 +13,10 @@ from dataclasses import dataclass
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from release.advisories import names
-from services.lib.trust.layout import Offer, format_time
+from services.lib.cli.table import printable
+from services.lib.trust.layout import Offer, Withdrawal, format_time
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability, most_severe_first
+from services.lib.version import Version
 from tools.brand import Brand
 
 MAX_ENTRIES = 50
@@ -27,18 +30,24 @@ class _Entry:
     time: str
     key: str
     title: str
-    offer: Offer
+    version: Version
     text: str
     items: Sequence[str]
+    has_page: bool = True
 
 
 def render(
-    brand: Brand, channel: str, releases: Sequence[tuple[Offer, Flavors]], now: datetime.datetime
+    brand: Brand,
+    channel: str,
+    releases: Sequence[tuple[Offer, Flavors]],
+    now: datetime.datetime,
+    withdrawn: Sequence[Withdrawal] = (),
 ) -> bytes:
-    """Return the feed. `releases` are newest first, and there is at least one."""
+    """Return the feed. `releases` are newest first."""
     url = names.fixed_url(brand.channels[channel], channel, names.ATOM)
-    entries = [*_of_releases(brand, releases), *_of_discoveries(brand, channel, releases)]
-    entries.sort(key=lambda each: (each.time, each.offer.version), reverse=True)
+    entries = [*_of_withdrawals(brand, channel, withdrawn), *_of_releases(brand, releases)]
+    entries += _of_discoveries(brand, channel, releases) if releases else ()
+    entries.sort(key=lambda each: (each.time, each.version), reverse=True)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
     _add(feed, id=url, title=f"{brand.name} {channel}: security advisories")
     _add(feed, updated=format_time(now))
@@ -47,8 +56,11 @@ def render(
     for each in entries[:MAX_ENTRIES]:
         entry = SubElement(feed, "entry")
         _add(entry, id=f"{url}#{each.key}", title=each.title, updated=each.time)
-        page = f"{brand.channels[channel].rstrip('/')}/releases/{channel}/{each.offer.version}.html"
-        SubElement(entry, "link", rel="alternate", href=f"{page}#vulnerabilities")
+        page = f"releases/{channel}/{each.version}.html#vulnerabilities"
+        page = page if each.has_page else f"index.html#{channel}"
+        SubElement(
+            entry, "link", rel="alternate", href=f"{brand.channels[channel].rstrip('/')}/{page}"
+        )
         content = SubElement(entry, "content", type="xhtml")
         body = SubElement(content, "div", xmlns="http://www.w3.org/1999/xhtml")
         _add(body, p=each.text)
@@ -60,6 +72,16 @@ def render(
             _add(body, p=f"The VEX documents have {more:,} more, which are no more severe.")
     data: bytes = tostring(feed, "utf-8", xml_declaration=True)
     return data + b"\n"
+
+
+def _of_withdrawals(
+    brand: Brand, channel: str, withdrawn: Sequence[Withdrawal]
+) -> Iterator[_Entry]:
+    for each in withdrawn:
+        title = f"{brand.name} {each.version} was withdrawn from {channel}"
+        text = "Machines are no longer offered it. Those that run it keep it until a newer release."
+        key, reason = f"{each.version}-withdrawn", f"The reason: {printable(each.why)}"
+        yield _Entry(format_time(each.when), key, title, each.version, text, [reason], False)
 
 
 def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Iterator[_Entry]:
@@ -79,7 +101,9 @@ def _of_releases(brand: Brand, releases: Sequence[tuple[Offer, Flavors]]) -> Ite
                 title = f"{brand.name} {offer.version} fixes {_count(fixed)}"
                 text += f" It fixes these vulnerabilities of {old.version}:"
         items = [_describe(each) for each in _distinct(fixed)]
-        yield _Entry(format_time(offer.since), str(offer.version), title, offer, text, items)
+        yield _Entry(
+            format_time(offer.since), str(offer.version), title, offer.version, text, items
+        )
 
 
 def _of_discoveries(
@@ -101,7 +125,7 @@ def _of_discoveries(
         title = f"{_count(found)} published for {brand.name} {channel}"
         items = [f"{_describe(each)} {status(each.id)}" for each in found]
         text = "These vulnerabilities apply to releases of this channel, or may:"
-        yield _Entry(time, time, title, newest, text, items)
+        yield _Entry(time, time, title, newest.version, text, items)
 
 
 def _all(flavors: Flavors) -> list[Vulnerability]:

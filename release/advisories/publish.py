@@ -14,7 +14,7 @@ from __future__ import annotations
 import datetime
 import hashlib
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -30,7 +30,6 @@ from release.repository.supplements import Change, File
 from services.lib.trust import MetadataError, vulnerabilities
 from services.lib.trust.layout import (
     ADVISORIES,
-    CHANNELS,
     MAX_RECENT_RELEASES,
     VULNERABILITIES,
     Channel,
@@ -74,6 +73,12 @@ def publish(
     Raises:
         StrakeError: nothing was published.
     """
+    for name in channels:
+        if name not in brand.channels:
+            raise RepositoryError(
+                f"the advisories of {name} need its URL, which brand.toml lacks",
+                f"use a branch that has [channels.{name}], or name only the other channels",
+            )
     store = repository.store
     with store.transaction() as transaction:
         edit = Edit(store, repository.keys, transaction, now)
@@ -82,7 +87,7 @@ def publish(
             {name: Change(store, edit, transaction, name, kind) for name in channels}
             for kind in (ADVISORIES, VULNERABILITIES)
         )
-        first, outcomes = _first_times(store, edit.state), []
+        first, outcomes = _first_times(store, edit.state) if drafts else {}, []
         for draft in drafts:
             where = tuple(name for name, each in offered.items() if each.offer(draft.version))
             if not where:
@@ -106,6 +111,19 @@ def publish(
             lists[name].finish()
         repository.publish(edit)
     return outcomes
+
+
+def update_feeds(
+    repository: Repository, brand: Brand, channels: Iterable[str], now: datetime.datetime
+) -> None:
+    """Render the feeds again after a withdrawal or a promotion, where a channel has advisories.
+
+    Raises:
+        StrakeError: nothing was published.
+    """
+    state = repository.state()
+    if advised := [name for name in channels if state and ADVISORIES in state.supplements(name)]:
+        publish(repository, brand, (), advised, now)
 
 
 def as_of(state: State, channel: str) -> datetime.datetime | None:
@@ -164,7 +182,7 @@ def _first_times(store: Store, state: State) -> dict[str, str]:
     """Return the time at which each vulnerability was first published, for any release."""
     files = {
         file.hashes["sha256"]: file
-        for channel in CHANNELS
+        for channel in state.channel_names()
         for file in supplements.listed(state, channel, VULNERABILITIES).values()
     }
     first: dict[str, str] = {}
@@ -195,7 +213,7 @@ def _documents(
     content = hashlib.sha256(_encode(undated)).hexdigest()[:32]
     published = {
         channel: [files[name] for name in both]
-        for channel in CHANNELS
+        for channel in state.channel_names()
         if (files := supplements.listed(state, channel, ADVISORIES)).keys() >= set(both)
     }
     lowest = max((_revision(published[name]) for name in where if name in published), default=0)
@@ -276,8 +294,8 @@ def _feeds(
             if _version(file) == offer.version and (assessment := _assessment(store, file))
         }
         releases += [(offer, flavors)] if flavors else []
-    if releases:
-        yield File(names.ATOM, atom.render(brand, channel.name, releases, now))
+    if releases or channel.withdrawn:
+        yield File(names.ATOM, atom.render(brand, channel.name, releases, now, channel.withdrawn))
         yield File(names.CSAF_FEED, _encode(csaf.feed(brand, channel.name, newest_first, now)))
         yield File(names.CSAF_PROVIDER, _encode(csaf.provider_metadata(brand, channel.name, now)))
 

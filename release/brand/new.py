@@ -160,6 +160,11 @@ alpha = "https://alpha.release.{values.domain}"
 beta = "https://beta.release.{values.domain}"
 stable = "https://stable.release.{values.domain}"
 
+# A channel of your own, such as a long-term line.
+# [channels.lts2027]
+# url = "https://stable.release.{values.domain}"
+# support_end = 2030-07-01
+
 [text]
 # agetty(8) escapes: \\n hostname, \\l tty, \\4 IPv4 address. Files in /etc/issue.d are appended.
 issue = '''

@@ -18,6 +18,9 @@ from release.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
 from release.cut.stage import Stage, check_free_space, collect, finish, report_full_disk, staging
 from release.errors import ReleaseError
 from release.git import WorkTree
+from release.hotfix import contents
+from release.hotfix.carry import require_current_keys
+from release.hotfix.guard import Guard
 from release.keys import RsaSigner, is_test_key
 from release.manifest import Manifest, Policy, Release
 from release.qualification.gate import Gate, NotQualifiedError
@@ -25,7 +28,7 @@ from release.qualification.record import Record
 from release.repository import DeltaGenerator, GenerateDelta, Repository, add
 from release.signing import ArtifactSigner, sign_release
 from services.lib import locks
-from services.lib.trust.layout import CHANNELS, TEST_KEY_CHANNEL
+from services.lib.trust.layout import TEST_KEY_CHANNEL
 from services.lib.version import Version
 from tools.brand import Brand
 from tools.image.boot import signatures
@@ -48,7 +51,8 @@ class CutError(ReleaseError):
 class Request:
     """The parameters of a cut. If `version` is None, the next version as of `now` is used.
 
-    `gate` is required if the keyring has a policy for the channel.
+    `gate` is required if the keyring has a policy for the channel. `guard` refuses a release that
+    would take something away from the channel.
     """
 
     root: Path
@@ -61,6 +65,7 @@ class Request:
     version: Version | None = None
     policy: Policy = field(default_factory=Policy)
     gate: Gate | None = None
+    guard: Guard | None = None
     dropped_architectures: tuple[str, ...] = ()
 
 
@@ -121,7 +126,11 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _check_keys(request, tree)
         _check_gate(request)
         version = _choose_version(request)
-        new_version = _commit_version(tree, version, effects.log)
+        if request.guard:  # Missing commits show before the build, and packages after it.
+            early = contents.Contents(version, tree.head())
+            request.guard.check(request.repository.state(), request.channel, early)
+        line = versions.line_of(request.channel)
+        new_version = _commit_version(tree, version, line, effects.log)
         if not new_version and not any(release_notes.cuts(tree, request.brand)):
             tree.commit(release_notes.first_cut_subject(request.brand))
         try:
@@ -154,6 +163,9 @@ def _build_and_publish(
     with staging(directory, version) as stage:
         with report_full_disk(stage.files):
             manifest = _stage(request, effects, tree, built, stage, version)
+            staged = contents.of_staged(stage.files, manifest, commit)
+            if request.guard:
+                request.guard.check(request.repository.state(), request.channel, staged)
             verdicts = _check(request, effects, built, stage, manifest)
             record, results = _qualify(request, effects, stage, manifest)
             effects.log(f"sign {len(manifest.artifacts)} artifacts and their provenance")
@@ -169,6 +181,7 @@ def _build_and_publish(
         delta_generator = (
             DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None
         )
+        admit = request.gate.admission(manifest, moment, results) if request.gate else None
         add(
             request.repository,
             release,
@@ -177,7 +190,7 @@ def _build_and_publish(
             moment,
             effects.progress,
             delta_generator,
-            request.gate.admission(manifest, moment, results) if request.gate else None,
+            request.guard.before(admit, request.channel, staged) if request.guard else admit,
         )
     return Result(version, manifest, _with_boot(verdicts, record), commit, record)
 
@@ -265,13 +278,13 @@ def _prefixed(log: Log, prefix: str) -> Log:
     return lambda text: log(f"{prefix}: {text}")
 
 
-def _commit_version(tree: WorkTree, version: Version, log: Log) -> bool:
+def _commit_version(tree: WorkTree, version: Version, line: str, log: Log) -> bool:
     """Commit the version file if the version changed, and return whether it did.
 
     On any failure, the file is restored, so that the work tree stays clean.
     """
     try:
-        if changed := versions.record(tree.root, version):
+        if changed := versions.record(tree.root, version, line):
             log(f"commit {versions.FILE} with version {version}")
             tree.commit(f"Cut {version}", versions.FILE)
             log(f"the tree is now at {version}, in commit {tree.head()[:12]} by {tree.author()}")
@@ -318,14 +331,7 @@ def _sign_for_secure_boot(
 
 def published_versions(repository: Repository) -> frozenset[Version]:
     """Return all versions that are published in, or were withdrawn from, any channel."""
-    state = repository.state()
-    found: set[Version] = set()
-    for name in CHANNELS:
-        channel = state.channel(name) if state else None
-        if channel is not None:
-            found |= {offer.version for offer in channel.offers}
-            found |= {withdrawal.version for withdrawal in channel.withdrawn}
-    return frozenset(found)
+    return contents.published_versions(repository.state())
 
 
 def _choose_version(request: Request) -> Version:
@@ -336,6 +342,7 @@ def _choose_version(request: Request) -> Version:
         version = request.version
     else:
         version = versions.next_version(tree, request.channel, request.now.date(), taken)
+        _require_same_build(request, version)
     request.policy.check(version)
     architectures.require_kept(
         request.repository.state(),
@@ -347,9 +354,25 @@ def _choose_version(request: Request) -> Version:
     return version
 
 
+def _require_same_build(request: Request, version: Version) -> None:
+    """A cut from the wrong branch would move all machines of a long-term line to another one."""
+    state = request.repository.state() if versions.line_of(request.channel) else None
+    channel = state.channel(request.channel) if state else None
+    if channel and channel.current and channel.current.version.build != version.build:
+        raise CutError(
+            f"{channel.name} is at {channel.current.version}, and this tree is another line: it "
+            f"would be cut as {version}",
+            f"to move the channel on purpose, pass --version {version}; otherwise, run",
+            command=f"./strake hotfix {channel.name}",
+        )
+
+
 def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
     """Return the additional manifest fields. They are identical in every clone."""
+    line = versions.line_of(request.channel)
+    own: dict[str, Json] = {contents.LINE: line} if line else {}
     return {
+        **own,
         "architecture": "x86-64",
         **architectures.manifest_fields(request.brand),
         "brand": request.brand.id,
@@ -409,6 +432,7 @@ def _check_keys(request: Request, tree: WorkTree) -> None:
     keys = request.repository.keys
     keys.complete_targets()
     keys.key_files()
+    require_current_keys(keys, request.repository.state())
     for role in (request.channel, "snapshot", "timestamp"):
         keys.require_threshold(role)
     signers = keys.signers(request.channel)

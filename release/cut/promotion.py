@@ -1,4 +1,4 @@
-"""What precedes a promotion: the channel's gate, and the release checks that the cut skipped."""
+"""What precedes a promotion: the guard, the gate, and the release checks that the cut skipped."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from pathlib import Path
 
 from release.cut import architectures
 from release.cut.checks import DEFERRABLE, KEYS, BootTest, Check, ReleaseFiles, errors_in_any_flavor
-from release.manifest import parse_manifest
+from release.hotfix.contents import LINE, manifest_of
+from release.hotfix.guard import Guard
 from release.qualification.gate import Gate
 from release.qualification.record import Record
 from release.repository import RefusedError, Repository, State, Store
 from release.repository.publish import Admit, check_promotion, published_file
-from services.lib.trust.layout import CHANNELS, Blob
+from services.lib.trust.layout import Blob
 from services.lib.version import Version
 
 
@@ -31,7 +32,7 @@ class Promotion:
 
 @dataclass(frozen=True, slots=True)
 class Approval:
-    """What lets a promotion go ahead. Both fields are None for a channel without a gate."""
+    """What lets a promotion go ahead. `record` is None for a channel without a gate."""
 
     record: Record | None = None
     admit: Admit | None = None
@@ -56,7 +57,7 @@ def skipped_checks(state: State, promotion: Promotion) -> tuple[Check[ReleaseFil
     The source channel proves nothing, because older tools promoted without any check.
     """
     origins = {promotion.version.channel}
-    for name in CHANNELS:
+    for name in state.channel_names():
         channel = state.channel(name)
         withdrawn = [each.version for each in channel.withdrawn] if channel else []
         if channel and (channel.offer(promotion.version) or promotion.version in withdrawn):
@@ -75,26 +76,36 @@ def approve(
     now: datetime.datetime,
     boot_test: BootTest,
     log: Callable[[str], None],
+    guard: Guard | None = None,
 ) -> Approval:
-    """Ask the gate, and then run the skipped checks on the published files.
+    """Ask the guard and the gate, and then run the skipped checks on the published files.
 
     A signed result or a waiver settles a check, except for `keys`, which nothing overrides. The
-    repository is not locked meanwhile, so `Approval.admit` asks the gate again.
+    repository is not locked meanwhile, so `Approval.admit` asks both again.
 
     Raises:
-        RefusedError: the release is not qualified, or a check failed.
+        RefusedError: the release takes a fix away or is not qualified, or a check failed.
         RepositoryError, KeysError: the promotion would fail for another reason.
     """
     version, source, store = promotion.version, promotion.source, repository.store
     state, offer = check_promotion(repository, version, source, promotion.destination, now)
     has, dropped = offer.architecture_names, promotion.dropped_architectures
     architectures.require_kept(state, promotion.destination, version, has, dropped)
-    path = published_file(store, source, version, offer.manifest)
-    manifest = parse_manifest(path.read_bytes(), str(path))
-    approval, settled = Approval(), set()
+    manifest, destination = manifest_of(store, source, offer), promotion.destination
+    if (line := str(manifest.fields.get(LINE, ""))) not in ("", destination):
+        raise RefusedError(
+            f"{version} was cut for {line}, so machines installed from {destination} would "
+            f"follow {line}",
+            f"cut a hotfix of {destination} instead",
+        )
+    if guard:
+        guard.check(state, destination, guard.published(state, source, offer))
+    record, admit, settled = None, None, set()
     if gate:
-        approval = Approval(gate.require(state, manifest, now), gate.admission(manifest, now))
+        record, admit = gate.require(state, manifest, now), gate.admission(manifest, now)
         settled = {each.name for each in gate.requirements} - {KEYS.name}
+    if guard and (gate or not repository.keys.keyring.gates(destination)):
+        admit = guard.before(admit, destination, guard.published(state, source, offer))
     with tempfile.TemporaryDirectory(prefix="promote-") as scratch:
         files = _PublishedFiles(
             directory=Path(scratch, "files"),
@@ -113,4 +124,4 @@ def approve(
                     f"{version} fails a release check of {promotion.destination}:{lines}",
                     "nothing was published; fix the cause and cut a new release",
                 )
-    return approval
+    return Approval(record, admit)

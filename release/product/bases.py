@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -51,6 +52,9 @@ class BaseCache:
             base = self._base(commit.id, sources)
             if revision in ("", base.version):
                 return base
+        if revision:  # A hotfix is not on the main branch.
+            with suppress(GitError):
+                return self._base(self.git.fetch(sources, f"refs/tags/v{revision}"), sources)
         raise ProductError(
             f"{sources} has no release {revision}".rstrip(),
             f"to list the releases, run git log {versions.FILE} there",

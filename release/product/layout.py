@@ -113,6 +113,39 @@ class MergedTree:
         with self._locked_record() as record:
             self._sync_back(record)
 
+    def product_commit(self, merged: str) -> str:
+        """Return the product's commit for a merged one, or "" if no branch or tag has it.
+
+        Raises:
+            ProductError, GitError: see `sync_back`.
+        """
+        with self._locked_record() as record:
+            self._sync_back(record)
+
+            def known() -> str:
+                found = (own for own, each in record.commits.items() if each == merged)
+                return next(filter(self.product.has_commit, found), "")
+
+            for tip in () if self.merged.has_commit(merged) and known() else self.product.tips():
+                if tip not in record.commits and self.product.has_path(tip, Path(settings.FILE)):
+                    with suppress(ProductError, GitError):  # Another branch's base may be gone.
+                        self._translate(record, tip)
+                    if known():
+                        break
+            return known()
+
+    def merged_commit(self, own: str) -> str:
+        """Return the merged commit for one of the product. Raises ProductError, GitError."""
+        with self._locked_record() as record:
+            return self._translate(record, own)
+
+    def _translate(self, record: SyncRecord, commit: str) -> str:
+        history = self._history(record)
+        self.merged.fetch(self.product.root, commit)
+        for base in sorted(history.bases(commit)):
+            self._ensure_base(base, self.merged.root)
+        return history.to_merged(commit)
+
     def _sync_back(self, record: SyncRecord) -> None:
         if not record.whole or not self._is_populated():
             return

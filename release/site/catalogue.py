@@ -19,7 +19,6 @@ from services.lib.trust import vulnerabilities
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import (
     ADVISORIES,
-    CHANNELS,
     VULNERABILITIES,
     Blob,
     Channel,
@@ -113,7 +112,8 @@ def entries(targets: Path, channel: Channel, supplements: Supplements) -> Iterat
 
 def feeds(supplements: Supplements) -> frozenset[str]:
     """Return the channels that have feeds of advisories."""
-    return frozenset(c for c in CHANNELS if target_path(c, ADVISORIES, names.ATOM) in supplements)
+    channels = {path.partition("/")[0] for path in supplements}
+    return frozenset(c for c in channels if target_path(c, ADVISORIES, names.ATOM) in supplements)
 
 
 def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterator[Advisory]:

@@ -90,7 +90,7 @@ def front_page(site: Site, changes: diff.ReleaseDiff | None = None, head: str = 
         parts += _updates_section(site, newest)
         parts += _verify_section(site, newest)
     feeds = [each.name for each in site.channels if each.name in site.feeds]
-    parts += contact_section(site.theme.security, feeds)
+    parts += contact_section(site.theme.security, feeds, site.theme.lines)
     parts += _releases_section(site) if site.channels else ()
     parts += ["</main>", *_links(site.theme)]
     return document(f"{site.theme.name} downloads", "\n".join(parts), site.theme, head)

@@ -33,12 +33,12 @@ from release.site.theme import Theme
 from services.lib import flavors
 from services.lib.trust.layout import (
     ADVISORIES,
-    CHANNELS,
     MAX_RECENT_RELEASES,
     custom_fields,
     delta_flavor,
     labelled_keys,
     parse_delta,
+    recommended_first,
     release_role,
     target_path,
 )
@@ -64,7 +64,7 @@ def write(
     Raises:
         OSError: a page cannot be written, for example because the disk is full.
     """
-    channels = tuple(filter(None, (state.channel(name) for name in reversed(CHANNELS))))
+    channels = tuple(filter(None, map(state.channel, recommended_first(state.channel_names()))))
     listed = _supplements(state)
     releases = {each.name: tuple(_entries(store, state, each.name, listed)) for each in channels}
     pairs = dict(_pairs(releases))
@@ -78,7 +78,7 @@ def write(
     comparison_paths = frozenset(existing | pages.keys())
     status = _signature_status(state)
     site = Site(theme, formats, channels, releases, status, "", comparison_paths, feeds(listed))
-    _link_advisories(store, listed)
+    _link_advisories(store, state, listed)
     _write_security_txt(store, site, state.timestamp.signed.expires)
     for entry in (entry for each in releases.values() for entry in each):
         pages[release_path(entry.channel, entry.version)] = release(site, entry)
@@ -96,15 +96,15 @@ def write(
 def _supplements(state: State) -> Supplements:
     return {
         file.path: Supplement(location(file), custom_fields(file.custom))
-        for channel in CHANNELS
+        for channel in state.channel_names()
         for kind in state.supplements(channel)
         for file in supplements.listed(state, channel, kind).values()
     }
 
 
-def _link_advisories(store: Store, listed: Supplements) -> None:
+def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
     """Give each advisory a URL without its digest, for feed readers and scripts."""
-    for channel in CHANNELS:
+    for channel in state.channel_names():
         prefix = target_path(channel, ADVISORIES, "")
         wanted = {
             store.directory / names.fixed_path(channel, path.removeprefix(prefix)): each.location
@@ -129,10 +129,10 @@ def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> Non
         return
     csaf = [
         names.fixed_url(theme.servers[channel], channel, names.CSAF_PROVIDER)
-        for channel in reversed(CHANNELS)
+        for channel in (each.name for each in site.channels)
         if channel in site.feeds and channel in theme.servers
     ]
-    if (data := security_txt.render(theme.security, now, csaf).encode()) != known:
+    if (data := security_txt.render(theme.security, now, csaf, theme.lines).encode()) != known:
         store.replace(path, data)
 
 

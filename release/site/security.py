@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from html import escape
 
 from release.advisories import names
 from release.site.catalogue import Advisory, Entry
 from services.lib.trust.vulnerabilities import IMAGE, SEVERITIES, Vulnerability
-from tools.brand import Security
+from tools.brand import Line, Security
 
 MAX_ROWS = 100
 
@@ -56,12 +56,15 @@ def _row(each: Vulnerability) -> str:
     return f'<li>{escape(each.id)} <span class="soft">{about}</span> {escape(each.summary)}</li>'
 
 
-def contact_section(security: Security, feeds: Iterable[str]) -> Iterator[str]:
+def contact_section(
+    security: Security, feeds: Iterable[str], lines: Mapping[str, Line]
+) -> Iterator[str]:
     """Yield the brand's statements, and links to the feeds of the channels in `feeds`."""
     rows = []
-    if security.support_end:
-        last = security.support_end - datetime.timedelta(days=1)
-        rows.append(("Security updates", f"Up to and including {_day(last)}"))
+    ends = {f"Security updates for {name}": line.support_end for name, line in lines.items()}
+    for title, end in {"Security updates": security.support_end, **ends}.items():
+        if end:
+            rows.append((title, f"Up to and including {_day(end - datetime.timedelta(days=1))}"))
     for title, url in (("Report a vulnerability", security.contact), ("Policy", security.policy)):
         shown = url.removeprefix("mailto:").removeprefix("tel:")
         rows += [(title, f'<a href="{escape(url)}">{escape(shown)}</a>')] if url else []

@@ -16,7 +16,7 @@ from pathlib import Path
 from release.errors import ReleaseError
 from services.lib import textfile, toml, web
 from services.lib.toml import StringFormat
-from tools.brand import DEFAULT_BRAND, LINE, Security, load_brand
+from tools.brand import DEFAULT_BRAND, LINE, Line, Security, load_brand
 
 FILE = "page.toml"
 ABOUT = "A minimal Linux for containers, with automatic updates and rollback."
@@ -33,7 +33,7 @@ class Theme:
     """The branding of the web pages.
 
     `servers` maps each channel to its repository URL. `brand` is the brand's name for `--brand`.
-    `rules` is the brand's own CSS.
+    `rules` is the brand's own CSS, and `lines` are its own channels.
     """
 
     name: str
@@ -45,6 +45,7 @@ class Theme:
     brand: str = DEFAULT_BRAND
     rules: str = ""
     security: Security = Security()
+    lines: Mapping[str, Line] = field(default_factory=dict)
 
 
 def load(directory: Path, path: Path | None = None) -> Theme:
@@ -74,4 +75,5 @@ def load(directory: Path, path: Path | None = None) -> Theme:
         directory.name,
         rules,
         brand.security,
+        brand.lines,
     )

@@ -61,7 +61,8 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     for name in _IMAGE_FILES:
         defaults |= update_conf.parse(host.read(name) or "")
     from_units, fragments = units.read(host), zincati.read(host)
-    ordered = [*_files(host), *from_units.overrides]
+    lines = frozenset(_servers(defaults)) - {*BRANCHES}
+    ordered = [*_files(host, lines), *from_units.overrides]
     unordered = [*from_units.variables, *_zincati_keys(fragments)]
     limits = [*from_units.limits, *fragments.limits]
     limits += (limit for source in (*ordered, *unordered) for limit in source.limits)
@@ -81,7 +82,7 @@ def load(host: SettingsHost = _THIS_HOST) -> Settings:
     demanded = demand.read(host, defaults | owner, limits)
     if demanded.error and not any(limit.about_rebuilders for limit in limits):
         limits.append(RebootRestriction.of(demanded.error, stops_updates=True))
-    settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments)
+    settings = from_values(defaults | owner, host.path(str(_LOCAL_ZONE)), limits, fragments, lines)
     notes = (*settings.notes, *from_units.notes, *fragments.notes, *_exposed(host, ordered))
     notes += tuple(demand.notes(host, defaults | owner, demanded))
     explicit = "GROUP" in owner
@@ -105,14 +106,23 @@ def group_is_not_a_channel(settings: Settings) -> bool:
     The machine then stays on its channel. The server never decides which signatures it accepts.
     """
     name = settings.values.get("GROUP", "").lower()
-    return bool(name and name not in BRANCHES and settings.update_server_url())
+    return bool(name and name not in (*BRANCHES, *settings.lines) and settings.update_server_url())
 
 
-def _files(host: SettingsHost) -> Iterator[Source]:
+def _servers(values: Mapping[str, str]) -> dict[str, str]:
+    """Return the default server of each channel."""
+    return {
+        key.removeprefix(CHANNEL_SERVER).lower(): value
+        for key, value in values.items()
+        if key.startswith(CHANNEL_SERVER)
+    }
+
+
+def _files(host: SettingsHost, lines: frozenset[str]) -> Iterator[Source]:
     """Yield the owner's update.conf files, in order of increasing precedence."""
     try:
         if host.can_read_oem() and (text := host.read(_OEM_FILE)) is not None:
-            yield update_conf.read(_OEM_FILE, text)
+            yield update_conf.read(_OEM_FILE, text, lines=lines)
         if host.can_read_oem() and host.has(_OEM_HOOK):
             cause = f"{_OEM_HOOK} could veto an update, but is not run"
             remedy = "turn it into a drain hook in /etc/strake/drain.d, and remove it"
@@ -122,7 +132,7 @@ def _files(host: SettingsHost) -> Iterator[Source]:
     names = {os.path.realpath(host.path(name)): name for name in (_FLATCAR_FILE, model.UPDATE_CONF)}
     for name in reversed(names.values()):
         if (text := host.read(name)) is not None:
-            yield update_conf.read(name, text)
+            yield update_conf.read(name, text, lines=lines)
 
 
 def _zincati_keys(fragments: Zincati) -> Iterator[Source]:
@@ -162,6 +172,7 @@ def from_values(
     zone: Path = _LOCAL_ZONE,
     limits: Sequence[RebootRestriction] = (),
     fragments: Zincati | None = None,
+    lines: frozenset[str] = frozenset(),
 ) -> Settings:
     """Build the settings from merged keys. `zone` is the local time zone file."""
     fragments = fragments or Zincati()
@@ -172,11 +183,8 @@ def from_values(
     settings = Settings(
         channel=values.get("GROUP", "").lower(),
         server=server,
-        servers={
-            key.removeprefix(CHANNEL_SERVER).lower(): value
-            for key, value in values.items()
-            if key.startswith(CHANNEL_SERVER)
-        },
+        servers=_servers(values),
+        lines=lines,
         update_server=values.get("UPDATE_SERVER", ""),
         group=values.get("UPDATE_GROUP", ""),
         flavor=values.get(update_conf.FLAVOR, "").lower(),

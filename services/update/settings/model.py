@@ -70,6 +70,7 @@ class Settings:
     Attributes:
         channel_is_explicit: whether the channel is the owner's choice, and not the image's default.
         servers: the default repository URL of each channel, used if `server` is empty.
+        lines: the brand's own channels, for which the image has a server.
         update_server: the value of UPDATE_SERVER. See `update_server_url`.
         group: the machine's group on the update server, or "" if it is named after the channel.
         strategy: the strategy in force. It is OFF if anything forbids automatic reboots.
@@ -94,6 +95,7 @@ class Settings:
     channel_is_explicit: bool = False
     server: str = ""
     servers: Mapping[str, str] = field(default_factory=dict)
+    lines: frozenset[str] = frozenset()
     update_server: str = field(default="", repr=False)
     group: str = ""
     strategy: Strategy = Strategy.BEST_EFFORT
@@ -167,7 +169,7 @@ def check_channel(channel: str) -> None:
     """Raise SettingsError unless `channel` is a valid channel name."""
     if not _CHANNEL.fullmatch(channel):
         raise SettingsError(
-            f"GROUP={channel} is not a valid channel name", "set GROUP to alpha, beta or stable"
+            f"GROUP={channel} is not a valid channel name", "set GROUP to a channel, such as stable"
         )
 
 

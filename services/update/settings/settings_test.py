@@ -215,3 +215,23 @@ def test_an_unreadable_file_is_an_error(host: FakeHost) -> None:
     host.link(CONF, "moved")
     with pytest.raises(SettingsError, match=r"update\.conf: cannot be read"):
         load(host)
+
+
+@pytest.mark.parametrize("default", ["stable", "lts2027"])
+def test_a_channel_of_the_brand_is_no_group_of_the_update_server(tmp_path, default):
+    host = FakeHost.new(tmp_path)
+    image = f"GROUP={default}\nSERVER_STABLE=https://s.example\nSERVER_LTS2027=https://l.example\n"
+    host.write("/usr/share/coreos/update.conf", image)
+
+    def given(text):
+        return host.with_files({"/etc/coreos/update.conf": text})
+
+    server = "UPDATE_SERVER=https://u.example/v1/update/\n"
+    found = given(f"{server}GROUP=lts2027\nUPDATE_GROUP=tills\n")
+    assert (found.channel, found.group, found.notes) == ("lts2027", "tills", ())
+    assert found.repository_url() == "https://l.example"
+    found = given(f"{server}GROUP=tills\n")
+    assert (found.channel, found.group) == (default, "tills")
+    found = given("SERVER_LTS2027=https://mirror.example\n")
+    assert (found.repository_url("lts2027"), found.notes) == ("https://mirror.example", ())
+    assert "SERVER_LTS2072 is unknown" in given("SERVER_LTS2072=https://m.example\n").notes[0]

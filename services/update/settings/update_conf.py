@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 import difflib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from services.lib import rebuilders, textfile
@@ -97,9 +97,9 @@ def parse(text: str) -> dict[str, str]:
     return {match[1].upper(): _value(match[2]) for match in found if match}
 
 
-def read(name: str, text: str, *, shared: bool = False) -> Source:
-    """Parse a file that the owner wrote. For `shared`, see `checked`."""
-    source = checked(name, parse(text), shared=shared)
+def read(name: str, text: str, *, shared: bool = False, lines: Collection[str] = ()) -> Source:
+    """Parse a file that the owner wrote. For `shared` and `lines`, see `checked`."""
+    source = checked(name, parse(text), shared=shared, lines=lines)
     malformed = (
         RebootRestriction(
             f"{name}: line {number} is not KEY=VALUE{_excerpt(line)}",
@@ -113,16 +113,19 @@ def read(name: str, text: str, *, shared: bool = False) -> Source:
     return Source(name, source.values, (*malformed, *source.limits))
 
 
-def checked(name: str, values: Mapping[str, str], *, shared: bool = False) -> Source:
+def checked(
+    name: str, values: Mapping[str, str], *, shared: bool = False, lines: Collection[str] = ()
+) -> Source:
     """Keep the known keys, under their current names, and turn the others into limits.
 
     A `shared` source, such as a unit's environment, may also hold variables for other purposes.
+    `lines` are the image's channels besides the built-in ones.
     """
     known = {_OLD_NAMES[key]: value for key, value in values.items() if key in _OLD_NAMES}
-    own_server = f"{CHANNEL_SERVER}{values.get('GROUP', '').upper()}"
+    servers = {f"{CHANNEL_SERVER}{each.upper()}" for each in (values.get("GROUP", ""), *lines)}
     limits = []
     for key, value in values.items():
-        if key in KEYS or key == own_server:
+        if key in KEYS or key in servers:
             known[key] = value or known.get(key, "")
         elif key not in _OLD_NAMES and (not shared or is_about_updates(key)):
             limits.append(_unknown_key(name, key))

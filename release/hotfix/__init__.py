@@ -1,0 +1,21 @@
+"""Hotfixes: branch off a published release, and keep later releases from undoing its fixes.
+
+A release's signed provenance names its commit. Tags are for people, and for git to keep that
+commit. These rules hold:
+
+- A tag is made only after its release is published, and is never moved.
+- `start` either leaves the user on a committed branch, or leaves the checkout as it was.
+- A release replaces another in a channel only if it has no older package, lacks none of its
+  commits, and brings back no vulnerability that it fixed. Only the user can override that.
+
+Modules:
+
+- `checkout`: the user's git repository, its tags and its hotfix branches, also for a product.
+- `contents`: reads what a published or staged release is made of.
+- `commits`: finds the commits of one release that another lacks.
+- `regressions`: compares two releases.
+- `guard`: applies that comparison to the channels of a repository.
+- `carry`: takes the current keys and channels to an old commit.
+- `start`: creates or resumes the branch.
+- `errors`: HotfixError.
+"""

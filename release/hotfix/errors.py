@@ -1,0 +1,7 @@
+"""The exception of this package."""
+
+from release.errors import ReleaseError
+
+
+class HotfixError(ReleaseError):
+    """A hotfix cannot be started, or a release cannot be tagged."""
