@@ -1,5 +1,6 @@
 """Tests of `hotfix`, and of what `cut`, `promote` and `channels` do about fixes and tags."""
 
+import datetime
 import shutil
 from pathlib import Path
 
@@ -101,7 +102,9 @@ def test_a_withdrawn_release_can_be_fixed_and_is_in_the_feed(vendor, tmp_path):
     assert "324.0.0 was withdrawn from stable" in feed
     assert "&lt;breaks&gt;" in feed
     assert "stable has no release" in vendor.refused("hotfix stable")
-    vendor.run("refresh --keep-days 0")
+    for _ in range(2):
+        vendor.run("refresh --keep-days 2")
+        vendor.now += datetime.timedelta(days=3)
     assert not list(tmp_path.glob("repository/targets/*/324.0.0/*"))
     assert "was withdrawn from stable" in vendor.run("hotfix 324.0.0")
     assert vendor.json("cut stable")["version"] == "324.2.0"

@@ -25,6 +25,7 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     monkeypatch.setattr("cli.commands.keys.now", lambda: vendor.now)
     # The keys move into git, where they change after the release.
     trust = tree.brand.directory / "trust"
+    (trust / "private/secure-boot.pem").rename(tmp_path / "keys/private/secure-boot.pem")
     shutil.rmtree(trust)
     (tmp_path / "keys").rename(trust)
     (tmp_path / "keys").symlink_to(trust)
@@ -68,7 +69,9 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     assert "this tree is another line" in vendor.refused("cut lts2027")
 
     vendor.now += datetime.timedelta(days=80)
-    assert "lts2027" in vendor.run("refresh --keep-days 0")
+    assert "lts2027" in vendor.run("refresh --keep-days 2")
+    vendor.now += datetime.timedelta(days=3)
+    assert "removed" in vendor.run("refresh --keep-days 2")
     assert list(tmp_path.glob("repository/targets/lts2027/324.2.0/*.root"))
     seen = channel_of(tree.request().repository, "lts2027", vendor.now)
     assert [str(each.version) for each in seen.offers] == ["324.2.2", "324.2.0"]

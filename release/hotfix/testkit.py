@@ -33,6 +33,9 @@ class Vendor:
             monkeypatch.setattr(f"cli.{module}.now", lambda: made.now)
         monkeypatch.setenv("STRAKE_KEYS", str(directory / "keys"))
         monkeypatch.setenv("STRAKE_REPOSITORY", str(directory / "repository"))
+        # One flavor halves the time of a cut.
+        file = made.tree.brand.directory / "brand.toml"
+        file.write_text(file.read_text().replace('flavors = ["metal"]', ""))
         made.tree.take_own_key()
         made.has_openssl("3.5-1")
         return made
