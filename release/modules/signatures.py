@@ -1,25 +1,37 @@
-"""Read which of a brand's kernel modules a cut has to sign."""
+"""Find out which of a brand's kernel modules a cut has to sign."""
 
 from __future__ import annotations
 
+import json
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from release.artifacts import BRANDS, ArtifactSpec
+from release.errors import ReleaseError
 from tools.brand import Brand
-from tools.image.tree.nodes import content
 from tools.modules import bundle
 
-
-def targets(brand: Brand) -> tuple[str, ...]:
-    """Return the target that builds and signs the brand's modules, if it has any."""
-    return (f"{BRANDS / brand.directory.name}:{bundle.INPUT}",) if brand.kernel_modules else ()
+Build = Callable[[Sequence[str]], None]
 
 
-def unsigned(root: Path, brand: Brand) -> dict[str, bytes]:
-    """Return the modules that lack a signature in the last build of `targets`, by path."""
-    found = {}
-    for address in targets(brand):
-        built = bundle.load(ArtifactSpec(address, bundle.FACTS, "", "").path(root).parent)
-        files = {node.path: node for nodes in built.parts.values() for node in nodes}
-        found |= {path: content(files, path) for path in built.facts["unsigned"]}
-    return found
+def unsigned(root: Path, brand: Brand, build: Build) -> dict[str, bytes]:
+    """Build the modules. Return the SHA-256 digest of each that lacks a signature, by its path.
+
+    Raises:
+        BuildError: a module does not build.
+    """
+    if not brand.kernel_modules:
+        return {}
+    facts = ArtifactSpec(f"{BRANDS / brand.directory.name}:{bundle.INPUT}", bundle.FACTS, "", "")
+    build((facts.address,))
+    listed = json.loads(facts.path(root).read_bytes())["unsigned"]
+    return {path: bytes.fromhex(digest) for path, digest in listed.items()}
+
+
+def require_signed(root: Path, brand: Brand, build: Build) -> None:
+    """Build the modules with their new signatures. Raises ReleaseError if one does not fit."""
+    for path in unsigned(root, brand, build):
+        raise ReleaseError(
+            f"/{path} has changed since it was signed, so its build is not reproducible",
+            "remove random or host-specific data from the module's build",
+        )

@@ -3,7 +3,7 @@
 Inputs: `modules-compiled`, `metal-base`, `brand`, `modules.toml` (for the modules of the initrd)
 and `overlay` (the scripts and the unit in os/modules). Debs: the packages of the metal flavor.
 
-Outputs: a `bundle`. Its facts list the drivers, and under `unsigned` the path of each module
+Outputs: a `bundle`. Its facts list the drivers, and under `unsigned` the digest of each module
 whose detached signature is missing.
 
 The image gets the index of all modules, also of those in extensions, because only one set of index
@@ -135,20 +135,19 @@ def _kernel(base: Mapping[str, Node], rules_file: Path) -> conflicts.Kernel:
 
 def _sign(
     modules: Iterable[Module], nodes: dict[str, Node], brand: Brand, certificate: bytes
-) -> list[str]:
-    """Sign the modules in `nodes`. Return the paths of those that lack a signature."""
-    if brand.keys.secure_boot_key is not None:
-        sign = authenticode.openssl_signer(brand.keys.secure_boot_key)
-    else:
-        sign = signatures.signer(signatures.load(brand.directory), certificate)
-    unsigned = []
+) -> dict[str, str]:
+    """Sign the modules in `nodes`. Return the digests of those that lack a signature, by path."""
+    key, unsigned = brand.keys.secure_boot_key, {}
+    stored = signatures.signer(signatures.load(brand.directory), certificate)
     for path in (module.path for module in modules):
         data = content(nodes, path)
+        digest = hashlib.sha256(data).digest()
         try:
-            signed = signature.append(data, certificate, sign(data))
+            found = authenticode.openssl_signer(key)(data) if key else stored(digest)
         except signatures.NotSignedError:
-            unsigned.append(path)
+            unsigned[path] = digest.hex()
         else:
+            signed = signature.append(data, certificate, found)
             nodes[path] = replace(nodes[path], blob=Blob.of(signed))
     return unsigned
 

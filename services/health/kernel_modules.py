@@ -1,0 +1,104 @@
+"""The vendor's kernel modules that are missing, and why.
+
+Each image or extension with such modules lists them in /usr/lib/strake/kernel-modules. At boot,
+/usr/lib/strake/load-kernel-modules records whether the kernel has their key, and what failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from services.lib.problems import Problem
+
+KIND = "kernel-modules"
+
+_LISTS, _RESULTS = "usr/lib/strake/kernel-modules", "run/strake/kernel-modules"
+_ENROL = "enrol the vendor's certificate, and reboot: sudo strakectl secure-boot enroll"
+_MAX_NAMES = 5
+
+
+def missing(root: Path) -> Iterator[Problem]:
+    """Yield a problem for each reason that keeps modules from loading."""
+    untrusted, fingerprint = list[str](), ""
+    for path in sorted((root / _LISTS).glob("*")):
+        rows = [line.partition(" ") for line in path.read_text("utf-8").splitlines()]
+        fields = {key: value for key, _, value in rows}
+        modules = (value.partition(" ") for key, _, value in rows if key == "module")
+        names = [n for n, _, own in modules if not (root / f"sys/module/{own}/initstate").exists()]
+        if not names:
+            continue
+        if fields.get("kernel") != (root / "proc/sys/kernel/osrelease").read_text().strip():
+            yield from _for_another_kernel(root, path.name, names, fields.get("kernel", ""))
+        elif "key" not in fields:
+            message = f"{_cannot_load(names)}: this build of the system lacks the signatures"
+            yield Problem(KIND, message, "install a published release", "critical", path.name)
+        elif (root / _RESULTS / "untrusted").exists():
+            untrusted += names
+            fingerprint = fields.get("certificate", "")
+        else:
+            yield from _failed(root, names)
+    if untrusted:
+        reason, hint = _why_untrusted(root, fingerprint)
+        yield Problem(KIND, f"{_cannot_load(untrusted)}: {reason}", hint, "critical", "key")
+
+
+def _for_another_kernel(root: Path, part: str, names: list[str], kernel: str) -> Iterator[Problem]:
+    extension = part.removeprefix("extension-")
+    if extension == part:
+        return  # The image runs as a container, on its host's kernel.
+    if (root / "usr/lib/strake/load-kernel-modules").exists():
+        reason = f"the extension {extension} was built for Linux {kernel}"
+        hint = f"get this release's build: sudo strakectl extension enable {extension}"
+    else:
+        reason = f"the extension {extension} needs the kernel of the metal flavor"
+        hint = f"install that flavor, or run: sudo strakectl extension disable {extension}"
+    yield Problem(KIND, f"{_cannot_load(names)}: {reason}", hint, "warning", part)
+
+
+def _failed(root: Path, names: list[str]) -> Iterator[Problem]:
+    for name in names:
+        if (path := root / _RESULTS / "failed" / name).exists():
+            error = path.read_text("utf-8", "replace").strip().rpartition("\n")[2]
+            message = f"{_cannot_load([name])}: {error.removeprefix('modprobe: ERROR: ')}"
+            hint = "see the kernel's reason: journalctl -b -k -p warning"
+            yield Problem(KIND, message, hint, "critical", name)
+
+
+def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
+    """Debian's kernel takes keys from `db`, and machine owner keys only with Secure Boot on."""
+    import hashlib
+
+    from services.lib.secureboot.firmware import Firmware
+
+    firmware = Firmware(root)
+    if firmware.state == "unsupported":
+        return (
+            "the kernel takes the vendor's key from UEFI Secure Boot, which this firmware lacks",
+            "boot with UEFI firmware that has Secure Boot; then see: sudo strakectl secure-boot",
+        )
+    in_db, is_owner_key = (
+        any(hashlib.sha256(each).hexdigest() == fingerprint for each in database.certificates)
+        for database in (firmware.db, firmware.owner_keys)
+    )
+    if is_owner_key and not in_db and firmware.state != "on":
+        return (
+            "the vendor's key is a machine owner key, which counts only with Secure Boot on",
+            "turn Secure Boot on in the firmware's settings; see: sudo strakectl secure-boot",
+        )
+    if in_db or is_owner_key:
+        return (
+            "the vendor's key is enrolled, but the kernel did not take it at boot",
+            "reboot; if that does not help, see: journalctl -b -k -g integrity",
+        )
+    state = "" if firmware.state == "on" else ", and Secure Boot is off"
+    return (
+        f"the vendor's key is neither in the firmware's db nor a machine owner key{state}",
+        _ENROL,
+    )
+
+
+def _cannot_load(names: list[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    plural = "s" if len(names) > 1 else ""
+    return f"the kernel module{plural} {', '.join(names[:_MAX_NAMES])}{more} cannot be loaded"
