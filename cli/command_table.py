@@ -44,6 +44,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
             ),
             "Releases": (
                 ("cut", "cut", "Build, check, sign and publish a release."),
+                ("hotfix", "hotfix", "Switch to a branch at a published release, to fix it."),
                 ("channels", "channels", "Show the current release of each channel."),
                 ("qualify", "qualify", "Run a channel's checks on a release or the work tree."),
                 ("promote", "channels", "Publish a release in the next channel, unchanged."),

@@ -32,6 +32,8 @@ EXAMPLES = {
     "add-channel": "lts2027",
     "advise": "alpha",
     "check": "acme",
+    "cut": "alpha",
+    "hotfix": "alpha",
     "lock": "acme",
     "new": "acme",
     "qualify": "324.0.0",
@@ -287,6 +289,9 @@ def test_every_suggested_command_runs(
         with (line.brand.directory / "brand.toml").open("a") as file:
             file.write('\n[channels.lts2027]\nurl = "https://example.org"\n')
         line.git("commit", "-q", "-a", "-m", "Define a channel")
+        if command.startswith("./strake hotfix stable"):
+            promote = with_caller_options("./strake promote 324.0.0 alpha stable", options)
+            assert call(*shlex.split(promote)[1:], "--waive=all", "--why=x").exit_code == 0
     if command.startswith(("./strake base", "./strake new")):
         assert call("new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))

@@ -29,6 +29,7 @@ _WITH_ROOT = (
     "commands.channels",
     "commands.cut",
     "commands.diff",
+    "commands.hotfix",
     "commands.product",
     "commands.qualify",
     "commands.reproduce_release",

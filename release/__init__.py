@@ -8,6 +8,7 @@ and does not know how the artifacts were built.
 Packages:
 
 - `cut`: runs every step from a git commit to a published release.
+- `hotfix`: branches off a published release, and finds the fixes that another release lacks.
 - `sbom`: generates the SBOMs (SPDX and CycloneDX) and the package and symbol lists.
 - `provenance`: generates the SLSA provenance of a build.
 - `keys`: loads private keys from files, PKCS#11 tokens or the environment, and runs the key
