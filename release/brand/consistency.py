@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 
 from release.brand.packages import CONTAINERFILE, FILE, lock_is_stale
+from release.modules import targets as modules
 from tools.brand import Brand
 
 _FRAGMENTS = "kernel.d"
@@ -32,6 +33,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_containers(brand, text),
         *_check_listed(brand, text, "flavors", brand.flavors),
         *_check_listed(brand, text, "architectures", brand.architectures),
+        *modules.inconsistencies(brand, text),
         *_check_symlinks(brand),
     ]
 

@@ -211,6 +211,12 @@ architectures = []
 # [[container_image]]
 # name = "agent"
 
+# Kernel modules for the metal flavor, from modules/NAME or from a DKMS package.
+# After you add one, run ./strake brand lock {values.id}.
+# [[kernel_module]]
+# name = "acpi-call"
+# package = "acpi-call-dkms"
+
 [clean]
 # Cutting a release fails if a published file contains one of these words (case-insensitive).
 words = ["{DEFAULT_BRAND}"]

@@ -23,6 +23,7 @@ from release.hotfix.carry import require_current_keys
 from release.hotfix.guard import Guard
 from release.keys import RsaSigner, is_test_key
 from release.manifest import Manifest, Policy, Release
+from release.modules import signatures as modules
 from release.qualification.gate import Gate, NotQualifiedError
 from release.qualification.record import Record
 from release.repository import DeltaGenerator, GenerateDelta, Repository, add
@@ -300,6 +301,7 @@ def _sign_for_secure_boot(
     """Sign what the UKI's build lacks a signature for, and commit the signatures.
 
     That takes two rounds: the signed TPM policy is a part of the UKI, which is signed after it.
+    A brand's kernel modules come before both, because the UKI has the hash of the root slot.
     """
     brand = request.brand
     # A new version always needs a signature, so open the key before building to fail early.
@@ -313,14 +315,20 @@ def _sign_for_secure_boot(
         facts = (built.output(role, "uki.json", request.root) for role in roles)
         return tuple(dict.fromkeys(x for each in facts for x in secureboot.unsigned_payloads(each)))
 
-    payloads = build_unsigned()
+    digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
+    payloads = () if digests else build_unsigned()
     _require_clean_tree(tree)
-    if not payloads:
+    if not payloads and not digests:
         return
-    effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
     file = BRANDS / brand.directory.name / signatures.SIGNATURES_FILE
     try:
         signer = signer or request.boot_signing()
+        if digests:
+            effects.log(f"sign the kernel modules with {brand.keys.key_uri}")
+            secureboot.sign_digests(brand, digests, signer)
+            modules.require_signed(request.root, brand, effects.build)
+            payloads = build_unsigned()
+        effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
         secureboot.sign(brand, payloads, signer)
         secureboot.sign(brand, build_unsigned(), signer)
         tree.commit(f"Sign the UKI of {version}", file)
