@@ -10,6 +10,7 @@ The layers, from top to bottom:
     licences               `strakectl licences`
     report                 the list, and its formats
     storage, system, certificates   the checks
+    kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text
     startup                what the commands put off loading
 """
