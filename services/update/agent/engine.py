@@ -138,6 +138,7 @@ class Engine:
             outcome = self._attempt(installer, request, periodic=periodic)
             if outcome.checked:
                 self.recorder.state = self.recorder.state.after_check(self._env.now())
+                self.recorder.change(awaited=outcome.awaited)
             configured = settings.effective_channel(replace(self.recorder.state, channel=""))
             self.recorder.change(followed=self.recorder.state.followed or configured)
             if channel:

@@ -122,7 +122,7 @@ def _follow(
         raise
     link.remember(backoff=None)
     if outcome.staged is None or str(outcome.staged) != link.server_state.granted:
-        return _decline(link, installer, answer, outcome.why)
+        return replace(_decline(link, installer, answer, outcome.why), awaited=outcome.awaited)
     link.remember(spent_order=answer.order or link.server_state.spent_order)
     hold = link.server_state.waiting
     why = f"{outcome.why}; the reboot waits: {hold.text}" if hold else outcome.why

@@ -11,9 +11,10 @@ import pytest
 from release.manifest import Policy
 from release.repository import add, withdraw
 from release.testkit import NOW, make_release, make_repository, pinned_root
-from services.lib import omaha, trust
+from services.lib import omaha, rebuilders, trust
 from services.lib.errors import StrakeError
 from services.lib.omaha import Reason, UpdateCheck
+from services.lib.testkit_rebuilders import public_key
 from services.lib.version import parse_version as v
 from services.update import settings
 from services.update.agent import server_state
@@ -220,6 +221,16 @@ def test_offers_that_the_signed_channel_rules_out_are_declined(world, version, r
     world.check(UpdateCheck(version))
     assert (world.next_boot, world.events()) == ("", [f"deferred {version}"])
     assert reason in world.server_state.waiting.text
+
+
+def test_a_wait_for_rebuilders_is_deferred_and_no_error(world):
+    world.settings = replace(world.settings, demand=rebuilders.demand(1, {"a.pem": public_key(1)}))
+    world.check(OFFER)
+    state = status.load(world.path)
+    assert (world.next_boot, world.events()) == ("", [f"deferred {NEXT}"])
+    assert (state.awaited.version, state.last_error) == (NEXT, None)
+    world.check(PAUSED)
+    assert status.load(world.path).awaited is None
 
 
 @pytest.mark.parametrize("version", ["999.0.0", "../latest"])

@@ -16,11 +16,14 @@ _STATUS = "see: strakectl status"
 def problems(snapshot: Snapshot) -> Iterator[Problem]:
     """Yield the reasons why the machine does not get to the release that it should run."""
     state, reboot = snapshot.state, snapshot.reboot
-    for error in snapshot.errors:
+    for error in filter(None, (*snapshot.errors, snapshot.settings.demand.error)):
         yield Problem("update-settings", f"updates stand still: {error.message}", error.hint)
     if failure := snapshot.failure:
         message = f"the last update attempt failed: {failure.message}"
         yield Problem("update-failed", message, failure.hint or "try again: sudo strakectl update")
+    if awaited := snapshot.awaited:
+        kind = "update-not-reproducible" if awaited.disputed else "update-awaits-rebuilders"
+        yield Problem(kind, awaited.message, awaited.hint, subject=awaited.version)
     for last in state.history[-1:]:
         if last.result is Result.FAILED and str(last.previous) == snapshot.version:
             message = f"{last.version} failed to boot, and was rolled back to {last.previous}"

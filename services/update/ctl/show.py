@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from services.lib import flavors, image_policy
@@ -23,7 +23,7 @@ from services.update.ctl import call
 from services.update.extensions import report as extension_report
 from services.update.machine import disk, status, support, system_disk
 from services.update.machine.boot import boot_id, running, utc_now
-from services.update.machine.status import Failure, Operation, Result, State, Status
+from services.update.machine.status import Awaited, Failure, Operation, Result, State, Status
 from services.update.repository import origin
 from services.update.settings import Settings, SettingsError, Strategy
 
@@ -87,6 +87,14 @@ class Snapshot:
                 " check the firmware's boot order, and `sudo bootctl status` for a default entry"
             )
         return found
+
+    @property
+    def awaited(self) -> Awaited | None:
+        """The release that waits for rebuilders. An older agent leaves the record as it was."""
+        found = self.state.awaited
+        installed = (self.version, str(self.state.staged))
+        is_current = found and self.settings.demand.required and found.version not in installed
+        return found if is_current else None
 
     @property
     def failure(self) -> Failure | None:
@@ -189,6 +197,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
         "window": str(snapshot.settings.window or "") or None,
         "rate_limit": snapshot.settings.rate_limit or None,
         "metadata": origin.as_json(snapshot.settings, snapshot.expired),
+        "rebuilders": _rebuilders(snapshot),
         "extensions": snapshot.extensions.as_json(),
         "notes": [*snapshot.notes, *(problem.message for problem in snapshot.errors)],
     }
@@ -218,8 +227,15 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
             version=snapshot.status.version, percent=int(snapshot.status.progress * 100)
         ),
     )
-    if link and snapshot.server_state.waiting:
-        yield "waiting", snapshot.server_state.waiting.text
+    awaited, told = snapshot.awaited, snapshot.server_state.waiting
+    if link and told and not (awaited and told.text.startswith(awaited.message)):
+        yield "waiting", told.text
+    if awaited:
+        yield "waiting", awaited.message
+        yield "hint", awaited.hint
+    if (demand := snapshot.settings.demand).required:
+        names = ", ".join(each.name for each in demand.rebuilders)
+        yield "rebuilders", f"{demand.required} required, of: {names}"
     yield from snapshot.reboot.lines()
     if snapshot.settings.window is not None and not snapshot.reboot.window:
         yield "window", str(snapshot.settings.window)
@@ -242,6 +258,19 @@ def _lines(snapshot: Snapshot, now: datetime.datetime) -> Iterator[tuple[str, st
     yield "warning", support.warning(snapshot.support_end, now.date())
     for note in snapshot.notes:
         yield "note", note
+
+
+def _rebuilders(snapshot: Snapshot) -> dict[str, object] | None:
+    """Return the `rebuilders` object of the JSON output, or None if none are demanded."""
+    demand, awaited = snapshot.settings.demand, snapshot.awaited
+    if not demand.applies:
+        return None
+    return {
+        "required": demand.required or None,
+        "trusted": [each.name for each in demand.rebuilders],
+        "waiting": asdict(awaited) if awaited else None,
+        "error": demand.error.message if demand.error else None,
+    }
 
 
 def _retry_after(state: State, now: datetime.datetime) -> datetime.datetime | None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from services.lib import trust, variants
+from services.lib.trust import rebuilds
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from services.lib.version import Version
@@ -48,7 +49,9 @@ class Fetcher:
             StrakeError: the metadata or the manifest cannot be downloaded or verified.
         """
         if version not in self._published:
-            self._published[version] = dict(self._extensions(self._channel_with(version), version))
+            self._published[version] = published_extensions(
+                self._session, self._channel_with(version), version
+            )
         return self._published[version]
 
     def size(self, version: Version, name: str) -> int:
@@ -69,11 +72,14 @@ class Fetcher:
 
         Raises:
             NoSpaceError: /var has no room for it.
+            NotReproducedError: it waits for rebuilders.
             StrakeError: the download or its verification failed. The next call resumes it.
         """
         store, target = self._store, self.published(version)[name]
         same = self._identical(name, target, version)
         changed = same != store.file(version, name)
+        if changed and self._session.source.demand.applies:
+            rebuilds.require(self._session, self._channel_with(version), version, [target])
         if same is None:
             store.create(version)
             part = store.file(version, name, "raw.part")
@@ -95,22 +101,6 @@ class Fetcher:
             "update to a release that it offers",
             command="sudo strakectl update",
         )
-
-    def _extensions(self, channel: str, version: Version) -> Iterator[tuple[str, trust.Target]]:
-        targets = {each.path: each for each in self._session.files(channel, version)}
-        path = target_path(channel, version, MANIFEST)
-        manifest = self._session.find(path)
-        if manifest is None:
-            raise IntegrityError(f"the repository metadata does not list {path}")
-        variant = variants.running().base
-        ending = variant.suffixed("") + ".raw"
-        try:
-            for artifact in json.loads(self._session.read(manifest))["artifacts"]:
-                if artifact["kind"] == variant.kind(_KIND):
-                    name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(ending)
-                    yield name, targets[target_path(channel, version, artifact["name"])]
-        except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise IntegrityError(f"{path} is not a valid manifest: {error}") from error
 
     def _identical(
         self, name: str, target: trust.Target, first: Version | None = None
@@ -172,6 +162,32 @@ class Fetcher:
         for chunk in chunks:
             self.fetched += len(chunk)
             yield chunk
+
+
+def published_extensions(
+    session: trust.Session, channel: str, version: Version
+) -> dict[str, trust.Target]:
+    """Return the extensions of a release in a channel, by name. Raises StrakeError."""
+    return dict(_extensions(session, channel, version))
+
+
+def _extensions(
+    session: trust.Session, channel: str, version: Version
+) -> Iterator[tuple[str, trust.Target]]:
+    targets = {each.path: each for each in session.files(channel, version)}
+    path = target_path(channel, version, MANIFEST)
+    manifest = session.find(path)
+    if manifest is None:
+        raise IntegrityError(f"the repository metadata does not list {path}")
+    variant = variants.running().base
+    ending = variant.suffixed("") + ".raw"
+    try:
+        for artifact in json.loads(session.read(manifest))["artifacts"]:
+            if artifact["kind"] == variant.kind(_KIND):
+                name = artifact["name"].rpartition(f"{version}-")[2].removesuffix(ending)
+                yield name, targets[target_path(channel, version, artifact["name"])]
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise IntegrityError(f"{path} is not a valid manifest: {error}") from error
 
 
 def _pacer(file: BinaryIO, report: Callable[[], None]) -> Callable[[int], None]:

@@ -30,6 +30,7 @@ from services.update.install import attempt
 from services.update.install.preview import Preview
 from services.update.install.request import Outcome, UpdateRequest
 from services.update.machine import status
+from services.update.repository import sources
 from services.update.settings import Settings
 from services.update.testkit import SmallMachine, SmallRelease, small_release
 
@@ -99,6 +100,7 @@ class World:
         self.unaware: set[Version] = set()
         self.calls: list[str] = []
         self.state = status.State()
+        self.settings = Settings()
         releases = [self._publish(version, names) for version, names in published.items()]
         self.disk = SmallMachine(directory, releases[0])
         (directory / "root.json").write_bytes(pinned_root(self.repository.keys))
@@ -149,7 +151,8 @@ class World:
         """Open a session with the repository."""
         place = self._repository()
         root = place.root.read_bytes()
-        with trust.session(place.work / "trust", root, place.source, NOW) as session:
+        source = sources.with_demand(place.source, self.settings, place.work)
+        with trust.session(place.work / "trust", root, source, NOW) as session:
             yield session, "alpha"
 
     def enable(self, name: str) -> manage.Change:
@@ -182,7 +185,7 @@ class World:
         return self.host.running()
 
     def _request(self, version: Version | None) -> UpdateRequest:
-        return UpdateRequest(Settings(), self.state, lambda *_: None, "alpha", version)
+        return UpdateRequest(self.settings, self.state, lambda *_: None, "alpha", version)
 
     def _repository(self) -> attempt.Repository:
         source = trust.Source.at(str(self.repository.store.directory), self.fetcher)

@@ -4,6 +4,7 @@ From top to bottom:
 
     restore                install a release that is kept on the machine, without a repository
     attempt                check the channel, and install from it; `preview` describes a dry run
+    rebuilt                hold a release back until the owner's rebuilders have reproduced it
     download               download and verify a release before the disk is modified
     bootable, encryption   refuse a release that could not boot this machine
     architecture           choose only among the releases for this machine's architecture

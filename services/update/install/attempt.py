@@ -14,13 +14,14 @@ from typing import BinaryIO
 from services.lib import architectures, trust, variants
 from services.lib.systemd import machine_id
 from services.lib.trust.layout import Offer
+from services.lib.trust.rebuilds import NotReproducedError
 from services.lib.version import Version
 from services.update.errors import FullError, NotOfferedError
 from services.update.extensions import follow
 from services.update.extensions.host import ExtensionHost
 from services.update.history.contents import Lists
 from services.update.history.keep import Keeper
-from services.update.install.architecture import choose_built
+from services.update.install import rebuilt
 from services.update.install.bootable import flavor_of, require_bootable
 from services.update.install.choice import ReleaseChoice, ReleaseCriteria
 from services.update.install.download import Downloader, clear
@@ -28,7 +29,8 @@ from services.update.install.preview import Preview, describe
 from services.update.install.request import Outcome, UpdateRequest
 from services.update.machine import slots
 from services.update.machine.disk import BootDisk
-from services.update.machine.status import WORK, Operation
+from services.update.machine.status import WORK, Awaited, Operation
+from services.update.repository import sources
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +52,8 @@ def attempt(
 ) -> Outcome:
     """Stage the release that this machine should run, so that it boots next.
 
-    A staged release is cancelled if it has since been withdrawn, or if an extension that was added
-    since would not load under it.
+    A staged release is cancelled if it has since been withdrawn, if an extension that was added
+    since would not load under it, or if it lacks rebuilders that were demanded since.
 
     Args:
         extensions: the host whose system extensions follow the update, or None to ignore them.
@@ -67,12 +69,19 @@ def attempt(
             cancel_staged(machine)
         if check.held is not None:
             raise check.held
+        if check.awaited is not None and request.version is not None:
+            raise check.awaited
         offer = check.choice.offer
         if offer is None:
             outcome = Outcome(check.next_boot_version, check.choice.why)
         else:
             job = _Job(machine, check, request, offer, repository.work)
             outcome = job.install(check.choice, history)
+        if (wait := check.awaited) is not None:
+            awaited = Awaited(
+                str(wait.version), wait.signed, wait.disputed, wait.message, wait.hint
+            )
+            outcome = replace(outcome, awaited=awaited)
         clear(repository.work)
         if check.extensions is not None:
             check.extensions.tidy(machine.previous)
@@ -105,7 +114,7 @@ def preview(
         session, offer, why = check.session, check.choice.offer, check.choice.why
         version = offer.version if offer else check.next_boot_version
         if version is None:
-            return Preview(None, why)
+            return Preview(None, why, held=check.awaited.hint if check.awaited else "")
         size, exact = 0, True
         if offer is not None:
             size, exact = _Job(machine, check, request, offer, repository.work).size()
@@ -122,6 +131,7 @@ class _CheckResult:
         cancel_staged: whether the staged release must be cancelled, because it was withdrawn,
             it is held back, or the running version was requested.
         held: the reason why the chosen release cannot be installed, if an extension holds it back.
+        awaited: what the release that would have been chosen lacks, if it waits for rebuilders.
     """
 
     session: trust.Session
@@ -131,6 +141,7 @@ class _CheckResult:
     cancel_staged: bool
     extensions: follow.ExtensionUpdate | None
     held: follow.UpdateHeldBackError | None
+    awaited: NotReproducedError | None
 
 
 @contextmanager
@@ -152,7 +163,8 @@ def _check_channel(
         )
         now = repository.now or datetime.datetime.now(datetime.UTC)
         cache = repository.work / "trust"
-        session = stack.enter_context(trust.session(cache, root, repository.source, now))
+        source = sources.with_demand(repository.source, request.settings, repository.work)
+        session = stack.enter_context(trust.session(cache, root, source, now))
         extensions = (
             follow.ExtensionUpdate(inventory, session, request.channel) if inventory else None
         )
@@ -160,6 +172,7 @@ def _check_channel(
         def obstacle(version: Version) -> follow.UpdateHeldBackError | None:
             return extensions.obstacle(version) if extensions else None
 
+        lacks = partial(rebuilt.missing, machine, request, session)
         wanted = requested or state.pin or (request.grant.version if request.grant else None)
         offered = session.channel(request.channel, machine.version, wanted)
         next_boot_version = machine.next_boot_version
@@ -173,6 +186,10 @@ def _check_channel(
                 )
             )
         )
+        if next_boot_version is not None and not cancel and source.demand.applies:
+            staged = session.channel(request.channel, machine.version, next_boot_version)
+            offer = staged.offer(next_boot_version)
+            cancel = offer is not None and lacks(offer) is not None
         next_boot_version = None if cancel else next_boot_version
         criteria = ReleaseCriteria(
             machine.version,
@@ -184,9 +201,11 @@ def _check_channel(
             request.settings.wariness,
             request.grant,
         )
-        choice = choose_built(offered, criteria)
+        choice, awaited = rebuilt.choose_reproduced(offered, criteria, lacks)
         held = obstacle(choice.offer.version) if choice.offer else None
-        yield _CheckResult(session, offered, choice, next_boot_version, cancel, extensions, held)
+        yield _CheckResult(
+            session, offered, choice, next_boot_version, cancel, extensions, held, awaited
+        )
 
 
 def roll_back(machine: BootDisk, extensions: ExtensionHost | None = None) -> Outcome:

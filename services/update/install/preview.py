@@ -21,7 +21,7 @@ class Preview:
         size: the download size in bytes. It is an upper bound unless `exact` is set.
         packages: the package changes, or None if a package list is unavailable.
         unknown: the reason why `packages` is None.
-        held: if an extension holds a release back, what to do about it. `why` names it.
+        held: if a release is held back, what to do about it. `why` names the cause.
         hidden: the release's files that the owner's files hide, or None if that is not known.
         hidden_unknown: the reason why `hidden` is None.
     """

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from services.lib.version import Version
 from services.update.install.choice import Grant
-from services.update.machine.status import Report, State
+from services.update.machine.status import Awaited, Report, State
 from services.update.repository.origin import CONFIGURED, Origin
 from services.update.settings import Settings
 
@@ -41,9 +41,11 @@ class Outcome:
         why: the reason for that result, for display.
         size: the number of bytes downloaded.
         checked: whether the repository was read. A release on the machine needs none.
+        awaited: a release that was not installed, because it waits for rebuilders.
     """
 
     staged: Version | None
     why: str
     size: int = 0
     checked: bool = True
+    awaited: Awaited | None = None

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from services.lib import trust, variants
 from services.lib.cli.exits import report_errors
+from services.lib.trust import rebuilds
 from services.lib.version import Version, parse_version
 from services.update import settings
 from services.update.errors import NotOfferedError
@@ -49,12 +50,14 @@ def fetch(session: trust.Session, channel: str, version: Version, suffix: str, f
     """Download the artifact whose name ends with `suffix` to `file`.
 
     Raises:
-        StrakeError: the release has no such artifact, or the download failed.
+        StrakeError: the release has no such artifact, it waits for rebuilders, or the download
+            failed.
     """
     suffix = variants.running().file_name(suffix, str(version))
     found = next((f for f in session.files(channel, version) if f.path.endswith(suffix)), None)
     if found is None:
         raise NotOfferedError(f"{version} was published without a file *{suffix}")
+    rebuilds.require(session, channel, version, [found])
     session.fetch(found, file)
 
 

@@ -12,6 +12,7 @@ from services.lib.errors import StrakeError
 from services.lib.http.errors import without_secrets
 from services.lib.oci.endpoints import Places
 from services.update.errors import UpdateError
+from services.update.machine.status import WORK
 from services.update.repository import media
 from services.update.repository import origin as origins
 from services.update.repository.origin import CONFIGURED, Acceptance, Origin
@@ -27,7 +28,7 @@ _EXPIRED_HINT = (
 def source(
     settings: Settings, channel: str, origin: Origin = CONFIGURED, *, record: bool = True
 ) -> trust.Source:
-    """Return the source for a channel, with the owner's rule for old metadata.
+    """Return the source for a channel, with the owner's rules for old metadata and rebuilders.
 
     Args:
         record: whether to note for `strakectl status` if expired metadata is accepted.
@@ -51,7 +52,12 @@ def source(
             f"{without_secrets(location)} is not the URL of a repository",
             "use https://…, oci://…, or the path of a directory",
         )
-    return replace(found, expiry=expiry)
+    return with_demand(replace(found, expiry=expiry), settings)
+
+
+def with_demand(found: trust.Source, settings: Settings, work: Path = WORK) -> trust.Source:
+    """Return a source that carries the owner's demand for rebuilders."""
+    return replace(found, demand=settings.demand, kept_statements=work / "reproductions")
 
 
 def fetcher(settings: Settings) -> trust.HttpFetcher:

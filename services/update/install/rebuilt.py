@@ -1,0 +1,69 @@
+"""Hold a release back until enough of the owner's rebuilders have reproduced it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from services.lib import files, trust
+from services.lib.trust import rebuilds
+from services.lib.trust.layout import Channel, Offer
+from services.lib.trust.rebuilds import NotReproducedError
+from services.update.extensions.fetch import published_extensions
+from services.update.install.architecture import choose_built
+from services.update.install.bootable import flavor_of
+from services.update.install.choice import ReleaseChoice, ReleaseCriteria
+from services.update.install.request import UpdateRequest
+from services.update.machine.disk import BootDisk
+
+Missing = Callable[[Offer], NotReproducedError | None]
+
+
+def missing(
+    machine: BootDisk, request: UpdateRequest, session: trust.Session, offer: Offer
+) -> NotReproducedError | None:
+    """Return what a release still waits for, or None if this machine may install it.
+
+    A release that has run here and is still in the inactive slot needs no statements, so that
+    nothing stands in the way of a rollback.
+
+    Raises:
+        StrakeError: the demand is invalid, or the repository cannot be read.
+    """
+    if not session.source.demand.applies:
+        return None
+    own = flavor_of(offer, request.settings.flavor or machine.flavor)
+    if request.state.has_run(offer.version):
+        image = machine.image(machine.read_disk_state().inactive.partition)
+        if image is not None and files.sha256(image) == own.uki.sha256:
+            return None
+    extensions = published_extensions(session, request.channel, offer.version).values()
+    try:
+        rebuilds.require(session, request.channel, offer.version, [own.slot, own.uki, *extensions])
+    except NotReproducedError as error:
+        return error
+    return None
+
+
+def choose_reproduced(
+    channel: Channel, criteria: ReleaseCriteria, lacks: Missing
+) -> tuple[ReleaseChoice, NotReproducedError | None]:
+    """Choose among reproduced releases. Also return what the usual choice waits for.
+
+    A machine that follows its channel takes an older release meanwhile, if that is an update too.
+    Otherwise it would never update while its rebuilders are one release behind.
+    """
+    choice = choose_built(channel, criteria)
+    awaited = lacks(choice.offer) if choice.offer else None
+    if awaited is None:
+        return choice, None
+    blocked: NotReproducedError | None = awaited
+    while blocked and not (criteria.requested or criteria.pin or criteria.grant):
+        older = tuple(each for each in channel.offers if each.version < blocked.version)
+        channel = replace(channel, offers=older)
+        offer = choose_built(channel, criteria).offer
+        blocked = lacks(offer) if offer else None
+        if offer and not blocked:
+            why = f"{offer.version} is the newest reproduced release; {awaited.message}"
+            return ReleaseChoice(offer, why), awaited
+    return ReleaseChoice(None, awaited.message), awaited
