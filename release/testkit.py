@@ -30,12 +30,24 @@ DAY = datetime.timedelta(days=1)
 
 _KINDS = {"strake.root.erofs": "slot", "strake.efi": "uki", "strake.raw.zst": "disk"}
 _OPTIONAL_KINDS = {"files.json": "files", "uki.json": "uki-facts", "notes.md": "notes"}
+_OPTIONAL_KINDS |= {
+    "strake-arm64.root.erofs": "slot-arm64",
+    "strake-arm64.efi": "uki-arm64",
+    "strake-arm64.raw.zst": "disk-arm64",
+    "files-arm64.json": "files-arm64",
+}
 
 
 def bootable_files(version: Version) -> dict[str, bytes]:
     """Return the files of a small release that has what the checks of a promotion read."""
     files = {name: f"{name} {version}".encode() * 50 for name in _KINDS}
     return {**files, "uki.json": b'{"test_key": false}'}
+
+
+def with_arm64(version: Version) -> dict[str, bytes]:
+    """Return the files of a small release that has both architectures."""
+    names = (*_KINDS, *(name.replace(".", "-arm64.", 1) for name in _KINDS))
+    return {name: f"{name} {version}".encode() * 50 for name in names}
 
 
 def fail_on_prompt(what: str) -> str:

@@ -29,6 +29,7 @@ from release.advisories.publish import MAX_RELEASES, Outcome
 from release.audit import assess, contents, settings
 from release.audit.model import Basis, Report
 from release.repository import Repository, RepositoryError
+from services.lib import architectures, variants
 from services.lib.cli.table import format_table
 from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
 from services.lib.version import Version
@@ -154,7 +155,7 @@ def _row(brand: str, outcome: Outcome) -> dict[str, object]:
     identifier = names.document_id(brand, draft.version, draft.flavor)
     return {
         "version": str(draft.version),
-        "flavor": draft.flavor,
+        **variants.named(draft.flavor).as_json(),
         "channels": list(outcome.channels),
         "vulnerabilities": len(draft.assessment.by_id),
         "statements": len(draft.statements),
@@ -172,7 +173,8 @@ def _cells(row: Mapping[str, object]) -> tuple[object, ...]:
     assert isinstance(channels, list)
     revision = f"{row['revision']}{'' if row['changed'] else ', unchanged'}"
     counts = row["vulnerabilities"], row["statements"]
-    return row["version"], row["flavor"], ",".join(channels), *counts, revision
+    variant = variants.of(architectures.named(str(row["architecture"])), str(row["flavor"]))
+    return row["version"], variant.name, ",".join(channels), *counts, revision
 
 
 def _daily_task(

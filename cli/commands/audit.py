@@ -15,6 +15,7 @@ from pathlib import Path
 
 import click
 
+from cli.architecture_options import ARCHITECTURE
 from cli.audit_options import FeedFlags, feed_options, open_feeds
 from cli.commands.build import run_build
 from cli.hints import shell_path, with_caller_options
@@ -28,7 +29,7 @@ from release.audit.model import AuditError, Contents, Severity
 from release.audit.settings import FailOn, Threshold
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
-from services.lib import flavors
+from services.lib import flavors, variants
 from services.lib.trust import Session
 from services.lib.trust.layout import CHANNELS
 from services.lib.version import LINE_NAME, Version, parse_version
@@ -58,6 +59,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
     "names", metavar="[CHANNEL|VERSION|DIRECTORY]...", nargs=-1, shell_complete=_complete
 )
 @click.option("--flavor", type=click.Choice(flavors.ALL), help="Audit only this flavor.")
+@click.option("--arch", type=ARCHITECTURE, help="Audit only this architecture.")
 @click.option(
     "--cve",
     "wanted",
@@ -89,6 +91,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
 def audit(
     names: tuple[str, ...],
     flavor: str | None,
+    arch: str | None,
     wanted: tuple[str, ...],
     everything: bool,
     fail_on: str | None,
@@ -122,7 +125,7 @@ def audit(
     threshold = Threshold(
         FailOn(fail_on or config.threshold.fail_on), Severity(severity or config.threshold.severity)
     )
-    only = (flavor,) if flavor else ()
+    only = _variant_names(flavor, arch)
     subjects = _subjects(names, only, repository, root, keys, brand)
     feeds = open_feeds(feed_flags, config)  # before the build, which can take long
     time, audits = now(), []
@@ -144,6 +147,24 @@ def audit(
     else:
         click.echo("\n".join(output.as_text(result, everything=everything, detailed=bool(ids))))
     _exit_if_failed(result, brand)
+
+
+def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
+    """Return the variants that the options select, or none if they select all."""
+    names = tuple(
+        each.name
+        for each in variants.ALL
+        if flavor in (None, each.flavor) and arch in (None, each.architecture.name)
+    )
+    if not names:
+        raise click.UsageError(f"{arch} has no {flavor} flavor: leave out --flavor")
+    return names if flavor or arch else ()
+
+
+def _lacking(title: str, only: Sequence[str]) -> AuditError:
+    first = variants.named(only[0])
+    option = "--flavor" if first.is_x86 else "--arch"
+    return AuditError(f"{title} has no {first.title}", f"leave out {option}")
 
 
 def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
@@ -195,7 +216,7 @@ def _subjects(
 
 def _subject(title: str, found: tuple[Contents, ...], only: Sequence[str]) -> _Subject:
     if not found:
-        raise AuditError(f"{title} has no {only[0]} flavor", "leave out --flavor")
+        raise _lacking(title, only)
     return _Subject(title, (), found)
 
 
@@ -231,9 +252,9 @@ def _work_tree(name: str, only: Sequence[str]) -> _Subject:
     """Build the SBOMs of the work tree, and read them like those of a release."""
     root, brand = repo_root(), load_brand(brand_dir(name))
     version = versions.load(root).version
-    chosen = [each for each in (flavors.DEFAULT, *brand.flavors) if each in (only or (each,))]
+    chosen = [each for each in brand.variants if each.name in (only or (each.name,))]
     if not chosen:
-        raise AuditError(f"{brand.name} has no {only[0]} flavor", "leave out --flavor")
+        raise _lacking(brand.name, only)
     specs = artifact_set(root, brand, version).specs
     needed = [each for each in specs if any(contents.is_needed(each.kind, f) for f in chosen)]
     run_build(*dict.fromkeys(each.address for each in needed))
@@ -242,14 +263,14 @@ def _work_tree(name: str, only: Sequence[str]) -> _Subject:
     def artifacts() -> Iterator[Artifact]:
         for each in needed:
             yield replace(describe_file(paths[each.name], each.kind), name=each.name)
-        # A manifest knows its flavors by their slots, which need not be built for an audit.
-        slots = {flavors.qualified(Kind.SLOT, each) for each in chosen}
+        # A manifest knows its variants by their slots, which need not be built for an audit.
+        slots = {each.kind(Kind.SLOT) for each in chosen}
         yield from (
             Artifact(each.name, "0" * 64, 0, each.kind) for each in specs if each.kind in slots
         )
 
     manifest = Manifest(version, tuple(artifacts()))
-    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), chosen)
+    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), only)
     return _Subject("The work tree", (), found)
 
 

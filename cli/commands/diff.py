@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from cli.architecture_options import ARCHITECTURE
 from cli.commands.build import run_build
 from cli.paths import CallerPath, resolve_from_caller
 from cli.release_options import (
@@ -23,7 +24,9 @@ from release.artifacts import artifact_set
 from release.repository import Repository
 from release.site import theme
 from release.versions import load
+from services.lib import architectures, variants
 from services.lib.errors import StrakeError
+from services.lib.variants import Variant
 from services.lib.version import parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -32,6 +35,13 @@ from tools.workspace import repo_root
 @click.command()
 @click.argument("before", required=False, shell_complete=complete_versions)
 @click.argument("after", required=False, shell_complete=complete_versions)
+@click.option(
+    "--arch",
+    type=ARCHITECTURE,
+    default=architectures.DEFAULT.name,
+    show_default=True,
+    help="The architecture to compare.",
+)
 @repository_option
 @keys_option
 @click.option("--json", "as_json", is_flag=True, help="Print the diff as JSON.")
@@ -45,6 +55,7 @@ from tools.workspace import repo_root
 def diff(
     before: str | None,
     after: str | None,
+    arch: str,
     repository: Path | None,
     keys: Path | None,
     brand: str,
@@ -66,14 +77,14 @@ def diff(
     ./strake diff 360.0.0 361.0.0
     ./strake diff 360.0.0 361.0.0 --html changes.html
     """
-    repo = None
+    repo, variant = None, variants.of(architectures.named(arch))
     if not before or not all(map(_is_directory, (before, after or before))):
         repo = open_repository(repository, keys, brand)
-    old = _contents(before, repo)
+    old = _contents(before, repo, variant)
     if after:
-        new = _contents(after, repo)
+        new = _contents(after, repo, variant)
     else:
-        new = _unreleased(brand)
+        new = _unreleased(brand, variant)
         old = replace(old, sizes={kind: old.sizes[kind] for kind in old.sizes if kind in new.sizes})
     changes = differences.compare(old, new, differences.download_size(old, new))
     try:
@@ -90,22 +101,26 @@ def diff(
         click.echo(differences.render(changes, limit))
 
 
-def _contents(text: str | None, repository: Repository | None) -> differences.ReleaseContents:
+def _contents(
+    text: str | None, repository: Repository | None, variant: Variant
+) -> differences.ReleaseContents:
     if text and _is_directory(text):
-        return differences.from_directory(resolve_from_caller(Path(text)))
+        return differences.from_directory(resolve_from_caller(Path(text)), variant)
     assert repository is not None
-    return differences.find(repository, parse_version(text) if text else None)
+    return differences.find(repository, parse_version(text) if text else None, variant)
 
 
-def _unreleased(name: str) -> differences.ReleaseContents:
+def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     """Build the artifacts of the working tree that a diff needs."""
     root, brand = repo_root(), load_brand(brand_dir(name))
+    if variant not in brand.variants:
+        raise click.UsageError(f"{brand.name} has no build for {variant}: leave out --arch")
     version = load(root).version
     built = artifact_set(root, brand, version)
-    artifacts = [built.by_kind(kind) for kind in differences.KINDS]
+    artifacts = [built.by_kind(kind) for kind in differences.kinds(variant)]
     run_build(*dict.fromkeys(each.address for each in artifacts))
     files = {each.kind: each.path(root) for each in artifacts}
-    return differences.from_build(f"{brand.name}, not yet released", version, files)
+    return differences.from_build(f"{brand.name}, not yet released", version, files, variant)
 
 
 def _is_directory(text: str) -> bool:

@@ -8,10 +8,12 @@ from pathlib import Path
 
 import click
 
+from cli.architecture_options import ARCHITECTURE
 from cli.paths import CallerPath, resolve_from_caller
 from cli.release_options import CHANNEL, keys_option, pinned_root
 from cli.repository_reader import history_session, location_option, root_option
 from release.export import tree_image
+from services.lib import architectures
 from services.lib.oci import reference
 from services.lib.oci.endpoints import Places
 from services.lib.version import parse_version
@@ -23,6 +25,7 @@ from services.lib.version import parse_version
     "--channel", "names", type=CHANNEL, multiple=True, help="Export this channel; may be repeated."
 )
 @click.option("--version", "requested", help="Export only this release.")
+@click.option("--arch", type=ARCHITECTURE, help="The architecture for a .tar.  [default: x86-64]")
 @location_option
 @root_option
 @click.option(
@@ -36,6 +39,7 @@ def image(
     destination: str,
     names: tuple[str, ...],
     requested: str | None,
+    arch: str | None,
     repository: str | None,
     root: Path | None,
     authfile: Path | None,
@@ -55,6 +59,9 @@ def image(
     is_registry = reference.is_registry(destination)
     if not is_registry and ("://" in destination or not destination.endswith(".tar")):
         raise click.UsageError("DESTINATION must be oci://HOST[:PORT]/NAME, or end in .tar")
+    if is_registry and arch:
+        raise click.UsageError("a registry gets all architectures: leave out --arch")
+    architecture = architectures.named(arch) if arch else architectures.DEFAULT
     version = parse_version(requested) if requested else None
     with history_session(repository, brand, pinned_root(root, keys, brand)) as session:
         releases = tree_image.select(session, names or session.channel_names(), version)
@@ -64,7 +71,7 @@ def image(
         else:
             path = resolve_from_caller(Path(destination))
             _report(f"writing the files of {releases[-1][0].version}")
-            images = [tree_image.to_archive(session, releases[-1][0], path)]
+            images = [tree_image.to_archive(session, releases[-1][0], path, architecture)]
     if as_json:
         click.echo(json.dumps({"images": list(map(asdict, images))}, indent=2))
         return

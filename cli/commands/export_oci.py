@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from cli.architecture_options import ARCHITECTURE
 from cli.byte_progress import DelayedProgressBar
 from cli.paths import CallerPath, resolve_from_caller
 from cli.release_options import (
@@ -22,7 +23,7 @@ from cli.release_options import (
 )
 from cli.repository_reader import location_option, root_option
 from release.export import oci as exports
-from services.lib import trust
+from services.lib import architectures, trust
 from services.lib.oci import reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
@@ -41,6 +42,7 @@ from services.lib.version import parse_version
     help="Leave out releases older than VERSION, except those that machines still install.",
 )
 @click.option("--updates-only", is_flag=True, help="Leave out the disk images for new machines.")
+@click.option("--arch", type=ARCHITECTURE, help="Leave out the files of other architectures.")
 @location_option
 @root_option
 @click.option("--accept-expired", is_flag=True, help="Copy a source whose metadata has expired.")
@@ -59,6 +61,7 @@ def oci(
     names: tuple[str, ...],
     since: str | None,
     updates_only: bool,
+    arch: str | None,
     repository: str | None,
     root: Path | None,
     accept_expired: bool,
@@ -78,14 +81,15 @@ def oci(
     ./strake export oci /media/stick --channel stable --updates-only
 
     Without --channel, all channels are exported. Channels that DESTINATION already has are always
-    kept up to date; those that --channel does not name keep their earlier --since and
+    kept up to date; those that --channel does not name keep their earlier --since, --arch and
     --updates-only. A copy of an export leaves out what that export left out.
 
     Only missing files are copied, each is verified against the signed metadata, and the metadata
     changes last. No signing key is needed. Export again after each refresh.
     """
     left_out = exports.installation_kinds() if updates_only else frozenset()
-    selection = exports.Selection(names, parse_version(since) if since else None, left_out)
+    others = frozenset(architectures.NAMES) - {arch} if arch else frozenset()
+    selection = exports.Selection(names, parse_version(since) if since else None, left_out, others)
     podman = Places(auth_file=str(authfile or ""))
     source = trust.Source.at(source_location(repository, brand), podman=podman)
     source = replace(source, expiry=trust.Expiry(ignore=accept_expired))

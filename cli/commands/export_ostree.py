@@ -36,7 +36,7 @@ def ostree(
 
     Each channel is a ref, and each release a commit with the files of its root slot, its version
     and its notes. Any static web server can serve the directory. Export again to add new releases,
-    and to repair missing or damaged files.
+    and to repair missing or damaged files. The refs for arm64 are named arm64/CHANNEL.
 
     \b
     ./strake export ostree dist/ostree
@@ -54,10 +54,11 @@ def ostree(
         listed = {name: list(map(asdict, commits)) for name, commits in channels.items()}
         click.echo(json.dumps({"directory": str(directory), "channels": listed}, indent=2))
         return
+    width = max([8, *(len(name) + 2 for name in channels)])
     for name, commits in channels.items():
         if commits:
             counts = f"{sum(each.new for each in commits)} of {len(commits)} commits are new"
-            click.echo(f"{name:<8}{commits[0].version:<12}{commits[0].commit}  {counts}")
+            click.echo(f"{name:<{width}}{commits[0].version:<12}{commits[0].commit}  {counts}")
             if withdrawn := [each.version for each in commits if each.withdrawn]:
                 click.echo(
                     f"note: the history of {name} keeps the withdrawn {', '.join(withdrawn)}, so a"
@@ -65,4 +66,4 @@ def ostree(
                     err=True,
                 )
         else:
-            click.echo(f"{name:<8}no release")
+            click.echo(f"{name:<{width}}no release")

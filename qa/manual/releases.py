@@ -58,9 +58,10 @@ def checks() -> str:
 def artifact_list(root: Path) -> str:
     """Return the reference of the files of a release."""
     default = load_brand(root / artifacts.BRANDS / artifacts.DEFAULT_BRAND)
-    plain = replace(default, id="ID", flavors=(), manual=True)
+    plain = replace(default, id="ID", flavors=(), architectures=(), manual=True)
     usual = artifacts.artifact_set(root, plain, _VERSION).specs
     metal = artifacts.artifact_set(root, replace(plain, flavors=(flavors.METAL,)), _VERSION).specs
+    arm64 = artifacts.artifact_set(root, replace(plain, architectures=("arm64",)), _VERSION).specs
     about = {each.name: each.about for each in formats.load(root / artifacts.FORMATS_FILE)}
 
     def listed(specs: list[artifacts.ArtifactSpec]) -> str:
@@ -84,6 +85,8 @@ def artifact_list(root: Path) -> str:
         listed([each for each in usual if each.address != artifacts.PACKAGES]),
         "## With the metal flavor",
         listed([each for each in metal if each not in usual]),
+        "## With arm64",
+        listed([each for each in arm64 if each not in usual]),
         "## Python packages",
         "They contain the unbranded source tree, so only releases of the default brand have them.",
         listed([each for each in usual if each.address == artifacts.PACKAGES]),

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from release.advisories import names
+from services.lib import variants
 from services.lib.cli.table import printable
 from services.lib.trust.layout import Offer, Withdrawal, format_time
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability, most_severe_first
@@ -118,7 +119,7 @@ def _of_discoveries(
         affected = sorted(flavor for flavor, each in current.items() if name in each.by_id)
         if not affected:
             return f"Only releases before {newest.version} have it."
-        which = "" if len(affected) == len(current) else f", flavor {' and '.join(affected)}"
+        which = "" if len(affected) == len(current) else _which(affected)
         return f"Open in {newest.version}{which}."
 
     for time, found in by_time.items():
@@ -126,6 +127,12 @@ def _of_discoveries(
         items = [f"{_describe(each)} {status(each.id)}" for each in found]
         text = "These vulnerabilities apply to releases of this channel, or may:"
         yield _Entry(time, time, title, newest.version, text, items)
+
+
+def _which(names: Sequence[str]) -> str:
+    flavors = " and ".join(name for name in names if variants.named(name).is_x86)
+    others = "".join(f", on {name}" for name in names if not variants.named(name).is_x86)
+    return f", flavor {flavors}{others}" if flavors else others
 
 
 def _all(flavors: Flavors) -> list[Vulnerability]:

@@ -11,6 +11,7 @@ from itertools import groupby
 from release import markdown
 from release.advisories import names
 from release.advisories.statements import Draft, Statement, Verdict
+from services.lib import variants
 from services.lib.trust.layout import format_time
 from tools.brand import Brand
 
@@ -36,7 +37,7 @@ class FeedEntry:
 
 def title(brand: Brand, version: object, flavor: str) -> str:
     """Return the title of the document about one flavor of a release."""
-    return f"Vulnerabilities of {brand.name} {version}, {flavor} flavor"
+    return f"Vulnerabilities of {brand.name} {version}, {variants.named(flavor).title}"
 
 
 def document(brand: Brand, draft: Draft, revisions: Sequence[str]) -> dict[str, object]:

@@ -34,6 +34,7 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         *_check_listed(brand, text, "flavors", brand.flavors),
         *_check_listed(brand, text, "architectures", brand.architectures),
         *modules.inconsistencies(brand, text),
+        *_check_architectures(brand),
         *_check_symlinks(brand),
     ]
 
@@ -125,6 +126,17 @@ def _check_listed(brand: Brand, build_file: str, key: str, listed: tuple[str, ..
         return []
     remedy = f"./strake brand lock {brand.directory.name}"
     return [f"brand.toml and BUILD list different {key}: {remedy}"]
+
+
+def _check_architectures(brand: Brand) -> list[str]:
+    """Report what is built only for x86-64, and would be missing from another architecture."""
+    only_x86 = [CONTAINERFILE] if (brand.directory / CONTAINERFILE).exists() else []
+    only_x86 += [f"the container image {each.name}" for each in brand.images]
+    return [
+        f"{what} is built only for x86-64: remove it, or remove {name} from architectures"
+        for name in brand.architectures
+        for what in only_x86
+    ]
 
 
 def _check_symlinks(brand: Brand) -> list[str]:

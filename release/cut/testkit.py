@@ -118,7 +118,11 @@ class FakeTree:
         path = self.brand.directory / "brand.toml"
         text = re.sub(r"(?m)^architectures = .*\n", "", path.read_text())
         path.write_text(text.replace("[add]\n", f"[add]\narchitectures = {json.dumps(names)}\n"))
-        self.git("commit", "-q", "-a", "-m", "Change the architectures")
+        lock = (self.root / "os/packages/packages.lock").read_text()
+        for name in names:
+            self.write(f"os/packages/{name}/packages.lock", lock)
+        self.git("add", "-A")
+        self.git("commit", "-q", "-m", "Change the architectures")
 
     def build(self, targets: Sequence[str]) -> None:
         """Write small but mutually consistent outputs for all release targets."""

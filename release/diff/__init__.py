@@ -14,7 +14,15 @@ from release.diff.compare import compare
 from release.diff.download import download_size
 from release.diff.html import render_page, render_summary
 from release.diff.line_diffs import SlotReader, with_line_diffs
-from release.diff.load import KINDS, ReleaseContents, find, from_build, from_directory, from_targets
+from release.diff.load import (
+    KINDS,
+    ReleaseContents,
+    find,
+    from_build,
+    from_directory,
+    from_targets,
+    kinds,
+)
 from release.diff.model import Change, DownloadSize, ReleaseDiff
 from release.diff.text import DEFAULT_LIMIT, render
 from release.slot_files import read_slot
@@ -31,6 +39,7 @@ __all__ = [
     "with_line_diffs",
     "render_summary",
     "find",
+    "kinds",
     "from_build",
     "from_directory",
     "from_targets",

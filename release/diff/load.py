@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -13,12 +14,14 @@ from release.errors import ReleaseError
 from release.manifest import Artifact, Kind, Manifest, describe_file, load_manifest, parse_manifest
 from release.repository import Payload, Repository, State
 from release.repository.documents import file_target, location
-from services.lib import flavors
+from services.lib import variants
 from services.lib.trust.layout import Blob, delta_flavor, parse_delta, release_role
+from services.lib.variants import Variant
 from services.lib.version import Version
 
 KINDS = ("packages", "files", "kernel-facts", "elf", "symbols", "slot", "uki")
 """The kinds of artifacts that a comparison reads."""
+_KERNEL_CONFIG = "kernel-config"
 
 
 class DiffError(ReleaseError):
@@ -51,29 +54,41 @@ class ReleaseContents:
     deltas: Mapping[Version, int] = field(default_factory=dict)
 
 
-def from_directory(directory: Path) -> ReleaseContents:
+def kinds(variant: Variant) -> tuple[str, ...]:
+    """Return the kinds of artifacts that a comparison of a variant reads."""
+    return KINDS if variant.is_x86 else tuple(map(variant.kind, (*KINDS, _KERNEL_CONFIG)))
+
+
+def from_directory(directory: Path, variant: Variant = variants.DEFAULT) -> ReleaseContents:
     """Load a release from a directory that contains manifest.json and the artifacts.
 
     Raises:
         ManifestError: the manifest is missing or invalid.
         DiffError: a file is missing or damaged.
     """
-    return _contents(load_manifest(directory), lambda artifact: directory / artifact.name)
+    return _contents(load_manifest(directory), lambda artifact: directory / artifact.name, variant)
 
 
-def from_build(name: str, version: Version, files: Mapping[str, Path]) -> ReleaseContents:
-    """Load an unreleased build. `files` maps each of `KINDS` to a build output.
+def from_build(
+    name: str, version: Version, files: Mapping[str, Path], variant: Variant = variants.DEFAULT
+) -> ReleaseContents:
+    """Load an unreleased build. `files` maps each of `kinds` to a build output.
 
     Raises:
         OSError, DiffError: a file is missing or damaged.
     """
     artifacts = tuple(describe_file(path, kind) for kind, path in files.items())
-    found = _contents(Manifest(version, artifacts), lambda artifact: files[artifact.kind])
+    manifest = Manifest(version, artifacts)
+    found = _contents(manifest, lambda artifact: files[variant.kind(artifact.kind)], variant)
     return replace(found, name=name)
 
 
 def from_targets(
-    manifest: Manifest, targets: Path, channel: str, differences: Mapping[Version, int]
+    manifest: Manifest,
+    targets: Path,
+    channel: str,
+    differences: Mapping[Version, int],
+    variant: Variant = variants.DEFAULT,
 ) -> ReleaseContents:
     """Load a release of a channel from the `targets` directory of a repository.
 
@@ -87,10 +102,12 @@ def from_targets(
         blob = Blob(artifact.name, artifact.sha256, artifact.size)
         return targets / location(file_target(channel, version, blob))
 
-    return replace(_contents(manifest, locate), deltas=differences)
+    return replace(_contents(manifest, locate, variant), deltas=differences)
 
 
-def find(repository: Repository, version: Version | None) -> ReleaseContents:
+def find(
+    repository: Repository, version: Version | None, variant: Variant = variants.DEFAULT
+) -> ReleaseContents:
     """Load a published release, or the newest release if `version` is None.
 
     Raises:
@@ -115,21 +132,29 @@ def find(repository: Repository, version: Version | None) -> ReleaseContents:
     targets = repository.store.targets
     where = targets / location(file_target(name, offer.version, offer.manifest))
     manifest = parse_manifest(where.read_bytes(), where.name)
-    return from_targets(manifest, targets, name, _delta_sizes(state, offer.version))
+    return from_targets(
+        manifest, targets, name, _delta_sizes(state, offer.version, variant), variant
+    )
 
 
-def _delta_sizes(state: State | None, version: Version) -> dict[Version, int]:
+def _delta_sizes(state: State | None, version: Version, variant: Variant) -> dict[Version, int]:
     """Return the sizes of the deltas to `version` in all channels, by source version."""
     found = {}
     for name in state.channel_names() if state else ():
         role = state.roles.get(release_role(name, version)) if state else None
         for path, file in role.signed.targets.items() if role else ():
-            if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom)):
+            if delta_flavor(path) == variant.name and (origin := parse_delta(path, file.custom)):
                 found[origin[0]] = file.length
     return found
 
 
-def _contents(manifest: Manifest, locate: Callable[[Artifact], Path]) -> ReleaseContents:
+def _contents(
+    manifest: Manifest, locate: Callable[[Artifact], Path], variant: Variant
+) -> ReleaseContents:
+    architecture = variant.architecture.name
+    if architecture not in manifest.architectures:
+        raise DiffError(f"{manifest.version} has no build for {architecture}", "leave out --arch")
+    manifest = manifest.of_architecture(architecture)
     sizes: dict[str, int] = {}
     for artifact in manifest.artifacts:
         sizes[artifact.kind] = sizes.get(artifact.kind, 0) + artifact.size
@@ -137,13 +162,19 @@ def _contents(manifest: Manifest, locate: Callable[[Artifact], Path]) -> Release
     def read(kind: str) -> Any:
         return _json(manifest.by_kind(kind), locate(manifest.by_kind(kind)))
 
-    symbols = read("symbols")
+    if variant.is_x86:
+        kernel = read("kernel-facts")["symbols"]
+    else:  # Debian compiled this kernel, so there is only its configuration.
+        config = manifest.by_kind(_KERNEL_CONFIG)
+        text = _checked(config, locate(config)).decode(errors="replace")
+        kernel = dict(re.findall(r"^CONFIG_(\w+)=(.*)$", text, re.MULTILINE))
+    symbols, title = read("symbols"), "" if variant.is_x86 else f" for {architecture}"
     return ReleaseContents(
-        name=f"{manifest.fields.get('name', '')} {manifest.version}".strip(),
+        name=f"{manifest.fields.get('name', '')} {manifest.version}{title}".strip(),
         sizes=sizes,
         packages=read("packages")["packages"],
         files={entry["path"]: entry for entry in read("files")},
-        kernel=read("kernel-facts")["symbols"],
+        kernel=kernel,
         elf=read("elf")["files"],
         symbols={path: tuple(names) for path, names in symbols.items()},
         payload=_payload(manifest, locate),
@@ -151,13 +182,13 @@ def _contents(manifest: Manifest, locate: Callable[[Artifact], Path]) -> Release
 
 
 def _payload(manifest: Manifest, locate: Callable[[Artifact], Path]) -> Payload | None:
-    kinds = {artifact.kind: artifact for artifact in manifest.artifacts}
-    if Kind.SLOT not in kinds or Kind.UKI not in kinds:
+    found = {artifact.kind: artifact for artifact in manifest.artifacts}
+    if Kind.SLOT not in found or Kind.UKI not in found:
         return None
-    return Payload(manifest.version, locate(kinds[Kind.SLOT]), locate(kinds[Kind.UKI]))
+    return Payload(manifest.version, locate(found[Kind.SLOT]), locate(found[Kind.UKI]))
 
 
-def _json(artifact: Artifact, path: Path) -> Any:
+def _checked(artifact: Artifact, path: Path) -> bytes:
     try:
         data = path.read_bytes()
     except OSError as error:
@@ -168,6 +199,11 @@ def _json(artifact: Artifact, path: Path) -> Any:
             "check the whole repository",
             command="./strake verify",
         )
+    return data
+
+
+def _json(artifact: Artifact, path: Path) -> Any:
+    data = _checked(artifact, path)
     try:
         return json.loads(data)
     except ValueError as error:

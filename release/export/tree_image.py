@@ -2,6 +2,9 @@
 
 The image is made from the signed root slot and file list, so a cut builds nothing more, and anyone
 who can read the repository gets the same image ID.
+
+In a registry, the tags of a release with several architectures name an index. Each image in it
+also has a tag, `VERSION-ARCHITECTURE`, because some registries collect untagged manifests.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ import gzip
 import json
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -20,8 +23,10 @@ from release import channel_log
 from release.channel_log import Entry
 from release.export.oci import ExportError, RegistryDestination
 from release.slot_files import extract_slot, listed_node
+from services.lib import architectures, variants
+from services.lib.architectures import Architecture
 from services.lib.files import atomic_writer
-from services.lib.oci import reference
+from services.lib.oci import artifact, reference
 from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
 from services.lib.trust import Session
@@ -42,6 +47,7 @@ class Exported:
     id: str
     tags: tuple[str, ...]
     new: bool
+    architecture: str = architectures.DEFAULT.name
 
 
 def select(
@@ -66,15 +72,19 @@ def select(
     return [found[each] for each in sorted(found)]
 
 
-def to_archive(session: Session, entry: Entry, path: Path) -> Exported:
+def to_archive(
+    session: Session, entry: Entry, path: Path, architecture: Architecture = architectures.DEFAULT
+) -> Exported:
     """Write an archive that podman and Docker can load. Raises StrakeError."""
+    if architecture.name not in entry.manifest.architectures:
+        raise ExportError(f"{entry.version} has no build for {architecture}", "leave out --arch")
     tag = f"localhost/{entry.manifest.fields.get('brand', 'release')}:{entry.version}"
     with tempfile.TemporaryDirectory() as name:
-        image, archive = _image(session, entry, Path(name)), Path(name, "image.tar")
+        image, archive = _image(session, entry, architecture, Path(name)), Path(name, "image.tar")
         oci.write_archive(oci.layout(image, tag), archive)
         with atomic_writer(path) as target:
             target.writelines(_chunks(archive))
-    return Exported(str(entry.version), image.id, (tag,), new=True)
+    return Exported(str(entry.version), image.id, (tag,), True, architecture.name)
 
 
 def to_registry(
@@ -95,23 +105,50 @@ def to_registry(
             f"{reference.parse(url)} has a tag", "leave it out; versions and channels are the tags"
         )
     for entry, channels in releases:
-        own, *others = (
-            RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels)
-        )
-        manifest = own.current()
-        if manifest and _release_of(manifest) != entry.manifest.digest:
-            raise ExportError(f"{own} holds another image", "choose another repository")
-        is_new = manifest is None
-        if manifest is None or not all(map(own.has, _blobs_of(manifest))):
-            report(f"pushing the {'files' if is_new else 'lost files'} of {entry.version}")
-            manifest = _push_blobs(session, entry, own)
-        for tag in (own, *others):
+        tags = [RegistryDestination(f"{url}:{t}", podman) for t in (entry.version, *channels)]
+        _current(tags[0], entry)
+        images, is_single = {}, len(entry.manifest.architectures) == 1
+        for each in map(architectures.named, entry.manifest.architectures):
+            name = f"{entry.version}" if is_single else f"{entry.version}-{each}"
+            own = RegistryDestination(f"{url}:{name}", podman)
+            manifest = _current(own, entry)
+            is_new = manifest is None
+            if manifest is None or not all(map(own.has, _blobs_of(manifest))):
+                report(f"pushing the {'files' if is_new else 'lost files'} of {name}")
+                manifest = _push_blobs(session, entry, each, own)
+                own.tag_manifest(manifest)
+            image_id = json.loads(manifest)["config"]["digest"].removeprefix("sha256:")
+            names = tuple(dict.fromkeys(map(str, (own, *tags))))
+            images[each] = (
+                manifest,
+                Exported(str(entry.version), image_id, names, is_new, each.name),
+            )
+        manifests = {each: manifest for each, (manifest, _) in images.items()}
+        document = manifests[architectures.DEFAULT] if is_single else _index(entry, manifests)
+        for tag in tags:
             if (current := tag.current()) and not _release_of(current):
                 raise ExportError(f"{tag} is not a release's image", "choose another repository")
-            if current != manifest:
-                tag.tag_manifest(manifest)
-        image_id = json.loads(manifest)["config"]["digest"].removeprefix("sha256:")
-        yield Exported(str(entry.version), image_id, tuple(map(str, (own, *others))), is_new)
+            if current != document:
+                tag.tag_manifest(document)
+        yield from (exported for _, exported in images.values())
+
+
+def _current(tag: RegistryDestination, entry: Entry) -> bytes | None:
+    """Return what a tag of a release names. Raises ExportError if that is not the release's."""
+    manifest = tag.current()
+    if manifest and _release_of(manifest) != entry.manifest.digest:
+        raise ExportError(f"{tag} holds another image", "choose another repository")
+    return manifest
+
+
+def _index(entry: Entry, manifests: Mapping[Architecture, bytes]) -> bytes:
+    listed = [
+        oci.descriptor(oci.MANIFEST, Blob.of(manifest))
+        | {"platform": {"os": "linux", "architecture": architecture.oci}}
+        for architecture, manifest in manifests.items()
+    ]
+    fields = {"manifests": listed, "annotations": {_RELEASE: entry.manifest.digest}}
+    return oci.encode({"schemaVersion": 2, "mediaType": artifact.INDEX, **fields})
 
 
 def _release_of(manifest: bytes) -> str:
@@ -128,10 +165,12 @@ def _blobs_of(manifest: bytes) -> list[File]:
     ]
 
 
-def _push_blobs(session: Session, entry: Entry, destination: RegistryDestination) -> bytes:
+def _push_blobs(
+    session: Session, entry: Entry, architecture: Architecture, destination: RegistryDestination
+) -> bytes:
     with tempfile.TemporaryDirectory() as name:
         scratch = Path(name)
-        image = _image(session, entry, scratch)
+        image = _image(session, entry, architecture, scratch)
         (scratch / "config").write_bytes(image.config)
         with (
             (scratch / "layer.tar").open("rb") as plain,
@@ -154,14 +193,15 @@ def _chunks(path: Path) -> Iterator[bytes]:
         yield from iter(partial(stream.read, 1 << 20), b"")
 
 
-def _image(session: Session, entry: Entry, scratch: Path) -> oci.Image:
-    rows = json.loads(session.read(channel_log.artifact(session, entry, "files")))
-    session.fetch(channel_log.artifact(session, entry, "slot"), scratch / "slot")
+def _image(session: Session, entry: Entry, architecture: Architecture, scratch: Path) -> oci.Image:
+    kind = variants.of(architecture).kind
+    rows = json.loads(session.read(channel_log.artifact(session, entry, kind("files"))))
+    session.fetch(channel_log.artifact(session, entry, kind("slot")), scratch / "slot")
     extract_slot(scratch / "slot", scratch / "tree")
     tree = {row["path"]: listed_node(row, scratch / "tree", ExportError) for row in rows}
     tarball.write(tree, scratch / "layer.tar", layers.EPOCH)
     image = image_of(Blob.of_file(scratch / "layer.tar"))
-    config = json.loads(image.config)
+    config = json.loads(image.config) | {"architecture": architecture.oci}
     config["config"] |= {
         "Cmd": ["/bin/bash"],
         "Labels": {

@@ -75,3 +75,23 @@ def test_a_slot_that_differs_from_its_file_list_is_refused(tmp_path):
             session, tree_image.select(session, ["alpha"], ONE)[0][0], tmp_path / "a"
         )
     assert not (tmp_path / "a").exists()
+
+
+def test_a_client_gets_the_image_of_its_architecture(tmp_path):
+    publisher = Publisher(tmp_path)
+    publisher.publish(ONE, arm64=TWO)
+    with docker_registry(tmp_path / "registry") as port:
+        name = f"127.0.0.1:{port}/tree"
+        assert [each.architecture for each in push(publisher, f"oci://{name}")] == [
+            "x86-64",
+            "arm64",
+        ]
+        assert not any(each.new for each in push(publisher, f"oci://{name}"))
+        for architecture, version in (("amd64", ONE), ("arm64", TWO)):
+            archive, skopeo = tmp_path / f"{architecture}.tar", programs("registries") / "skopeo"
+            options = ("--insecure-policy", "--override-arch", architecture)
+            copy = ("copy", "--src-tls-verify=false", f"docker://{name}:alpha")
+            subprocess.run([skopeo, *options, *copy, f"oci-archive:{archive}"], check=True)
+            image = oci.read_archive(archive, tmp_path)
+            assert json.loads(image.config)["architecture"] == architecture
+            assert content(Stage(image).tree, "etc/os-release") == f"VERSION={version}\n".encode()

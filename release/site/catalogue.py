@@ -117,7 +117,7 @@ def feeds(supplements: Supplements) -> frozenset[str]:
 
 
 def _advisories(targets: Path, entry: Entry, supplements: Supplements) -> Iterator[Advisory]:
-    for flavor in (each.flavor for each in entry.offer.all_flavors):
+    for flavor in (each.variant.name for each in entry.offer.all_files):
         name = vulnerabilities.file_name(entry.version, flavor)
         listed = supplements.get(target_path(entry.channel, VULNERABILITIES, name))
         if listed is None:

@@ -16,6 +16,7 @@ from release.site.frame import banner, document
 from release.site.platforms import PLATFORMS, Download, Platform, downloads
 from release.site.security import contact_section, vulnerabilities_section
 from release.site.theme import Theme
+from services.lib import variants
 from services.lib.gotext import format_size
 from services.lib.trust.layout import Channel
 from services.lib.version import Version
@@ -210,7 +211,9 @@ def _method(entry: Entry, found: Download, to_root: str) -> Iterator[str]:
     if entry.problem(main.name):
         return
     if found.method.commands:
-        disk = next((file.name for file in entry.files if file.kind == "disk"), "DISK")
+        kind = variants.of(variants.architecture_of_kind(main.kind)).kind("disk")
+        kind = f"metal-{kind}" if main.kind.startswith("metal-") else kind
+        disk = next((file.name for file in entry.files if file.kind == kind), "DISK")
         commands = found.method.commands.replace("FILE", main.name).replace("DISK", disk)
         yield f"<pre>{escape(commands)}</pre>"
     elif found.use and not found.method.instructions:

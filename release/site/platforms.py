@@ -187,6 +187,36 @@ PLATFORMS = (
         equal=True,
     ),
     Platform(
+        "arm64",
+        "arm64",
+        "For Arm machines with UEFI, such as Graviton and Ampere. The other images are for x86-64.",
+        (
+            InstallMethod(
+                "iso-arm64",
+                "USB stick or CD",
+                "sudo dd if=FILE of=/dev/sdX bs=4M conv=fsync",
+                "To install to a disk: <code>sudo coreos-install -d /dev/sda</code>",
+            ),
+            InstallMethod(
+                "disk-arm64", "Disk image", "zstd -dc FILE | sudo dd of=/dev/sdX bs=4M conv=fsync"
+            ),
+            InstallMethod(
+                "qcow2-arm64",
+                "QEMU, libvirt, OpenStack",
+                instructions="Attach it to a VM of the type <code>virt</code> with UEFI firmware.",
+            ),
+            InstallMethod(
+                "ec2-arm64",
+                "Amazon EC2: Graviton",
+                "sh FILE BUCKET REGION DISK\n"
+                "aws ec2 run-instances --region REGION --image-id AMI \\\n"
+                "  --instance-type t4g.small --key-name KEY",
+                "The script also needs the disk image for arm64. It prints the ID to use as AMI.",
+            ),
+        ),
+        equal=True,
+    ),
+    Platform(
         "Tools",
         "Tools for your own computer",
         "etcd, etcdctl, fleetctl, and the command for building your own product.",

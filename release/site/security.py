@@ -8,6 +8,7 @@ from html import escape
 
 from release.advisories import names
 from release.site.catalogue import Advisory, Entry
+from services.lib import variants
 from services.lib.trust.vulnerabilities import IMAGE, SEVERITIES, Vulnerability
 from tools.brand import Line, Security
 
@@ -29,7 +30,7 @@ def vulnerabilities_section(entry: Entry, to_root: str) -> Iterator[str]:
 
 
 def _flavor(advisory: Advisory, to_root: str) -> Iterator[str]:
-    yield f"<h3>The {escape(advisory.flavor)} flavor</h3>"
+    yield f"<h3>The {escape(variants.named(advisory.flavor).title)}</h3>"
     found = advisory.assessment
     if found is None:
         yield '<p class="bad">The list is missing or damaged.</p>'

@@ -33,12 +33,13 @@ class Selection:
 
     Attributes:
         channels: the channels, or none for all of them.
-        since, without_kinds: what to leave out of those channels; see `Filter`.
+        since, without_kinds, without_architectures: what to leave out of them; see `Filter`.
     """
 
     channels: tuple[str, ...] = ()
     since: Version | None = None
     without_kinds: frozenset[str] = frozenset()
+    without_architectures: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,8 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     """
     since, source = selection.since, _source_catalog(session)
     named = sorted(set(selection.channels)) or session.channel_names()
-    asked = {**others, **dict.fromkeys(named, Filter(since, selection.without_kinds))}
+    own = Filter(since, selection.without_kinds, False, selection.without_architectures)
+    asked = {**others, **dict.fromkeys(named, own)}
     filters = {name: asked[name] | recorded(source, name) for name in asked}
     channels = [session.channel(n) for n in (sorted(asked) if selection.channels else named)]
     chosen = {each.name: filters[each.name].offers(each.offers) for each in channels}
@@ -85,6 +87,12 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
             "list the releases",
             command="./strake channels",
         )
+    for name in named:
+        if chosen[name] and not _has_architecture(chosen[name], filters[name]):
+            raise ExportError(
+                f"the source has no release of {name} for {' or '.join(own.architectures)}",
+                "leave out --arch, or export from the whole repository",
+            )
     targets = [_find(session, path) for path in session.targets.targets]
     documents = {_TIMESTAMP: session.timestamp_bytes()}
 
@@ -103,7 +111,7 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     for name, offer in sorted(offers, key=lambda pair: (pair[1].version, pair[0])):
         targets.append(manifest := _find(session, target_path(name, offer.version, MANIFEST)))
         if offer in chosen[name]:
-            targets += _release_files(session, name, offer, manifest, filters[name].without_kinds)
+            targets += _release_files(session, name, offer, manifest, filters[name])
             if not reproductions.copy_statements(offer.version, keep):
                 raise ExportError(
                     f"{offer.version} has too many statements of rebuilders for an export",
@@ -129,16 +137,22 @@ def _source_catalog(session: Session) -> Catalog | None:
 
 
 def _release_files(
-    session: Session, channel: str, offer: Offer, manifest: Target, without_kinds: frozenset[str]
+    session: Session, channel: str, offer: Offer, manifest: Target, own: Filter
 ) -> Iterator[Target]:
-    disks = set()
-    if without_kinds:
+    omitted = set()
+    if own.without_kinds or own.without_architectures:
         artifacts = parse_manifest(session.read(manifest), manifest.path).artifacts
-        disks = {each.name for each in artifacts if each.kind in without_kinds}
+        omitted = {each.name for each in artifacts if own.omits(each.kind)}
     for target in session.files(channel, offer.version):
-        if target.path.rpartition("/")[2].removesuffix(SUFFIX) not in disks:
+        if target.path.rpartition("/")[2].removesuffix(SUFFIX) not in omitted:
             yield target
-    yield from (delta.target for delta in session.differences(channel, offer.version))
+    for delta in session.differences(channel, offer.version):
+        if delta.variant.architecture.name not in own.without_architectures:
+            yield delta.target
+
+
+def _has_architecture(offers: Sequence[Offer], own: Filter) -> bool:
+    return any(name in own.architectures for each in offers for name in each.architecture_names)
 
 
 def _supplements(session: Session, channel: str, offers: Sequence[Offer]) -> Iterator[Target]:

@@ -12,12 +12,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from release.artifacts import FORMATS_FILE
-from services.lib import flavors
+from services.lib import architectures, variants
 from services.lib.oci.artifact import Catalog, Omitted
 from services.lib.trust import Offer
 from services.lib.version import Version, parse_version
 from tools.formats import table
 from tools.workspace import repo_root
+
+_ARCHITECTURE = "architecture:"
+"""Marks an architecture among the kinds in a catalog. No kind has a colon."""
+_SHARED_KINDS = ("notes", "manual", "sdist", "wheel", "wheel-programs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,16 +33,19 @@ class Filter:
         without_kinds: leave out these kinds of artifacts.
         even_current: `since` spares only barriers. It did so in the first format of the catalog,
             and copies of such an export inherit that.
+        without_architectures: leave out the artifacts and the deltas of these architectures.
     """
 
     since: Version | None = None
     without_kinds: frozenset[str] = frozenset()
     even_current: bool = False
+    without_architectures: frozenset[str] = frozenset()
 
     def __str__(self) -> str:
         words = (
             f"--since {self.since}" if self.since else "",
             "--updates-only" if self.without_kinds else "",
+            *(f"--arch {name}" for name in self.architectures if self.without_architectures),
         )
         return " ".join(filter(None, words))
 
@@ -46,11 +53,23 @@ class Filter:
         """Return the filter that leaves out whatever either of the two does."""
         since = max(filter(None, (self.since, other.since)), default=None)
         kinds = self.without_kinds | other.without_kinds
-        return Filter(since, kinds, self.even_current or other.even_current)
+        others = self.without_architectures | other.without_architectures
+        return Filter(since, kinds, self.even_current or other.even_current, others)
+
+    @property
+    def architectures(self) -> tuple[str, ...]:
+        """The architectures that are kept."""
+        return tuple(n for n in architectures.NAMES if n not in self.without_architectures)
+
+    def omits(self, kind: str) -> bool:
+        """Return whether the artifacts of a kind are left out."""
+        is_foreign = variants.architecture_of_kind(kind).name in self.without_architectures
+        return kind in self.without_kinds or (is_foreign and kind not in _SHARED_KINDS)
 
     def record(self) -> Omitted:
         """Return the entry for the catalog."""
-        return Omitted(str(self.since or ""), tuple(sorted(self.without_kinds)), self.even_current)
+        kinds = self.without_kinds | {_ARCHITECTURE + name for name in self.without_architectures}
+        return Omitted(str(self.since or ""), tuple(sorted(kinds)), self.even_current)
 
     def offers(self, offers: Sequence[Offer]) -> list[Offer]:
         """Return the releases whose files are kept. Both lists are newest first.
@@ -79,10 +98,12 @@ def recorded(catalog: Catalog | None, channel: str) -> Filter:
         return Filter(parse_version(given[1]) if given else None, kinds, bool(given))
     found = catalog.omitted.get(channel, Omitted())
     since = parse_version(found.since) if found.since else None
-    return Filter(since, frozenset(found.kinds), found.even_current)
+    marked = {each for each in found.kinds if each.startswith(_ARCHITECTURE)}
+    others = frozenset(each.removeprefix(_ARCHITECTURE) for each in marked)
+    return Filter(since, frozenset(found.kinds) - marked, found.even_current, others)
 
 
 def installation_kinds() -> frozenset[str]:
     """Return the kinds of artifacts that only new machines need: the disk image in all formats."""
     kinds = {"disk", *(row.name for row in table.load(repo_root() / FORMATS_FILE))}
-    return frozenset(flavors.qualified(kind, flavor) for kind in kinds for flavor in flavors.ALL)
+    return frozenset(variant.kind(kind) for kind in kinds for variant in variants.ALL)

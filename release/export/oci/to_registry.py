@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import time
 from collections.abc import Callable, Sequence
@@ -134,8 +135,10 @@ class RegistryDestination:
             self._put_manifest(tags.name(tag, number), artifact.MANIFEST, new[digest])
 
     def tag_manifest(self, manifest: bytes) -> None:
-        """Point the tag at the manifest of a container image, and read it back."""
-        self._put_manifest(self._registry.reference.tag, artifact.MANIFEST, manifest)
+        """Point the tag at the manifest or the index of a container image, and read it back."""
+        self._put_manifest(
+            self._registry.reference.tag, json.loads(manifest)["mediaType"], manifest
+        )
         if self.current() != manifest:
             raise ExportError(f"{self} does not serve what was pushed", "export again")
 

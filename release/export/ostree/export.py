@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,7 +13,32 @@ from release.export.ostree import objects, static_delta
 from release.export.ostree.objects import Commit, Directory, Kind
 from release.export.ostree.slot_tree import add_slot
 from release.export.ostree.store import OstreeError, Store
+from services.lib import architectures, variants
 from services.lib.trust import Session
+from services.lib.variants import Variant
+
+
+@dataclass(frozen=True, slots=True)
+class _Build:
+    """A release in a channel, for one architecture."""
+
+    entry: channel_log.Entry
+    variant: Variant
+
+    @property
+    def ref(self) -> str:
+        """The channel for x86-64, and otherwise ARCHITECTURE/CHANNEL."""
+        channel = self.entry.channel
+        return channel if self.variant.is_x86 else f"{self.variant.architecture}/{channel}"
+
+    @property
+    def version(self) -> str:
+        return str(self.entry.version)
+
+    @property
+    def key(self) -> str:
+        """What identifies its files. Any exporter reuses the files of a commit with this key."""
+        return self.variant.suffixed(self.entry.manifest.digest)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +61,7 @@ class ExportedRelease:
 def export(
     session: Session, channels: Sequence[str], directory: Path, report: Callable[[str], None]
 ) -> dict[str, list[ExportedRelease]]:
-    """Export channels, and return the commits of each, newest first.
+    """Export channels, and return the commits of each ref, newest first.
 
     The refs and the summary change last, so readers never see a commit without its objects. What
     an earlier export wrote is verified, and written again if it is missing or damaged.
@@ -45,23 +70,27 @@ def export(
         OstreeError: the directory holds something else, or is damaged beyond repair.
         TrustError: a file of a release does not match the signed metadata.
     """
-    wanted = {name: list(channel_log.entries(session, name))[::-1] for name in channels}
+    wanted: dict[str, list[_Build]] = {name: [] for name in channels}
+    for build in _builds(session, channels):
+        wanted.setdefault(build.ref, []).insert(0, build)
     with Store.opened(directory) as store:
         before = {ref: store.history(ref) for ref in store.refs()}
+        # A ref whose releases have all been withdrawn must go too.
+        wanted |= {r: [] for r in before if r not in wanted and r.partition("/")[2] in channels}
         roots = {each.manifest: each.root for commits in before.values() for each in commits}
         after = dict(before)
-        for channel, entries in wanted.items():
-            _check_same_releases(before.get(channel, []), entries, directory)
-            commits = kept_commits(before.get(channel, []), [str(each.version) for each in entries])
+        for ref, builds in wanted.items():
+            _check_same_releases(before.get(ref, []), builds, directory)
+            commits = kept_commits(before.get(ref, []), [each.version for each in builds])
             done = {commit.version for commit in commits}
-            for entry in (each for each in entries if str(each.version) not in done):
-                if entry.manifest.digest not in roots:
-                    report(f"writing the files of {entry.version}")
-                    roots[entry.manifest.digest] = _add_tree(store, session, entry)
-                commits.append(_commit(entry, commits, roots[entry.manifest.digest]))
+            for build in (each for each in builds if each.version not in done):
+                if build.key not in roots:
+                    report(f"writing the files of {build.variant.suffixed(build.version)}")
+                    roots[build.key] = _add_tree(store, session, build)
+                commits.append(_commit(build, commits, roots[build.key]))
                 store.add_metadata(Kind.COMMIT, commits[-1].encode())
                 store.publish_objects()
-            after[channel] = commits
+            after[ref] = commits
         _repair(store, session, [each for commits in after.values() for each in commits], report)
         _publish(store, after, report)
         live = {each.checksum() for commits in after.values() for each in commits}
@@ -74,12 +103,20 @@ def export(
                 each.checksum().hex(),
                 each not in before.get(name, ()),
                 each.content_checksum().hex(),
-                all(str(entry.version) != each.version for entry in wanted[name]),
+                all(build.version != each.version for build in wanted[name]),
             )
             for each in reversed(after[name])
         ]
         for name in wanted
     }
+
+
+def _builds(session: Session, channels: Sequence[str]) -> Iterator[_Build]:
+    """Yield the releases of each channel, newest first, once for each of their architectures."""
+    for channel in dict.fromkeys(channels):
+        for entry in channel_log.entries(session, channel):
+            for name in entry.manifest.architectures:
+                yield _Build(entry, variants.of(architectures.named(name)))
 
 
 def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Commit]:
@@ -98,9 +135,9 @@ def kept_commits(commits: Sequence[Commit], versions: Sequence[str]) -> list[Com
 
 
 def _check_same_releases(
-    commits: Sequence[Commit], entries: Sequence[channel_log.Entry], directory: Path
+    commits: Sequence[Commit], builds: Sequence[_Build], directory: Path
 ) -> None:
-    digests = {str(entry.version): entry.manifest.digest for entry in entries}
+    digests = {build.version: build.key for build in builds}
     for commit in commits:
         if digests.get(commit.version, commit.manifest) != commit.manifest:
             raise OstreeError(
@@ -117,14 +154,10 @@ def _repair(
         try:
             store.check(commit.root)
         except OstreeError as error:
-            entries = (
-                entry
-                for name in session.channel_names()
-                for entry in channel_log.entries(session, name)
-            )
-            if entry := next((e for e in entries if e.manifest.digest == commit.manifest), None):
+            builds = _builds(session, session.channel_names())
+            if build := next((each for each in builds if each.key == commit.manifest), None):
                 report(f"repairing the files of {commit.version}: {error.message}")
-                _add_tree(store, session, entry)
+                _add_tree(store, session, build)
                 store.publish_objects()
     for commit in commits:  # A withdrawn release may share its damaged files with a later one.
         try:
@@ -136,19 +169,21 @@ def _repair(
             ) from error
 
 
-def _add_tree(store: Store, session: Session, entry: channel_log.Entry) -> Directory:
-    file_list = json.loads(session.read(channel_log.artifact(session, entry, "files")))
+def _add_tree(store: Store, session: Session, build: _Build) -> Directory:
+    entry, kind = build.entry, build.variant.kind
+    file_list = json.loads(session.read(channel_log.artifact(session, entry, kind("files"))))
     slot = store.scratch / "slot"
-    session.fetch(channel_log.artifact(session, entry, "slot"), slot)
+    session.fetch(channel_log.artifact(session, entry, kind("slot")), slot)
     return add_slot(store, slot, file_list)
 
 
-def _commit(entry: channel_log.Entry, earlier: Sequence[Commit], root: Directory) -> Commit:
+def _commit(build: _Build, earlier: Sequence[Commit], root: Directory) -> Commit:
+    entry = build.entry
     return Commit(
-        ref=entry.channel,
+        ref=build.ref,
         parent=earlier[-1].checksum() if earlier else b"",
         version=str(entry.version),
-        manifest=entry.manifest.digest,
+        manifest=build.key,
         subject=entry.title,
         body=entry.notes,
         timestamp=int(entry.since.timestamp()),

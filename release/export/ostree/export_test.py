@@ -74,13 +74,17 @@ class Publisher:
     def __init__(self, directory):
         self.directory, self.repository, self.now = directory, make_repository(directory), NOW
 
-    def publish(self, version, listed=None):
+    def publish(self, version, listed=None, arm64=None):
         files = {
             "strake.root.erofs": slot(self.directory, tree(version)),
             "strake.efi": b"kernel",
             "files.json": json.dumps([row for row, _ in tree(listed or version)]).encode(),
             "notes.md": f"# Title\n\n- Notes of {version}\n".encode(),
         }
+        if arm64:  # the version whose files stand for those of arm64
+            files["strake-arm64.root.erofs"] = slot(self.directory, tree(arm64))
+            files["strake-arm64.efi"] = b"kernel for arm64"
+            files["files-arm64.json"] = json.dumps([row for row, _ in tree(arm64)]).encode()
         self.now += HOUR
         release = make_release(self.directory, version, self.repository.keys, files)
         add(self.repository, release, "alpha", Policy(), self.now)
@@ -259,3 +263,16 @@ def test_content_checksums_do_not_depend_on_withdrawals(publisher, tmp_path):
     assert [each.withdrawn for each in kept] == [False, True, False]
     assert [each.content for each in kept if not each.withdrawn] == [each.content for each in fresh]
     assert f"ContentChecksum:  {fresh[0].content}" in ostree(tmp_path / "kept", "show", "alpha")
+
+
+def test_each_architecture_has_refs_of_its_own(publisher, tmp_path):
+    publisher.publish(THREE, arm64=ONE)
+    found = publisher.export(tmp_path / "ostree")
+    versions = {ref: [each.version for each in commits] for ref, commits in found.items()}
+    assert versions == {"alpha": [str(THREE), str(TWO), str(ONE)], "arm64/alpha": [str(THREE)]}
+    assert found["arm64/alpha"][0].content == found["alpha"][2].content
+    again = publisher.export(tmp_path / "ostree")
+    assert not any(each.new for commits in again.values() for each in commits)
+    withdraw(publisher.repository, THREE, "broken", publisher.now)
+    assert publisher.export(tmp_path / "ostree")["arm64/alpha"] == []
+    assert not (tmp_path / "ostree/refs/heads/arm64/alpha").exists()

@@ -118,7 +118,8 @@ class Commit:
 
     Attributes:
         parent: the checksum of the channel's previous commit. It is empty in the first commit.
-        manifest: the SHA-256 of the release's manifest. It is empty in commits of other programs.
+        manifest: the SHA-256 of the release's manifest, followed by the architecture unless that
+            is x86-64. It is empty in commits of other programs.
     """
 
     ref: str

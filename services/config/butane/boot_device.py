@@ -17,8 +17,10 @@ def desugar(tree: Tree, report: Report) -> dict[Path, Path]:
     """Move `bootDevice` of a tree into its `storage`. Return the origins of the new entries."""
     device = tree.pop("bootDevice", {})
     luks = device.get("luks", {})
-    if device.get("layout", "x86_64") != "x86_64":
-        report.error((*_PATH, "layout"), f"{_FIXED}: the only layout of boot_device is x86_64")
+    if device.get("layout", "x86_64") not in ("x86_64", "aarch64"):
+        report.error(
+            (*_PATH, "layout"), f"{_FIXED}: the layout of boot_device is x86_64 or aarch64"
+        )
     if device.get("mirror", {}).get("devices"):
         report.error((*_PATH, "mirror"), f"{_FIXED}: remove mirror from boot_device")
     if luks.get("device") or luks.get("cex", {}).get("enabled"):

@@ -76,7 +76,7 @@ def test_tpm2_false_encrypts_nothing():
         ("{luks: {discard: true}}", "encrypts nothing"),
         ("{luks: {tang: [{url: 'http://t', thumbprint: x}]}}", "cannot use Tang"),
         ("{luks: {tpm2: true, threshold: 2}}", "threshold is 2"),
-        ("{layout: aarch64}", "only layout"),
+        ("{layout: ppc64le}", "x86_64 or aarch64"),
     ],
 )
 def test_boot_device_is_never_dropped_silently(text, message):

@@ -20,6 +20,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from services.lib import architectures
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
 from services.lib.systemd import systemctl
@@ -104,14 +105,21 @@ def channel_of(refspec: str) -> str:
     """Return the channel in a refspec such as `stable` or `os:os/x86_64/stable`.
 
     Raises:
-        UnsupportedError: the refspec names a container image.
+        UnsupportedError: the refspec names a container image, or another architecture.
     """
     if re.match(r"ostree-|(docker|oci|registry)[:-]", refspec):
         raise UnsupportedError(
             f"{refspec} is a container image, and a machine cannot switch to one",
             "to get releases from a registry, set SERVER=oci://… in /etc/coreos/update.conf",
         )
-    return re.split("[:/]", refspec)[-1].lower()
+    *folders, channel = re.split("[:/]", refspec)
+    own = architectures.running()
+    if other := next((e for e in map(architectures.find, folders) if e and e != own), None):
+        raise UnsupportedError(
+            f"{refspec} is for {other}, and this machine is {own}",
+            f"name only the channel, {channel}",
+        )
+    return channel.lower()
 
 
 def _flag(command: argparse.ArgumentParser, summary: str, *names: str) -> None:
