@@ -64,7 +64,7 @@ def update(root: Path, store: Path, brand: Brand) -> tuple[Lock, list[str]]:
         for name in (path.name, sources.FILE, source_lock.NOTICES):
             path.with_name(name).unlink(missing_ok=True)
         return _EMPTY, []
-    catalogue = _offering(commands.open_catalogue(root, store), _names(brand))
+    catalogue = offering(commands.open_catalogue(root, store), _names(brand))
     before, after = (
         load(brand),
         resolve(root, brand, locks.load(commands.lock_path(root)), catalogue),
@@ -74,11 +74,6 @@ def update(root: Path, store: Path, brand: Brand) -> tuple[Lock, list[str]]:
     path.parent.mkdir(exist_ok=True)
     path.write_text(locks.dump(after), "utf-8")
     return after, source_lock.update(path.parent, after.packages, catalogue).lines()
-
-
-def catalogue_for(brands: Iterable[Brand], catalogue: Catalogue) -> Catalogue:
-    """Return a catalogue that lists the packages of the brands' modules. Raises DebianError."""
-    return _offering(catalogue, [name for brand in brands for name in _names(brand)])
 
 
 def resolve(
@@ -96,7 +91,7 @@ def resolve(
     kept = {**{each.name: each for each in held}, **fixed}
     try:
         resolved = commands.resolve_lock(
-            replace(listed, sets=(tools, own)), _offering(catalogue, names), kept.values()
+            replace(listed, sets=(tools, own)), offering(catalogue, names), kept.values()
         )
     except ResolveError as error:
         raise ModulePackagesError(
@@ -121,8 +116,8 @@ def _digests(brand: Brand) -> dict[str, str]:
     return {name: PackageSet(name, names, (), BASE_SET).digest for name, names in sets.items()}
 
 
-def _offering(catalogue: Catalogue, names: Iterable[str]) -> Catalogue:
-    """Add the other components only if they are needed, because a mirror may lack them."""
+def offering(catalogue: Catalogue, names: Iterable[str]) -> Catalogue:
+    """Return a catalogue with Debian's other components, if this one lacks one of the packages."""
     if all(catalogue.newest(name) for name in names):
         return catalogue
     access = (catalogue.mirror, catalogue.transport, catalogue.store)

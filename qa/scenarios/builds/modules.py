@@ -97,7 +97,7 @@ def expect_build_failure(tree: SourceTree) -> None:
 
 
 def publish(context: Context, *built: Path) -> tuple[UpdateSetup, list[BootableRelease]]:
-    """Publish the builds. Return the setup of a machine that has the first one, and the releases."""
+    """Publish the builds. Return the setup of a machine with the first one, and the releases."""
     releases = [
         BootableRelease.load(each, {EXTENSION: each / f"{EXTENSION}.raw"}) for each in built
     ]
