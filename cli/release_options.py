@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import datetime
+import re
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 
 from cli.channel_name import ChannelName
 from cli.completers import brand_names, complete_brands
 from cli.hints import propagate_options, shell_path
 from cli.paths import CallerPath, resolve_from_caller
+from cli.publication import finish_publication
 from release.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
+from release.bucket import BucketError, is_bucket, path_at
 from release.diff import read_slot
 from release.keys import KeyDirectory
 from release.repository import Repository, RepositoryError, State, Store
@@ -22,7 +26,7 @@ from release.site import theme as face
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.version import BRANCHES
-from tools.brand import BrandError
+from tools.brand import BrandError, load_brand
 from tools.formats import table
 from tools.workspace import repo_root
 
@@ -36,12 +40,39 @@ CHANNEL = ChannelName(BRANCHES)
 
 REPOSITORY_DEFAULT = f"[default: {REPOSITORY}, or {REPOSITORY}-BRAND]"
 
+_PLACES = "a directory, or an s3://, gs:// or az:// URL"
+_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]*://")
+
+
+class RepositoryPath(CallerPath):
+    """A directory, or the URL of a bucket, which becomes a `BucketPath`."""
+
+    def __init__(self) -> None:
+        super().__init__(file_okay=False)
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> Any:
+        """Return the path. Raises click.BadParameter for any other URL."""
+        if is_bucket(text := str(value)):
+            try:
+                return value if isinstance(value, Path) else path_at(text)
+            except BucketError as error:
+                self.fail(f"{error.message}; {error.hint}", param, context)
+        # The variable may hold a mirror's URL for other commands, and this one may not need it.
+        given_by = context.get_parameter_source(param.name or "") if context and param else None
+        is_mirror = given_by is ParameterSource.ENVIRONMENT and trust.is_url(text)
+        if (scheme := _SCHEME.match(text)) and not is_mirror:
+            self.fail(f"this command cannot use {scheme[0]}; give {_PLACES}", param, context)
+        return super().convert(value, param, context)
+
 
 repository_option = click.option(
     "--repository",
-    type=CallerPath(file_okay=False),
+    type=RepositoryPath(),
+    metavar="LOCATION",
     envvar="STRAKE_REPOSITORY",
-    help=f"The release repository.  {REPOSITORY_DEFAULT}",
+    help=f"The release repository: {_PLACES}.  {REPOSITORY_DEFAULT}",
 )
 
 
@@ -78,6 +109,8 @@ def complete_versions(context: click.Context, parameter: click.Parameter, prefix
     """Complete a version, newest first, from the repository given on the command line."""
     given = context.params
     location = given.get("location") or given.get("repository")
+    if is_bucket(str(location)):
+        return []  # Completion sends no requests.
     chosen = resolve_from_caller(Path(location)) if location else None
     try:
         directory = repository_dir(chosen, given.get("brand") or DEFAULT_BRAND)
@@ -135,8 +168,22 @@ def open_repository(repository: Path | None, keys: Path | None, brand: str) -> R
         RepositoryError: the repository does not exist. Only `cut` creates one.
         KeysError: there are no keys.
     """
-    directory = existing_repository(repository, brand)
-    return Repository(directory, open_keys(keys, brand), _page_writer(directory, brand))
+    return _with_keys(existing_repository(repository, brand), keys, brand)
+
+
+def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
+    """Open a repository. What it publishes is checked and reported when the command ends."""
+
+    def support_ends() -> dict[str, datetime.date | None]:
+        own = load_brand(brand_dir(brand))
+        return {name: own.support_end(name) for name in own.lines}
+
+    opened = Repository(
+        directory, open_keys(keys, brand), _page_writer(directory, brand), support_ends
+    )
+    if context := click.get_current_context(silent=True):
+        context.call_on_close(lambda: finish_publication(opened, context.params))
+    return opened
 
 
 def existing_repository(given: Path | None, brand: str) -> Path:
@@ -163,6 +210,8 @@ def source_location(given: str | None, brand: str) -> str:
     """
     if given and trust.is_url(given):
         return given.rstrip("/")
+    if given and is_bucket(given):
+        return str(existing_repository(path_at(given), brand))
     directory = resolve_from_caller(Path(given)) if given else None
     if directory is None or not trust.Source.at(str(directory)).is_export:
         directory = existing_repository(directory, brand)
@@ -176,13 +225,24 @@ def open_or_create_repository(repository: Path | None, keys: Path | None, brand:
         RepositoryError: the directory contains other files, or its timestamp metadata is missing.
         KeysError: there are no keys.
     """
+    return _with_keys(writable_store(repository, brand).directory, keys, brand)
+
+
+def writable_store(repository: Path | None, brand: str) -> Store:
+    """Return a repository that may be empty or missing. A bucket is probed before any long work.
+
+    Raises:
+        RepositoryError: it contains other files, or its timestamp metadata is missing.
+        BucketError: the bucket is not writable, or ignores conditional writes.
+    """
     store = Store(repository_dir(repository, brand))
     if not store.exists() and (other := store.foreign_entry()):
         raise RepositoryError(
             f"{store.directory} is not a repository: it contains {other}",
             "pass an empty directory or an existing repository to --repository",
         )
-    return Repository(store.directory, open_keys(keys, brand), _page_writer(store.directory, brand))
+    store.probe()
+    return store
 
 
 def _page_writer(directory: Path, brand: str) -> Callable[[State], None]:
@@ -195,7 +255,9 @@ def _page_writer(directory: Path, brand: str) -> Callable[[State], None]:
         try:
             theme = face.load(brand_dir(brand))
             formats = {row.name: row for row in table.load(repo_root() / FORMATS_FILE)}
-            site.write(Store(directory), state, theme, formats, read_slot)
+            store = Store(directory)
+            with store.indexed():
+                site.write(store, state, theme, formats, read_slot)
         except (StrakeError, OSError) as error:
             click.echo(f"warning: the pages in {directory} are not up to date: {error}", err=True)
 

@@ -12,13 +12,14 @@ import click
 
 from cli.paths import CallerPath
 from cli.release_options import REPOSITORY_DEFAULT, now, source_location
+from release.bucket import source_at
 from services.lib import trust
 
 location_option = click.option(
     "--repository",
     metavar="LOCATION",
     envvar="STRAKE_REPOSITORY",
-    help=f"The source: a directory, a URL or an OCI export.  {REPOSITORY_DEFAULT}",
+    help=f"The source: a directory, a bucket, a URL or an OCI export.  {REPOSITORY_DEFAULT}",
 )
 root_option = click.option(
     "--root",
@@ -30,7 +31,7 @@ root_option = click.option(
 @contextmanager
 def history_session(repository: str | None, brand: str, root: bytes) -> Iterator[trust.Session]:
     """Open a repository to read its history. Signatures are verified; expiry only gives a note."""
-    source = trust.Source.at(source_location(repository, brand))
+    source = source_at(source_location(repository, brand))
     source = replace(source, expiry=trust.Expiry(ignore=True))
     with (
         tempfile.TemporaryDirectory() as cache,

@@ -17,6 +17,7 @@ Packages:
 - `delta`: generates delta updates between two releases.
 - `qualification`: decides from signed test results whether a release may enter a channel.
 - `repository`: maintains the TUF repository (add, promote, roll out, withdraw, refresh).
+- `bucket`: reads and writes the object storage in which a repository can be.
 - `advisories`: publishes an audit's findings as VEX documents and feeds.
 - `verify`: verifies a published repository with the TUF client, `services.lib.trust`.
 - `diff`: compares two releases.

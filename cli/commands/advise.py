@@ -128,7 +128,8 @@ def advise(
         click.echo(f"warning: {gap}", err=True)
     for name in chosen:
         click.echo(f"published {repo.store.directory / names.fixed_path(name, '')}")
-    suggest("verify it, and then upload the repository", command="./strake verify", err=True)
+    text = "verify it" if repo.store.is_bucket else "verify it, and then upload the repository"
+    suggest(text, command="./strake verify", err=True)
 
 
 _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "revision")

@@ -8,8 +8,14 @@ from pathlib import Path
 
 import click
 
-from cli.paths import CallerPath
-from cli.release_options import brand_dir, existing_repository, keys_option, now, pinned_root
+from cli.release_options import (
+    RepositoryPath,
+    brand_dir,
+    existing_repository,
+    keys_option,
+    now,
+    pinned_root,
+)
 from cli.repository_reader import root_option
 from release.artifacts import FORMATS_FILE
 from release.diff import read_slot
@@ -24,13 +30,13 @@ from tools.workspace import repo_root
 @click.command()
 @click.argument(
     "location",
-    type=CallerPath(file_okay=False),
+    type=RepositoryPath(),
     required=False,
     metavar="[DIRECTORY]",
 )
 @click.option(
     "--repository",
-    type=CallerPath(file_okay=False),
+    type=RepositoryPath(),
     envvar="STRAKE_REPOSITORY",
     help="Alternative to DIRECTORY.",
 )
@@ -54,7 +60,8 @@ def serve(
 ) -> None:
     """Serve the release repository in DIRECTORY over HTTP, with its download pages.
 
-    DIRECTORY defaults to the brand's repository: dist/repository or dist/repository-BRAND.
+    DIRECTORY defaults to the brand's repository: dist/repository or dist/repository-BRAND. It can
+    also be the URL of a bucket, of which only the newest releases are verified.
 
     Machines can update from the printed URL, and ./strake verify can check it. The pages are the
     repository's static pages, plus a status that shows whether all files match their signatures.

@@ -29,6 +29,7 @@ from services.lib.plural import counted
 from services.lib.trust.layout import SOURCES
 from services.lib.version import parse_version
 from tools.debian import commands, mirrors, settings
+from tools.debian.catalogue import Catalogue
 from tools.debian.transport import Transport
 from tools.workspace import repo_root, store_dir
 
@@ -70,10 +71,14 @@ def sources(
         for channel in bundle.channels_with(repo, wanted):
             repo.keys.require_threshold(channel)  # before the long download
     packages = archive.locked_at(tree, release.commit, release.brand)
-    archive.restore(packages, repo.store.directory, store)
     with download_bar("sources") as (note, progress):
+
+        def catalogue() -> Catalogue:
+            archive.restore(packages, repo.store.directory, store)  # Only the catalogue reads them.
+            return commands.open_catalogue(tree.root, store, note, progress)
+
         network = Network(
-            catalogue=lambda: commands.open_catalogue(tree.root, store, note, progress),
+            catalogue=catalogue,
             connect=lambda: (
                 mirrors.choose_with_debian(store),
                 Transport(settings.network(store, os.environ)),

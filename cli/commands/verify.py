@@ -24,6 +24,7 @@ from cli.release_options import (
     source_location,
 )
 from cli.repository_reader import root_option
+from release.bucket import source_at
 from release.delta.sandboxed import verify_delta
 from release.verify import ApplyDelta, Rebuilders, ReleaseReport, Report, Selection
 from release.verify import verify as verify_release
@@ -79,7 +80,7 @@ def verify(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Verify the repository at LOCATION, a directory or a URL, against a trusted TUF root.
+    """Verify the repository at LOCATION, a directory, a bucket or a URL, against a TUF root.
 
     LOCATION defaults to the brand's repository: dist/repository or dist/repository-BRAND. A
     directory is verified offline. An OCI export, in a registry or a directory, works too.
@@ -129,7 +130,7 @@ def _verify(
     bar: DelayedProgressBar,
     apply_delta: ApplyDelta | None,
 ) -> Report:
-    source = trust.Source.at(location)
+    source = source_at(location)
     try:
         with trust.session(cache, pinned, source, now()) as session:
             return verify_release(
@@ -168,6 +169,10 @@ def _print(report: Report, with_files: bool) -> None:
             f"{release.channel:<8}{release.version!s:<12}{count:>4} files {_size(size)}  {state}"
             f"{_reproduction_summary(release)}"
         )
+        if release.pruned:
+            click.echo(f"  retention has removed {counted(len(release.pruned), 'file')}")
+        if release.left_out:
+            click.echo(f"  the export has left out {counted(len(release.left_out), 'disk image')}")
         for line in _qualification(release, with_files):
             click.echo(f"  {line}")
         if with_files:
@@ -176,6 +181,8 @@ def _print(report: Report, with_files: bool) -> None:
                 click.echo(f"  {file.name:<{width}}  {_size(file.size)}  {file.sha256}")
             for old, size in release.deltas:
                 click.echo(f"  {f'delta from {old}':<{width}}  {_size(size)}")
+    for channel, version in report.left_out:
+        click.echo(f"{channel:<8}{version!s:<12}left out of the export")
     if not report.releases:
         click.echo("no release is offered")
     if report.supplements:

@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterator
 from pathlib import Path
 
+from release.bucket import local_file
 from release.diff.load import ReleaseContents
 from release.diff.model import DownloadSize
 from services.lib.trust.fetch import open_file
@@ -34,7 +35,7 @@ def download_size(before: ReleaseContents, after: ReleaseContents) -> DownloadSi
 
 
 def _blocks(slot: Path) -> Iterator[bytes]:
-    with open_file(slot) as file:
+    with open_file(local_file(slot)) as file:
         while data := file.read(_READ_SIZE):
             for start in range(0, len(data), _BLOCK):
                 yield hashlib.sha256(data[start : start + _BLOCK]).digest()

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from release.diff.load import ReleaseContents
+from release.bucket import local_file
+from release.diff.load import DiffError, ReleaseContents
 from release.diff.model import ReleaseDiff
 
 MAX_FILE_SIZE = 16 << 10
@@ -42,7 +43,7 @@ def with_line_diffs(
     if not paths or len(paths) > MAX_FILES or before.payload is None or after.payload is None:
         return diff
     payloads = ((before, before.payload), (after, after.payload))
-    old, new = (_texts(each, read(payload.slot, paths)) for each, payload in payloads)
+    old, new = (_texts(each, read(_local(payload.slot), paths)) for each, payload in payloads)
     versions = str(before.payload.version), str(after.payload.version)
     version_only = {
         path
@@ -63,6 +64,13 @@ def with_line_diffs(
         sections=tuple(with_lines if each is files else each for each in diff.sections),
         version_only=tuple(change for change in files.changes if change.name in version_only),
     )
+
+
+def _local(slot: Path) -> Path:
+    try:
+        return local_file(slot)
+    except OSError as error:
+        raise DiffError(f"{slot} cannot be read: {error.strerror}") from error
 
 
 def _small(entry: Mapping[str, object] | None) -> bool:

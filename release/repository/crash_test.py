@@ -13,7 +13,7 @@ import pytest
 
 from release.manifest import Policy
 from release.repository import DiskFullError, Repository, add, refresh, withdraw
-from release.repository.store import Transaction
+from release.repository.store import DirectoryTransaction
 from release.testkit import (
     HOUR,
     NOW,
@@ -117,7 +117,7 @@ def test_power_cut_at_any_step(repository: Repository, tmp_path: Path) -> None:
         shutil.rmtree(repository.store.directory)
         shutil.copytree(pristine, repository.store.directory)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Transaction, "undo", lambda self: None)
+            patch.setattr(DirectoryTransaction, "undo", lambda self: None)
             with pytest.raises(_PowerCutError), _failing(step, _PowerCutError):
                 add(repository, release, "alpha", Policy(), NOW + HOUR)
         seen = _seen(repository, tmp_path / "client")
@@ -182,7 +182,7 @@ def test_power_cut_while_the_online_key_is_replaced(repository: Repository, tmp_
         shutil.rmtree(repository.store.directory)
         shutil.copytree(pristine, repository.store.directory)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(Transaction, "undo", lambda self: None)
+            patch.setattr(DirectoryTransaction, "undo", lambda self: None)
             with pytest.raises(_PowerCutError), _failing(step, _PowerCutError):
                 refresh(rotated, NOW + HOUR)
         refresh(rotated, NOW + HOUR)

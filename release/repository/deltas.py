@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.bucket.contents import local_file, sha256_of
 from release.repository.errors import RepositoryError
-from release.repository.store import file_sha256
 from services.lib.errors import StrakeError
 from services.lib.trust.layout import Channel, delta_name
 from services.lib.version import Version
@@ -36,6 +36,10 @@ class Payload:
     def size(self) -> int:
         """The combined size of both files in bytes."""
         return self.slot.stat().st_size + self.uki.stat().st_size
+
+    def local(self) -> Payload:
+        """Return the payload as local files, which are downloaded if it is in a bucket."""
+        return Payload(self.version, local_file(self.slot), local_file(self.uki))
 
 
 GenerateDelta = Callable[[Payload, Payload, Path], str | None]
@@ -102,7 +106,7 @@ def generate_deltas(
             continue
         path = scratch / delta_name(old.version)
         try:
-            root_hash = delta_generator.generate(old, new, path)
+            root_hash = delta_generator.generate(old.local(), new.local(), path)
         except StrakeError as error:
             raise RepositoryError(
                 f"cannot generate the delta from {old.version} to {new.version}: {error.message}",
@@ -120,4 +124,4 @@ def generate_deltas(
             path.unlink()
             continue
         delta_generator.log(f"{size:,} bytes instead of {full_size:,}")
-        yield Delta(old.version, root_hash, path, file_sha256(path), size)
+        yield Delta(old.version, root_hash, path, sha256_of(path), size)

@@ -28,7 +28,8 @@ from release.repository.state import (
     meta_of,
     published_roots,
 )
-from release.repository.store import Store, Transaction
+from release.repository.store import Store
+from release.repository.transaction import Transaction
 from services.lib.trust.errors import ClockError
 from services.lib.trust.layout import (
     CHANNELS,
@@ -44,6 +45,8 @@ from services.lib.trust.layout import (
     supplement_role,
     target_path,
 )
+
+_MAX_TAKEN_VERSIONS = 200
 
 
 class Edit:
@@ -67,7 +70,7 @@ class Edit:
     ) -> None:
         self._store = store
         self._keys = keys
-        self._transaction = transaction
+        self.transaction = transaction
         self._now = now
         self._roots = [root.signed for root in keys.complete_roots()]
         self._refuse_expired(self.root, keys.complete_targets().signed)
@@ -192,7 +195,7 @@ class Edit:
             f"{each.signed.version}.root.json": encode(each)
             for each in self._keys.complete_roots()[published_roots(self._store) :]
         }
-        self._transaction.publish(encode(self.state.timestamp), roots)
+        self.transaction.publish(encode(self.state.timestamp), roots)
         return (*signed, *(name.removesuffix(".json") for name in roots), "timestamp")
 
     def _finish(self, role: str, document: Metadata[Targets], channel: str) -> None:
@@ -200,11 +203,23 @@ class Edit:
         before = meta.get(f"{role}.json")
         document.signed.version = before.version + 1 if before else 1
         document.signed.expires = expires_in(self._now, self._keys.keyring.lifetime_days(channel))
-        document.signatures.clear()
-        sign(document, self._keys.signers(channel))
-        _verify_signatures(self.state.targets.signed, channel, document)
+        self._write(role, document, self.state.targets.signed, channel)
         meta[f"{role}.json"] = meta_of(document)
-        self._transaction.write_metadata(f"{document.signed.version}.{role}.json", encode(document))
+
+    def _write(self, role: str, document: Document, delegator: Root | Targets, signer: str) -> None:
+        """Sign and write a document under its version, or under the next one that is free."""
+        for _ in range(_MAX_TAKEN_VERSIONS):
+            document.signatures.clear()
+            sign(document, self._keys.signers(signer))
+            _verify_signatures(delegator, signer, document)
+            name = f"{document.signed.version}.{role}.json"
+            if self.transaction.write_metadata(name, encode(document)):
+                return
+            document.signed.version += 1
+        raise RepositoryError(
+            f"{_MAX_TAKEN_VERSIONS} unpublished versions of {role} are in {self._store.metadata}",
+            "find the job that keeps failing; if the timestamp is an old copy, restore the newest",
+        )
 
     def _finish_snapshot(self) -> None:
         snapshot = self.state.snapshot
@@ -213,13 +228,8 @@ class Edit:
         snapshot.signed.expires = expires_in(
             self._now, self._keys.keyring.lifetime_days("snapshot")
         )
-        snapshot.signatures.clear()
-        sign(snapshot, self._keys.signers("snapshot"))
-        _verify_signatures(self.root, "snapshot", snapshot)
+        self._write("snapshot", snapshot, self.root, "snapshot")
         self.state.timestamp.signed.snapshot_meta = meta_of(snapshot)
-        self._transaction.write_metadata(
-            f"{snapshot.signed.version}.snapshot.json", encode(snapshot)
-        )
 
     def _trim_snapshot_meta(self, meta: Mapping[str, MetaFile]) -> dict[str, MetaFile]:
         """Drop the hash and length from the snapshot entries of roles that machines
@@ -341,8 +351,14 @@ class Edit:
         meta["targets.json"] = meta_of(newest)
         for name, data in self._keys.key_files().items():
             target = newest.signed.targets[f"{KEYS}/{name}"]
-            self._transaction.put(f"{KEYS}/{target.hashes['sha256']}.{name}", data)
-        self._transaction.write_metadata(f"{newest.signed.version}.targets.json", encode(newest))
+            self.transaction.put(f"{KEYS}/{target.hashes['sha256']}.{name}", data)
+        name = f"{newest.signed.version}.targets.json"
+        if not self.transaction.write_metadata(name, encode(newest)):
+            raise RepositoryError(
+                f"{self._store.metadata / name} differs from the one in {self._keys.path}",
+                "use the same key directory as the other publishers, or sign a new version",
+                command="./strake keys rotate --renew",
+            )
         self._changed.add("targets")
 
     def _check_clock(self) -> None:

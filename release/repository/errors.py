@@ -1,4 +1,4 @@
-"""Exceptions of repository operations. After any of them, the repository is unchanged."""
+"""Exceptions of repository operations. Unless one says otherwise, nothing was published."""
 
 from __future__ import annotations
 
@@ -11,6 +11,14 @@ class RepositoryError(ReleaseError):
 
 class BusyError(RepositoryError):
     """Another process is publishing to the repository."""
+
+
+class ConflictError(BusyError):
+    """Another publisher changed the bucket during a transaction."""
+
+
+class UncertainError(RepositoryError):
+    """The bucket did not tell whether it has taken the commit. It is whole either way."""
 
 
 class DiskFullError(RepositoryError):

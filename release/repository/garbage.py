@@ -12,29 +12,33 @@ These files are live:
 - every root, since clients walk the whole chain of roots;
 - the target files of every role that is still delegated to.
 
-Rebuilder statements and test results are never removed.
+Rebuilder statements and test results are never removed. In a bucket, neither is metadata whose
+version is still ahead, because caches rely on a number never getting another content.
 """
 
 from __future__ import annotations
 
 import datetime
-import json
-import os
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.canonical import encode
+from release.bucket import BucketPath
+from release.repository import unreferenced
 from release.repository.documents import location
 from release.repository.errors import RefusedError
 from release.repository.publish import Repository
 from release.repository.state import State, is_root, load_state
-from release.repository.store import TIMESTAMP, Store
-from services.lib.trust.errors import MetadataError
-from services.lib.trust.layout import format_time, parse_time
+from release.repository.store import Store
+from release.repository.transaction import TIMESTAMP
+from release.repository.unreferenced import Entry
 
 GRACE_PERIOD = datetime.timedelta(days=14)
-_UNREFERENCED_FILE = ".unnamed.json"
+_CLAIM_LIFETIME = datetime.timedelta(hours=1)
+"""After this time, another collector takes over the files that one was about to remove."""
+_REMOVAL_TIME_S = 1200
+"""A collector stops after this time, so that no request of it outlives its claims."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,29 +73,41 @@ def collect_garbage(
             f"files must be kept for {minimum.days} days, the lifetime of the timestamp metadata",
             "a machine may still be downloading them",
         )
-    store = repository.store
+    store, started = repository.store, time.monotonic()
     roots = [root.signed for root in repository.keys.complete_roots()]
     with store.transaction():
         state = load_state(store, roots)
         if state is None:
             return GcResult()
-        live = frozenset(_live(state))
-        before = _load_unreferenced(store)
-        unreferenced = {
-            path: min(now, before.get(path, now))
-            for path in _files(store)
+        live = frozenset(live_files(state))
+        sizes = {
+            path: size
+            for path, size in (store.sizes(store.metadata) | store.sizes(store.targets)).items()
             if path not in live and not is_root(path.rpartition("/")[2])
+            if not (store.is_bucket and is_ahead(state, path))
         }
-        old = sorted(path for path, since in unreferenced.items() if now - since >= keep)
-        left = {path: since for path, since in unreferenced.items() if path not in old}
-        # Save before removing, so that a power cut does not restart the grace periods.
-        _save_unreferenced(store, unreferenced)
-        freed = sum(_remove(store.directory / path) for path in old)
-        _save_unreferenced(store, left)
-    return GcResult(tuple(old), freed, len(left))
+        # Record first, so that a power cut does not restart the grace periods.
+        ripe, removed, freed = _record(store, sizes.keys(), now, keep), [], 0
+        for path in ripe:
+            if store.is_bucket and time.monotonic() - started > _REMOVAL_TIME_S:
+                break
+            freed += _remove(store.directory / path, sizes[path])
+            removed.append(path)
+        if ripe:
+            _release(store, ripe, removed, now, keep)
+    return GcResult(tuple(removed), freed, len(sizes) - len(removed))
 
 
-def _live(state: State) -> Iterator[str]:
+def is_ahead(state: State, path: str) -> bool:
+    """Return whether a path is that of a version of a role that is newer than the published one."""
+    number, _, name = path.removeprefix("metadata/").partition(".")
+    if not (path.startswith("metadata/") and number.isdecimal()) or name == "root.json":
+        return False
+    metas = {**state.snapshot.signed.meta, "snapshot.json": state.timestamp.signed.snapshot_meta}
+    return int(number) > (metas[name].version if name in metas else 0)
+
+
+def live_files(state: State) -> Iterator[str]:
     """Yield the path of every file that a client can reach from the current timestamp."""
     meta = state.snapshot.signed.meta
     yield f"metadata/{TIMESTAMP}"
@@ -102,37 +118,62 @@ def _live(state: State) -> Iterator[str]:
         yield from (f"targets/{location(file)}" for file in role.signed.targets.values())
 
 
-def _files(store: Store) -> Iterator[str]:
-    """Yield all files below metadata/ and targets/, including leftovers from a power cut."""
-    for top in (store.metadata, store.targets):
-        for folder, _, names in os.walk(top):
-            for name in names:
-                yield (Path(folder) / name).relative_to(store.directory).as_posix()
+def _record(
+    store: Store, paths: Collection[str], now: datetime.datetime, keep: datetime.timedelta
+) -> list[str]:
+    """Record which files are unreferenced, and return those that are now ours to remove."""
+    ripe: list[str] = []
+
+    def change(data: bytes | None) -> bytes:
+        before = unreferenced.decode(data)
+        entries = {
+            path: each
+            for path, each in before.items()
+            if each.is_claimed and now - each.since < _CLAIM_LIFETIME
+        }
+        ripe.clear()
+        for path in sorted(set(paths) - entries.keys()):
+            known = before.get(path, Entry(now))
+            entries[path] = Entry(min(now, known.since))
+            if known.is_claimed or now - known.since >= keep:
+                ripe.append(path)
+                entries[path] = Entry(now, True) if store.is_bucket else known
+        return unreferenced.encode(entries)
+
+    store.update(store.directory / unreferenced.FILE, change)
+    return ripe
 
 
-def _remove(path: Path) -> int:
+def _release(
+    store: Store,
+    ripe: Collection[str],
+    removed: Collection[str],
+    now: datetime.datetime,
+    keep: datetime.timedelta,
+) -> None:
+    """Take the removed files off the record, and leave the others to the next collection."""
+    claim, gone = Entry(now.replace(microsecond=0), True), frozenset(removed)
+
+    def change(data: bytes | None) -> bytes:
+        entries = unreferenced.decode(data)
+        for path in ripe:
+            if entries.get(path) == claim or not store.is_bucket:
+                entries.pop(path, None)
+                entries |= {} if path in gone else {path: Entry(now - keep)}
+        return unreferenced.encode(entries)
+
+    store.update(store.directory / unreferenced.FILE, change)
+
+
+def _remove(path: Path, size: int) -> int:
     """Remove a file and any parent directories that become empty. Return the bytes freed."""
-    status = path.stat()
+    if isinstance(path, BucketPath):
+        path.unlink()
+        return size
+    is_last_link = path.lstat().st_nlink == 1
     path.unlink()
     for folder in path.parents:
         if folder.name in ("targets", "metadata") or any(folder.iterdir()):
             break
         folder.rmdir()
-    return status.st_size if status.st_nlink == 1 else 0
-
-
-def _load_unreferenced(store: Store) -> dict[str, datetime.datetime]:
-    """Load the time since which each path has been unreferenced.
-
-    If the record is missing or invalid, all grace periods start again.
-    """
-    try:
-        document = json.loads((store.directory / _UNREFERENCED_FILE).read_bytes())
-        return {str(path): parse_time(since) for path, since in document.items()}
-    except (OSError, ValueError, AttributeError, RecursionError, MetadataError):
-        return {}
-
-
-def _save_unreferenced(store: Store, unreferenced: Mapping[str, datetime.datetime]) -> None:
-    text = encode({name: format_time(since) for name, since in unreferenced.items()})
-    store.replace(store.directory / _UNREFERENCED_FILE, text)
+    return size if is_last_link else 0

@@ -6,17 +6,26 @@ Each operation is one atomic transaction.
 from __future__ import annotations
 
 import datetime
+import functools
+import inspect
+import random
 import tempfile
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import ParamSpec, TypeVar
 
 from tuf.api.metadata import TargetFile
 
+from release.bucket.contents import Progress, is_intact, local_file, sha256_of
 from release.canonical import Json
 from release.errors import ManifestError
 from release.keys import KeyDirectory, KeysError
 from release.manifest import Kind, Manifest, Policy, Release, load_manifest
+from release.repository import retention, settings
+from release.repository.bucket_transaction import timestamp_version
 from release.repository.deltas import DeltaGenerator, Payload, delta_sources, generate_deltas
 from release.repository.documents import (
     QUALIFICATION,
@@ -30,14 +39,19 @@ from release.repository.documents import (
 from release.repository.edit import Edit
 from release.repository.errors import (
     AlreadyPublishedError,
+    ConflictError,
     DamagedError,
     RefusedError,
     RepositoryError,
 )
 from release.repository.state import State, load_state
-from release.repository.store import Copy, Progress, Store, Transaction, file_sha256
+from release.repository.store import Store
 from release.repository.supplements import Change, File, carry_over
+from release.repository.transaction import TIMESTAMP, Copy, Transaction
+from services.lib.errors import StrakeError
 from services.lib.flavors import DEFAULT
+from services.lib.retry import Backoff
+from services.lib.trust.errors import ClockError
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
     Blob,
@@ -56,10 +70,21 @@ Admit = Callable[[State, Offer], Json]
 """A channel's gate. It returns the record to publish with the release, or raises RefusedError."""
 
 
-class Repository:
-    """A repository directory together with its signing keys.
+_ATTEMPTS = 6
+_BACKOFF = Backoff(0.5, 4.0)
+_Arguments, _Result = ParamSpec("_Arguments"), TypeVar("_Result")
 
-    `on_publish` is called with the new state after each change, while the lock is still held.
+
+class Repository:
+    """A repository, in a directory or a bucket, together with its signing keys.
+
+    Args:
+        on_publish: is called with the new state after each change. A directory is still locked.
+        support_ends: lets retention prune those of a brand's channels whose support has ended.
+
+    Attributes:
+        written: the files that this object has published, or None if it has published nothing.
+        pruned: what retention has removed in these changes.
     """
 
     def __init__(
@@ -67,22 +92,76 @@ class Repository:
         directory: Path,
         keys: KeyDirectory,
         on_publish: Callable[[State], None] = lambda _: None,
+        support_ends: Callable[[], retention.SupportEnds] = dict,
     ) -> None:
         self.store = Store(directory)
         self.keys = keys
+        self.support_ends = support_ends
+        self.written: set[Path] | None = None
+        self.pruned: list[retention.Pruning] = []
         self._on_publish = on_publish
 
     def state(self) -> State | None:
         """Return the verified metadata, or None if nothing is published. Raises DamagedError."""
         return load_state(self.store, [root.signed for root in self.keys.complete_roots()])
 
-    def publish(self, edit: Edit) -> tuple[str, ...]:
+    def publish(self, edit: Edit, prunings: Sequence[retention.Pruning] = ()) -> tuple[str, ...]:
         """Publish an edit and return the names of the signed roles. Raises ThresholdError."""
+        for each in prunings:
+            retention.apply(edit, each)
         signed = edit.publish()
+        self.written = (self.written or set()) | edit.transaction.written
+        self.pruned += prunings
         self._on_publish(edit.state)
+        if self.store.is_bucket:
+            with suppress(StrakeError):  # The change is published, whatever happens now.
+                self._catch_up(edit.state)
         return signed
 
+    def _catch_up(self, shown: State) -> None:
+        """Repeat `on_publish` if it may have overwritten the pages of a later publisher."""
+        for _ in range(_ATTEMPTS):
+            if (
+                timestamp_version(self.store.read(TIMESTAMP) or b"")
+                == shown.timestamp.signed.version
+            ):
+                return
+            shown = self.state() or shown
+            self._on_publish(shown)
 
+    def to_prune(
+        self, state: State, now: datetime.datetime, keep: int | None = None
+    ) -> list[retention.Pruning]:
+        """Return what retention removes from a state. `keep` overrides the setting."""
+        keep = keep or settings.load(self.store).keep_releases
+        return retention.plan(state, keep, self.support_ends(), now.date()) if keep else []
+
+
+def retried(operation: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+    """Repeat an operation, with a later `now`, if another publisher has changed the bucket.
+
+    That publisher's time can also be ahead of `now`, because it signed later or on another host.
+    """
+    signature = inspect.signature(operation)
+
+    @functools.wraps(operation)
+    def wrapper(*args: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
+        call, started = signature.bind(*args, **options), time.monotonic()
+        now = call.arguments["now"]
+        for delay in _BACKOFF.delays(_ATTEMPTS - 1):
+            try:
+                return operation(*call.args, **call.kwargs)
+            except (ConflictError, ClockError):
+                if not call.arguments["repository"].store.is_bucket:
+                    raise
+            time.sleep(delay * random.uniform(0.5, 1.5))
+            call.arguments["now"] = now + datetime.timedelta(seconds=time.monotonic() - started)
+        return operation(*call.args, **call.kwargs)
+
+    return wrapper
+
+
+@retried
 def add(
     repository: Repository,
     release: Release,
@@ -125,6 +204,7 @@ def add(
         policy.check(manifest.version)
         offer = _offer(manifest, policy, now)
         _require_unpublished(edit.state, channel, offer)
+        retention.refuse_pruned(edit.state, channel, offer.floor, "a minimum version")
         record = _pass_gate(repository, edit.state, channel, offer, admit)
         blobs = [Blob(name, sha256, size) for name, (_, sha256, size) in sources.items()]
         files = release_targets(channel, offer.version, blobs)
@@ -152,10 +232,11 @@ def add(
         }
         generated = _add_deltas(repository, edit, transaction, channel, offer, new, delta_generator)
         _add_to_channel(edit, channel, offer, blobs, generated, record)
-        repository.publish(edit)
+        repository.publish(edit, _prunings(repository, edit, channel, now))
     return offer
 
 
+@retried
 def check_promotion(
     repository: Repository, version: Version, source: str, destination: str, now: datetime.datetime
 ) -> tuple[State, Offer]:
@@ -173,17 +254,17 @@ def check_promotion(
 
 
 def published_file(store: Store, channel: str, version: Version, blob: Blob) -> Path:
-    """Return the path of a published file, after comparing it with its signed digest.
+    """Return a local path of a published file, after comparing it with its signed digest.
 
     Raises:
         DamagedError: the file is missing or differs.
     """
-    return _verified(store, channel, version, blob, lambda _: None)
+    return local_file(_verified(store, channel, version, blob, lambda _: None))
 
 
 def _verified(store: Store, channel: str, version: Version, blob: Blob, progress: Progress) -> Path:
     path = store.targets / location(file_target(channel, version, blob))
-    if not path.is_file() or file_sha256(path, progress) != blob.sha256:
+    if not is_intact(path, blob.sha256, blob.size, progress):
         raise DamagedError(f"{path} does not match the signed metadata of {channel}", "restore it")
     return path
 
@@ -192,9 +273,11 @@ def _promotable(edit: Edit, version: Version, source: str, destination: str) -> 
     edit.refuse_test_keys(destination)
     offer = _find_offer(edit.state, source, version)
     _require_unpublished(edit.state, destination, offer)
+    retention.refuse_pruned(edit.state, source, version, "promoted")
     return offer
 
 
+@retried
 def promote(
     repository: Repository,
     version: Version,
@@ -222,6 +305,7 @@ def promote(
         policy = _policy(offer, rollout, min_version)
         since = now.replace(microsecond=0)
         promoted = replace(offer, since=since, floor=policy.min_version, rollout=policy.rollout)
+        retention.refuse_pruned(edit.state, destination, promoted.floor, "a minimum version")
         record = _pass_gate(repository, edit.state, destination, promoted, admit)
         listed = edit.state.roles[release_role(source, version)].signed.targets
         ready = {
@@ -251,10 +335,11 @@ def promote(
         )
         _add_to_channel(edit, destination, promoted, blobs, [*reused, *generated], record)
         carry_over(repository.store, edit, transaction, version, (source, destination))
-        repository.publish(edit)
+        repository.publish(edit, _prunings(repository, edit, destination, now))
     return promoted
 
 
+@retried
 def roll_out(
     repository: Repository,
     version: Version,
@@ -273,18 +358,21 @@ def roll_out(
         edit = Edit(repository.store, repository.keys, transaction, now)
         offer = _find_offer(edit.state, channel, version)
         policy = _policy(offer, rollout, min_version)
+        retention.refuse_pruned(edit.state, channel, version if policy.rollout else None, "offered")
+        retention.refuse_pruned(edit.state, channel, min_version, "a minimum version")
         changed = replace(offer, floor=policy.min_version, rollout=policy.rollout)
         edit.set_releases(channel, with_offer(edit.releases(channel), channel, changed))
         repository.publish(edit)
     return changed
 
 
+@retried
 def withdraw(
     repository: Repository,
     version: Version,
     why: str,
     now: datetime.datetime,
-    channels: Iterable[str] = (),
+    channels: Collection[str] = (),
 ) -> tuple[str, ...]:
     """Withdraw a release from the given channels, or from all. Return those that contained it.
 
@@ -314,8 +402,9 @@ def withdraw(
     return tuple(affected)
 
 
+@retried
 def add_supplements(
-    repository: Repository, channel: str, kind: str, files: Iterable[File], now: datetime.datetime
+    repository: Repository, channel: str, kind: str, files: Collection[File], now: datetime.datetime
 ) -> None:
     """Add files to one of a channel's supplements, or replace those with the same names.
 
@@ -332,12 +421,13 @@ def add_supplements(
         repository.publish(edit)
 
 
+@retried
 def refresh(repository: Repository, now: datetime.datetime) -> tuple[str, ...]:
     """Re-sign the timestamp and any metadata that expires soon. Return the signed roles.
 
     This also publishes new root and targets metadata from the ceremony, and creates the repository
     if it does not exist. A channel whose keys are not available is skipped as long as its metadata
-    has not expired.
+    has not expired. The retention setting is applied to the channels whose keys are available.
 
     Raises:
         KeysError: a channel has expired and its keys are not available.
@@ -351,7 +441,23 @@ def refresh(repository: Repository, now: datetime.datetime) -> tuple[str, ...]:
                 except KeysError:
                     if edit.state.roles[name].signed.is_expired(now):
                         raise
-        return repository.publish(edit)
+        due = repository.to_prune(edit.state, now)
+        usable = [name for name in {each.channel for each in due} if _has_keys(repository, name)]
+        return repository.publish(edit, [each for each in due if each.channel in usable])
+
+
+def _has_keys(repository: Repository, role: str) -> bool:
+    try:
+        repository.keys.signers(role)
+    except KeysError:
+        return False
+    return True
+
+
+def _prunings(
+    repository: Repository, edit: Edit, channel: str, now: datetime.datetime
+) -> list[retention.Pruning]:
+    return [each for each in repository.to_prune(edit.state, now) if each.channel == channel]
 
 
 def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str, int]]:
@@ -370,7 +476,7 @@ def _sources(release: Release, manifest: Manifest) -> dict[str, tuple[Path, str,
     for path in sorted(release.statements.iterdir()) if release.statements else ():
         if path.name in found or path.name == MANIFEST or not is_file_name(path.name):
             raise ManifestError(f"{path}: a statement cannot have this name")
-        found[path.name] = (path, file_sha256(path), path.stat().st_size)
+        found[path.name] = (path, sha256_of(path), path.stat().st_size)
     return found
 
 

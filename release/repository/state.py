@@ -13,7 +13,8 @@ from tuf.api.serialization.json import JSONSerializer
 
 from release.keys.ceremony import Document
 from release.repository.errors import DamagedError
-from release.repository.store import TIMESTAMP, Store
+from release.repository.store import Store
+from release.repository.transaction import TIMESTAMP
 from services.lib.trust.layout import (
     SUPPLEMENTS,
     Channel,
@@ -113,6 +114,7 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     timestamp = _parse(data, Timestamp, TIMESTAMP)
     snapshot = _load(store, "snapshot", timestamp.signed.snapshot_meta, Snapshot, trusted_roots)
     metas = {name.removesuffix(".json"): meta for name, meta in snapshot.signed.meta.items()}
+    store.preload(f"{meta.version}.{name}.json" for name, meta in metas.items())
     targets = _load(store, "targets", metas.pop("targets"), Targets, trusted_roots)
     state = State(timestamp, snapshot, targets)
     # Load the channel and archive roles before the release roles that they delegate to.

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -19,7 +18,6 @@ from pathlib import Path
 from release.canonical import encode
 from release.repository.store import Store
 from release.signing import SUFFIX
-from services.lib import locks
 from services.lib.version import Version
 
 INDEX = "index.json"
@@ -59,15 +57,17 @@ class StatementFolder:
     def add(self, store: Store, version: Version, bundle: bytes) -> Path:
         """Store a statement durably and return its path. Adding it again has no effect."""
         path = store.directory / self.path(version, self.file_name(bundle))
-        store.make_directory(path.parent)
-        with locks.held(path.parent):  # Concurrent writers would drop each other's entries.
-            store.replace(path, bundle)
-            names = sorted(filter(_NAME.fullmatch, os.listdir(path.parent)))
-            store.replace(path.parent / INDEX, encode(names))
+
+        def index(_: bytes | None) -> bytes:
+            names = (each.name for each in path.parent.iterdir())
+            return encode(sorted(filter(_NAME.fullmatch, names)))
+
+        store.update(path, lambda _: bundle)
+        store.update(path.parent / INDEX, index)
         return path
 
     def read(self, store: Store, version: Version) -> Iterator[tuple[str, bytes]]:
-        """Yield the file name and content of each statement in a local repository."""
+        """Yield the file name and content of each statement in a repository."""
         return read_directory(store.directory / self.name / str(version))
 
     def fetch(self, version: Version, fetch: Fetch) -> Iterator[tuple[str, bytes]]:

@@ -1,4 +1,4 @@
-"""The on-disk layout of a repository, and transactions that are committed by a single rename.
+"""The layout of a repository, and the transactions of one that is in a directory.
 
     metadata/timestamp.json          the only file that is ever replaced
     metadata/<n>.<role>.json         written once per version
@@ -7,7 +7,7 @@
 Clients reach every file from `timestamp.json` (TUF's consistent snapshots). All other files can
 therefore be written and synced in advance without being visible, and renaming the timestamp
 publishes them. A failed transaction is rolled back. After a crash, only unreferenced files remain,
-and the next transaction overwrites them.
+and the next transaction overwrites them. `bucket_transaction` does the same in object storage.
 
 Published files are world-readable regardless of the publisher's umask. If the repository directory
 is group-writable, new files are too, so that several users can publish.
@@ -22,48 +22,53 @@ import hashlib
 import os
 import stat
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO
 
+from release.bucket import BucketPath, contents
+from release.bucket.client import in_parallel
+from release.bucket.contents import Progress
+from release.bucket.headers import digest_in
+from release.repository.bucket_transaction import CREATING, BucketTransaction
 from release.repository.errors import BusyError, DamagedError, DiskFullError, RepositoryError
+from release.repository.transaction import TIMESTAMP, Copy, Transaction
+from services.lib import locks
 from services.lib.files import link, sync_directory, write_synced
 from services.lib.trust.fetch import open_file
+from tools.workspace import cache_dir
 
-TIMESTAMP = "timestamp.json"
 _LOCK = ".lock"
 _PART = ".part-"
 _CHUNK = 1 << 20
 _FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 
-Progress = Callable[[int], None]
-"""Receives the number of additional bytes read."""
-
-
-@dataclass(frozen=True, slots=True)
-class Copy:
-    """A file to copy into `targets/`, with its expected size and SHA-256.
-
-    If `allow_hardlink` is set, the file is hard-linked instead when it is on the same file system.
-    """
-
-    source: Path
-    location: str
-    sha256: str
-    size: int
-    allow_hardlink: bool = False
+_READ_BY_PAGES = ("targets", "releases", "changes", "qualifications")
 
 
 class Store:
-    """A repository directory. It is created on the first write."""
+    """A repository in a directory, or at a `BucketPath`. It is created on the first write."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self.metadata = directory / "metadata"
         self.targets = directory / "targets"
+        self._loaded: dict[str, bytes] = {}
+
+    @property
+    def is_bucket(self) -> bool:
+        """Whether the repository is in object storage."""
+        return isinstance(self.directory, BucketPath)
+
+    @property
+    def local_directory(self) -> Path:
+        """The directory beside which releases are staged. That of a bucket is in the cache."""
+        if not self.is_bucket:
+            return self.directory
+        name = hashlib.sha256(str(self.directory).encode()).hexdigest()[:16]
+        return cache_dir() / "buckets" / name
 
     def exists(self) -> bool:
         """Return whether anything has been published here.
@@ -76,20 +81,31 @@ class Store:
         if timestamp.is_file():
             return True
         snapshots = self.metadata.glob("[0-9]*.snapshot.json")
-        if any(not path.name.startswith("1.") for path in snapshots):
-            raise DamagedError(f"{timestamp} is missing", "restore it from a mirror")
-        return False
+        if not self.is_bucket:
+            if any(not path.name.startswith("1.") for path in snapshots):
+                raise DamagedError(f"{timestamp} is missing", "restore it from a mirror")
+            return False
+        if not any(snapshots) or (self.metadata / CREATING).is_file():
+            return False
+        if timestamp.is_file():  # The first publisher has just finished.
+            return True
+        raise DamagedError(
+            f"{timestamp} is missing", "finish the move to this bucket, or restore the file"
+        )
 
     def foreign_entry(self) -> str:
         """Return the name of an entry that shows that the directory is not a repository, or ""."""
         if self.metadata.is_dir() or not self.directory.exists():
             return ""
-        names = (path.name for path in self.directory.iterdir())
+        # Some servers go on listing a folder whose objects are gone.
+        names = (
+            each.name for each in self.directory.iterdir() if each.exists() or not self.is_bucket
+        )
         return min((name for name in names if name[0] != "." and name != "lost+found"), default="")
 
     def make_directory(self, path: Path) -> None:
         """Create a directory in the repository, including its parents."""
-        if path.is_dir():
+        if self.is_bucket or path.is_dir():
             return
         if path == self.directory:
             path.parent.mkdir(parents=True, exist_ok=True)
@@ -114,6 +130,9 @@ class Store:
 
         Unlike `services.lib.files.write`, this sets the file's group before the rename.
         """
+        if isinstance(path, BucketPath):
+            path.bucket.put(path.key, data)
+            return
         self.make_directory(path.parent)
         part = path.with_name(f"{_PART}{path.name}")
         part.unlink(missing_ok=True)
@@ -122,8 +141,51 @@ class Store:
         part.replace(path)
         sync_directory(path.parent)
 
+    def update(self, path: Path, change: Callable[[bytes | None], bytes]) -> None:
+        """Replace a small file with `change` of its content, which is None if it is missing.
+
+        Concurrent updates are applied one after the other. `change` may be called several times.
+        """
+        if isinstance(path, BucketPath):
+            self.probe()
+            path.bucket.update(path.key, change)
+            return
+        self.make_directory(path.parent)
+        with locks.held(path.parent):
+            self.replace(path, change(path.read_bytes() if path.exists() else None))
+
+    def probe(self) -> None:
+        """Raise BucketError unless a bucket is writable and honours conditional writes."""
+        if isinstance(self.metadata, BucketPath):
+            self.metadata.bucket.probe(self.metadata.key)
+
+    def sizes(self, folder: Path) -> dict[str, int]:
+        """Return the size of every file below a folder, by its path in the repository."""
+        if isinstance(folder, BucketPath):
+            start = len(str(self.directory)) - len(folder.bucket.url)
+            return {key[start:]: info.size for key, info in folder.bucket.below(folder.key).items()}
+        paths = (Path(top, name) for top, _, names in os.walk(folder) for name in names)
+        return {
+            path.relative_to(self.directory).as_posix(): path.stat().st_size if path.exists() else 0
+            for path in paths
+        }
+
+    def indexed(self) -> AbstractContextManager[None]:
+        """Return a context in which the web pages can be made with few requests to a bucket."""
+        if not isinstance(directory := self.directory, BucketPath):
+            return nullcontext()
+        results = (directory / "qualifications").key
+        return directory.bucket.indexed(
+            [(directory / name).key for name in _READ_BY_PAGES],
+            lambda key: key.endswith((".manifest.json", ".html")) or key.startswith(results),
+        )
+
     def mirror(self, source: Path, path: Path) -> None:
         """Atomically make `path` a hard link to a published file, or else a copy of it."""
+        if isinstance(path, BucketPath):
+            if not path.bucket.has(path.key, digest_in(source.name) or ""):
+                self.replace(path, source.read_bytes())
+            return
         if path.exists() and (path.samefile(source) or filecmp.cmp(path, source, shallow=False)):
             return
         self.make_directory(path.parent)
@@ -136,14 +198,18 @@ class Store:
 
     @contextmanager
     def transaction(self) -> Iterator[Transaction]:
-        """Lock the repository and open a transaction, which is rolled back on an exception.
+        """Open a transaction, which is rolled back on an exception. A directory is locked for it.
 
         Raises:
+            BucketError: the bucket is unreachable, or ignores conditional writes.
             BusyError: another transaction is in progress.
             DiskFullError: the disk is full.
             RepositoryError: the user has no write permission.
         """
-        transaction = Transaction(self)
+        if isinstance(self.directory, BucketPath):
+            yield BucketTransaction(self.directory)
+            return
+        transaction = DirectoryTransaction(self)
         try:
             self.make_directory(self.metadata)
             self.make_directory(self.targets)
@@ -178,6 +244,13 @@ class Store:
             self.set_permissions(path)
         return lock
 
+    def preload(self, names: Iterable[str]) -> None:
+        """Download published versions of metadata in parallel. They never change."""
+        if self.is_bucket:
+            new = [name for name in names if name not in self._loaded]
+            found = zip(new, in_parallel(self.read, new), strict=True)
+            self._loaded |= {name: data for name, data in found if data is not None}
+
     def read(self, name: str) -> bytes | None:
         """Read a metadata file. Return None if it does not exist.
 
@@ -185,16 +258,19 @@ class Store:
             OSError: the file cannot be read, or is not a regular file.
         """
         try:
+            if self.is_bucket:
+                return self._loaded.get(name) or (self.metadata / name).read_bytes()
             with open_file(self.metadata / name) as file:
                 return file.read()
         except FileNotFoundError:
             return None
 
 
-class Transaction:
-    """The uncommitted writes to a repository. Use `Store.transaction` to create one."""
+class DirectoryTransaction(Transaction):
+    """A transaction that holds the directory's lock, and is committed by a single rename."""
 
     def __init__(self, store: Store) -> None:
+        super().__init__()
         self._store = store
         self._timestamp: Path | None = None
         self._created: list[Path] = []
@@ -210,11 +286,7 @@ class Transaction:
         return self._timestamp is not None and not self._timestamp.exists()
 
     def copy(self, copies: list[Copy], progress: Progress = lambda _: None) -> None:
-        """Copy files into `targets/` in parallel, verifying their sizes and digests.
-
-        Raises:
-            DamagedError: a source file does not have the expected size or digest.
-        """
+        """Copy or hard-link the files."""
         with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
             pending = [pool.submit(self._copy, each, progress) for each in copies]
             try:
@@ -241,18 +313,13 @@ class Transaction:
         if not path.exists() or path.read_bytes() != data:
             self._write(path, data)
 
-    def write_metadata(self, name: str, data: bytes) -> None:
-        """Write a new version of a role's metadata. Nothing references it yet."""
+    def write_metadata(self, name: str, data: bytes) -> bool:
+        """Write a version. A file that is already there can only be the leftover of a crash."""
         self._write(self._prepare(self._store.metadata / name), data)
+        return True
 
     def publish(self, timestamp: bytes, roots: Mapping[str, bytes]) -> None:
-        """Commit the transaction: sync all writes, then atomically replace the timestamp.
-
-        `roots` maps the file names of new roots to their content. Clients probe for a new root by
-        file name, so the roots are written immediately before the timestamp. A client that arrives
-        in between is affected only if the timestamp key was rotated. It then rejects the old
-        timestamp, and succeeds on its next attempt.
-        """
+        """Sync all writes, and then rename the timestamp."""
         path = self._store.metadata / TIMESTAMP
         part = self._part(path)
         write_synced(part, timestamp)
@@ -285,6 +352,7 @@ class Transaction:
         with self._mutex:
             self._store.make_directory(path.parent)
             self._folders |= {path.parent, path.parent.parent}
+            self.written.add(path)
         return path
 
     def _part(self, path: Path) -> Path:
@@ -304,11 +372,11 @@ class Transaction:
 
     def _copy(self, copy: Copy, progress: Progress) -> None:
         path = self._prepare(self._store.targets / copy.location)
-        if path.exists() and file_sha256(path, progress) == copy.sha256:
+        if path.exists() and contents.sha256_of(path, progress) == copy.sha256:
             return
         part = self._part(path)
         if copy.allow_hardlink and _link(copy.source, part):
-            size, digest = part.stat().st_size, file_sha256(part, progress)
+            size, digest = part.stat().st_size, contents.sha256_of(part, progress)
         else:
             size, digest = _copy(copy.source, part, progress)
         if (size, digest) != (copy.size, copy.sha256):
@@ -320,22 +388,6 @@ class Transaction:
             )
         self._store.set_permissions(part)
         part.rename(path)
-
-
-def file_sha256(path: Path, progress: Progress = lambda _: None) -> str:
-    """Return the SHA-256 of a file in hexadecimal, reporting progress while reading.
-
-    Raises:
-        OSError: the file cannot be read, or is not a regular file.
-    """
-    digest = hashlib.sha256()
-    buffer = bytearray(_CHUNK)
-    view = memoryview(buffer)
-    with open_file(path) as file:
-        while size := file.readinto(buffer):
-            digest.update(view[:size])
-            progress(size)
-    return digest.hexdigest()
 
 
 def _copy(source: Path, target: Path, progress: Progress) -> tuple[int, str]:

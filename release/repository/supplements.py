@@ -11,11 +11,13 @@ from dataclasses import dataclass, field
 
 from tuf.api.metadata import TargetFile, Targets
 
+from release.bucket.contents import is_intact
 from release.repository.documents import location
 from release.repository.edit import Edit
 from release.repository.errors import RepositoryError
 from release.repository.state import State
-from release.repository.store import Store, Transaction, file_sha256
+from release.repository.store import Store
+from release.repository.transaction import Transaction
 from services.lib.trust.file_names import is_file_name
 from services.lib.trust.layout import (
     CUSTOM_KEY,
@@ -50,7 +52,10 @@ def listed(state: State, channel: str, kind: str) -> dict[str, TargetFile]:
 
 def read(store: Store, file: TargetFile) -> bytes | None:
     """Return the content of a listed file, or None if it is missing or damaged."""
-    return (store.targets / location(file)).read_bytes() if _is_intact(store, file) else None
+    path = store.targets / location(file)
+    data = path.read_bytes() if path.is_file() and path.stat().st_size == file.length else None
+    intact = data is not None and hashlib.sha256(data).hexdigest() == file.hashes["sha256"]
+    return data if intact else None
 
 
 class Change:
@@ -111,5 +116,4 @@ def carry_over(
 
 
 def _is_intact(store: Store, file: TargetFile) -> bool:
-    path = store.targets / location(file)
-    return path.is_file() and file_sha256(path) == file.hashes["sha256"]
+    return is_intact(store.targets / location(file), file.hashes["sha256"], file.length)

@@ -12,28 +12,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-_HASHED = re.compile(r"([0-9a-f]{64})\..+")
-_VERSIONED = re.compile(r"[1-9]\d*\..+\.json")
+from release.bucket import BucketPath
+from release.bucket.headers import cache_control, content_type, digest_in
+
 _RANGE = re.compile(r"bytes=([0-9]{0,19})-([0-9]{0,19})")
 """A single byte range. No file size has more than 19 digits."""
-_CACHE_FOREVER = "public, max-age=31536000, immutable"
-
-TYPES = {
-    ".atom": "application/atom+xml",
-    ".efi": "application/efi",
-    ".gz": "application/gzip",
-    ".html": "text/html; charset=utf-8",
-    ".iso": "application/vnd.efi.iso",
-    ".json": "application/json",
-    ".md": "text/markdown; charset=utf-8",
-    ".pem": "application/x-pem-file",
-    ".tar": "application/x-tar",
-    ".txt": "text/plain; charset=utf-8",
-    ".xml": "application/xml",
-    ".xz": "application/x-xz",
-    ".zst": "application/zstd",
-}
-_DEFAULT_TYPE = "application/octet-stream"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +44,10 @@ def respond(root: Path, target: str, headers: Mapping[str, str]) -> Response:
     status = path.stat()
     tag = _etag(path, status.st_mtime_ns, status.st_size)
     common = {
-        "Content-Type": TYPES.get(path.suffix, _DEFAULT_TYPE),
+        "Content-Type": content_type(path.name),
         "ETag": tag,
         "Accept-Ranges": "bytes",
-        "Cache-Control": _CACHE_FOREVER if _is_immutable(path) else "no-cache",
+        "Cache-Control": cache_control(path.name),
         "X-Content-Type-Options": "nosniff",
     }
     if not _matches(headers.get("if-match", "*"), tag):
@@ -100,7 +83,7 @@ def _locate(root: Path, target: str) -> Path | None:
     checked = parts[1:] if parts[0] == ".well-known" else parts
     if any(not part or part.startswith(".") or "\0" in part for part in checked):
         return None
-    path = root.joinpath(*parts)
+    path = root / "/".join(parts)
     try:
         inside = path.resolve().is_relative_to(root.resolve())
         return path if inside and stat.S_ISREG(path.stat().st_mode) else None
@@ -108,14 +91,13 @@ def _locate(root: Path, target: str) -> Path | None:
         return None
 
 
-def _is_immutable(path: Path) -> bool:
-    """Return whether the file name contains a hash or version, so its content never changes."""
-    return bool(_HASHED.fullmatch(path.name) or _VERSIONED.fullmatch(path.name))
-
-
 def _etag(path: Path, mtime_ns: int, size: int) -> str:
-    match = _HASHED.fullmatch(path.name)
-    return f'"{match[1]}"' if match else f'"{mtime_ns:x}-{size:x}"'
+    if digest := digest_in(path.name):
+        return f'"{digest}"'
+    if isinstance(path, BucketPath):
+        info = path.bucket.info(path.key)
+        return '"' + (info.etag if info else "").strip('"') + '"'
+    return f'"{mtime_ns:x}-{size:x}"'
 
 
 def _matches(condition: str, tag: str, *, weakly: bool = False) -> bool:

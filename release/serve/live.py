@@ -148,6 +148,8 @@ def _signature_status(verification: Verification) -> SignatureStatus:
             f"For testing only: the repository is intact, but is {test_keys_note}.", "bad"
         )
     until = f"{report.expires.day} {report.expires:%B, %H:%M} UTC"
+    is_whole = len(report.releases) == sum(len(each.offers) for each in report.channels)
+    files = "all files" if is_whole else "the files of each channel's newest release"
     return SignatureStatus(
-        f"Verified: all files match their signatures. Valid until {until}.", "good"
+        f"Verified: {files} match their signatures. Valid until {until}.", "good"
     )

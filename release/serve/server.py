@@ -8,6 +8,9 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+from release.bucket import BucketPath
+from release.bucket.contents import chunks
+from release.repository import Store
 from release.serve import live
 from release.serve.files import Response, respond
 from release.serve.watch import BackgroundVerifier
@@ -68,7 +71,10 @@ class _Handler(BaseHTTPRequestHandler):
             host = headers.get("host", "")
             url = f"http://{host}/" if _HOST.fullmatch(host) else server.url
             verification = server.watch.poll()
-            page = live.render_page(server.directory, verification, server.page_settings, url, path)
+            with Store(server.directory).indexed():
+                page = live.render_page(
+                    server.directory, verification, server.page_settings, url, path
+                )
             status = 404 if page is None else 200
             self._send_page(
                 page or not_found_page(server.page_settings.theme),
@@ -107,6 +113,9 @@ class _Handler(BaseHTTPRequestHandler):
         assert response.path is not None
         self.wfile.flush()
         try:
+            if isinstance(response.path, BucketPath):
+                self.wfile.writelines(chunks(response.path, response.start, response.size))
+                return
             with response.path.open("rb") as file:
                 start, left = response.start, response.size
                 while left:

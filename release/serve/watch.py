@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from release.bucket import BucketError, BucketPath, source_at
 from release.verify import Report, Selection, verify
 from services.lib import trust
 from services.lib.errors import StrakeError
@@ -35,7 +36,7 @@ class Verification:
 
 
 class BackgroundVerifier:
-    """A background verifier for the repository in a directory."""
+    """A background verifier for a repository. Of a bucket, it reads only the newest releases."""
 
     def __init__(
         self, directory: Path, root: bytes, clock: Callable[[], datetime.datetime]
@@ -45,19 +46,20 @@ class BackgroundVerifier:
         self._clock = clock
         self._lock = threading.Lock()
         self._state = Verification()
-        self._timestamp_mtime = -1
+        self._timestamp: object = None
         self._thread: threading.Thread | None = None
 
     def poll(self) -> Verification:
         """Return the current state, and start a new verification if timestamp.json has changed."""
+        path = self._directory / "metadata" / "timestamp.json"
         try:
-            mtime = (self._directory / "metadata" / "timestamp.json").stat().st_mtime_ns
-        except OSError:
-            mtime = 0
+            seen = path.read_bytes() if isinstance(path, BucketPath) else path.stat().st_mtime_ns
+        except (OSError, BucketError):
+            seen = 0
         with self._lock:
             busy = self._thread is not None and self._thread.is_alive()
-            if mtime != self._timestamp_mtime and not busy:
-                self._timestamp_mtime, self._state = mtime, Verification()
+            if seen != self._timestamp and not busy:
+                self._timestamp, self._state = seen, Verification()
                 self._thread = threading.Thread(target=self._verify, daemon=True)
                 self._thread.start()
             return self._state
@@ -71,14 +73,15 @@ class BackgroundVerifier:
 
     def _verify(self) -> None:
         location = str(self._directory)
+        selection = Selection(newest=isinstance(self._directory, BucketPath))
         try:
             with tempfile.TemporaryDirectory() as scratch:
                 work = Path(scratch)
-                source = trust.Source.at(location)
+                source = source_at(self._directory)
                 with trust.session(work / "cache", self._root, source, self._clock()) as session:
                     self._on_channels([session.channel(name) for name in session.channel_names()])
                     report = verify(
-                        session, location, Selection(), work, self._on_total, self._on_bytes
+                        session, location, selection, work, self._on_total, self._on_bytes
                     )
             state = Verification(report)
         except (StrakeError, OSError) as error:

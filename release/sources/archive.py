@@ -12,12 +12,15 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
 from release.artifacts import BRANDS
+from release.bucket import BucketPath, contents
+from release.bucket.client import TRANSFERS, in_parallel
+from release.bucket.contents import DigestError
 from release.git import WorkTree
 from release.repository import Store
 from services.lib import files, flavors
@@ -90,6 +93,8 @@ def save(
             package, stores.blob_path(store, package.sha256), target(package)
         )
 
+    if isinstance(repository.directory, BucketPath):
+        return _upload(packages.values(), needed, repository.directory, store, connect, progress)
     with stores.as_store_error(repository.directory / DIRECTORY):
         for package in packages.values():
             repository.make_directory(target(package).parent)
@@ -99,6 +104,40 @@ def save(
     with suppress(MirrorError):
         fetch.fetch_available(lacking, target, connect, progress)
     return tuple(each for each in lacking if not stores.has_package(target(each), each))
+
+
+def _upload(
+    packages: Collection[LockedPackage],
+    needed: Collection[LockedPackage],
+    repository: BucketPath,
+    store: Path,
+    connect: Callable[[], tuple[mirrors.MirrorSelection, Transport]],
+    progress: fetch.ProgressCallback | None,
+) -> tuple[LockedPackage, ...]:
+    """Like `save`, for a bucket. Downloads pass through the store."""
+
+    def blob(package: LockedPackage) -> Path:
+        return stores.blob_path(store, package.sha256)
+
+    def upload(package: LockedPackage) -> None:
+        target = repository / DIRECTORY / stores.content_path(package.sha256)
+        if stores.has_package(blob(package), package):
+            contents.transfer(blob(package), target, package.sha256, package.size)
+            kept.add((package.sha256, package.size))
+
+    kept = _in_bucket(repository)
+    lacking = [each for each in needed if (each.sha256, each.size) not in kept]
+    with suppress(MirrorError):
+        fetch.fetch_available(lacking, blob, connect, progress)
+    new = [each for each in packages if (each.sha256, each.size) not in kept]
+    in_parallel(upload, new, TRANSFERS)
+    return tuple(each for each in lacking if (each.sha256, each.size) not in kept)
+
+
+def _in_bucket(repository: BucketPath) -> set[tuple[str, int]]:
+    """Return the digest and the size of each archived package."""
+    listed = repository.bucket.below((repository / DIRECTORY).key)
+    return {(key.rpartition("/")[2], info.size) for key, info in listed.items()}
 
 
 def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) -> int:
@@ -114,8 +153,22 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
             return False
         return not stores.has_package(target, package) and _share(package, source, target)
 
+    def download(package: LockedPackage) -> bool:
+        target = stores.blob_path(store, package.sha256)
+        if (package.sha256, package.size) not in archived or stores.has_package(target, package):
+            return False
+        with stores.as_store_error(target), suppress(DigestError):
+            target.parent.mkdir(parents=True, exist_ok=True)
+            contents.download(_path(repository, package), target, package.sha256)
+            return True
+        return False
+
+    distinct = {each.sha256: each for each in packages}.values()
+    if isinstance(repository, BucketPath):
+        archived = _in_bucket(repository)
+        return sum(in_parallel(download, distinct, TRANSFERS))
     with ThreadPoolExecutor(fetch.WORKERS, "restore") as pool:
-        return sum(pool.map(take, {each.sha256: each for each in packages}.values()))
+        return sum(pool.map(take, distinct))
 
 
 def _lock_paths(brand: str) -> list[Path]:

@@ -4,7 +4,8 @@
     VERSION/               hard links with the files' names, `sources.json`, `SHA256SUMS` and
                            `index.html`
 
-VERSION appears only when it is complete, or when its gaps were accepted.
+VERSION appears only when it is complete, or when its gaps were accepted. For a bucket, it is
+written in the cache and then uploaded, the page last.
 """
 
 from __future__ import annotations
@@ -15,12 +16,17 @@ import json
 import shutil
 import tempfile
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from release.artifacts import BRANDS
+from release.bucket import BucketPath, contents
+from release.bucket.client import TRANSFERS, in_parallel
+from release.bucket.contents import DigestError
 from release.errors import ReleaseError
 from release.git import WorkTree
 from release.repository import Repository, Store
@@ -31,6 +37,7 @@ from services.lib import files, locks
 from services.lib.version import Version
 from tools.brand import load_brand
 from tools.debian.store import content_path
+from tools.workspace import cache_dir
 
 DIRECTORY = "sources"
 """The directory of a repository in which sources are published."""
@@ -100,6 +107,17 @@ def write(
     manifest, out = release.manifest, Store(directory)
     target = directory / str(manifest.version)
     _check_replaceable(target, manifest.digest)
+    if isinstance(directory, BucketPath):
+        out.probe()
+        local = cache_dir() / "published-sources"
+        shutil.rmtree(local / target.name, ignore_errors=True)  # It may be another brand's.
+        network = replace(network, recover=partial(_recover, directory))
+        result = write(tree, repository, release, local, network, accept_gaps=accept_gaps)
+        if result.directory is None:
+            return result
+        network.note(f"uploading to {target}")
+        _upload(result.directory, result.index, directory)
+        return replace(result, directory=target)
     busy = SourcesError(f"another command is writing to {directory}", "wait for it to finish")
     with tempfile.TemporaryDirectory(prefix="strake-sources-") as scratch:
         network.note(f"checking out {release.commit[:12]}")
@@ -124,6 +142,28 @@ def write(
             title = f"Source code of {brand.pretty_name(manifest.version)}"
             _link(out, target, index, _page(title, index, found.gaps))
     return Result(index, found.gaps, target, private_keys)
+
+
+def _recover(directory: Path, sha256: str, path: Path) -> None:
+    with suppress(FileNotFoundError, DigestError):
+        contents.download(directory / content_path(sha256), path, sha256)
+
+
+def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> None:
+    """Upload each content once. The server copies it to its names."""
+    target, out = directory / local.name, Store(directory)
+
+    def upload(row: Mapping[str, Any]) -> None:
+        blob = directory / content_path(row["sha256"])
+        contents.transfer(local / row["path"], blob, row["sha256"], row["size"])
+        # A copy would inherit the blob's cache policy, and only Debian's names never change.
+        source = blob if "source" in row else local / row["path"]
+        contents.transfer(source, target / row["path"], row["sha256"], row["size"])
+
+    out.replace(target / INDEX, (local / INDEX).read_bytes())  # It claims the folder.
+    in_parallel(upload, index["files"], TRANSFERS)
+    for name in ("SHA256SUMS", "index.html"):
+        out.replace(target / name, (local / name).read_bytes())
 
 
 def _check_replaceable(target: Path, manifest: str) -> None:

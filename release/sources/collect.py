@@ -44,12 +44,16 @@ class Collection:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """Access to the mirrors. Nothing is opened unless it is needed."""
+    """Access to the mirrors. Nothing is opened unless it is needed.
+
+    `recover` puts the file with a digest at a path, if it has a copy that outlives the mirrors'.
+    """
 
     catalogue: Callable[[], Catalogue]
     connect: Callable[[], tuple[MirrorSelection, Transport]]
     note: Callable[[str], None]
     progress: fetch.ProgressCallback | None = None
+    recover: Callable[[str, Path], None] | None = None
 
 
 def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collection:
@@ -114,6 +118,9 @@ def _locked(
 
 
 def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:
+    for sha256 in sorted(_hashes(file for files in wanted.values() for file in files)):
+        if network.recover and not (path := pool / content_path(sha256)).exists():
+            network.recover(sha256, path)
     downloads = (file.download(source) for source, files in wanted.items() for file in files)
     return fetch.fetch_available(
         downloads, lambda each: pool / content_path(each.sha256), network.connect, network.progress

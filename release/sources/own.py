@@ -13,12 +13,12 @@ from typing import IO, cast
 
 from release.artifacts import BRANDS, DEFAULT_BRAND
 from release.audit.settings import FILE as AUDIT_SETTINGS
+from release.bucket.contents import sha256_of
 from release.errors import ReleaseError
 from release.git import WorkTree
 from release.manifest import Manifest
 from release.repository import Repository
 from release.repository.documents import file_target, location
-from services.lib.files import sha256
 from services.lib.trust.layout import Blob
 from tools.brand import load_brand
 
@@ -76,7 +76,7 @@ def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> b
     artifact = by_kind.get("kernel-config") or by_kind["kernel-facts"]
     blob = Blob(artifact.name, artifact.sha256, artifact.size)
     path = repository.store.targets / location(file_target(channel, manifest.version, blob))
-    if sha256(path) != artifact.sha256:
+    if sha256_of(path) != artifact.sha256:
         raise ReleaseError(f"{path} is damaged", "check the repository", command="./strake verify")
     if artifact.kind == "kernel-config":
         return path.read_bytes()

@@ -14,12 +14,13 @@ counted. Statements by untrusted keys, which anyone can submit, are only reporte
 `report` defines the result.
 """
 
-from release.verify.check import Rebuilders, Selection, verify
+from release.verify.check import Omission, Rebuilders, Selection, verify
 from release.verify.deltas import ApplyDelta
 from release.verify.report import ReleaseReport, Report
 
 __all__ = [
     "ApplyDelta",
+    "Omission",
     "Rebuilders",
     "ReleaseReport",
     "Report",

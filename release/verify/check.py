@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release.advisories.names import fixed_path
+from release.bucket import is_bucket
 from release.errors import ManifestError
 from release.keys.keyring import QUALIFIERS
 from release.manifest import Kind, Manifest, parse_manifest
 from release.qualification.published import Audit, audit
+from release.repository.retention import pruned_names
 from release.reproduce.statement import PREDICATE, claims_rebuild
 from release.reproduce.store import fetch_statements
 from release.reproduce.tally import Tally, tally
@@ -32,7 +35,16 @@ from release.verify.metadata import check_published_metadata
 from release.verify.report import FileReport, Problem, ReleaseReport, Report
 from services.lib.errors import StrakeError
 from services.lib.files import sha256
-from services.lib.trust import Channel, Delta, NotFoundError, Offer, Session, Target, TrustError
+from services.lib.trust import (
+    Channel,
+    Delta,
+    NotFoundError,
+    Offer,
+    RangeNotSupportedError,
+    Session,
+    Target,
+    TrustError,
+)
 from services.lib.trust.fetch import open_file
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import (
@@ -44,6 +56,7 @@ from services.lib.trust.layout import (
     VULNERABILITIES,
     custom_fields,
     parse_time,
+    release_role,
     target_path,
 )
 from services.lib.version import Version
@@ -55,16 +68,29 @@ OnBytes = Callable[[int], None]
 
 
 @dataclass(frozen=True, slots=True)
+class Omission:
+    """What an export has left out of a channel: whole releases, and kinds of artifacts."""
+
+    versions: frozenset[Version] = frozenset()
+    kinds: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
 class Selection:
     """The releases to verify.
 
     None selects all channels or all versions. `newest` selects only the newest release of each
-    channel.
+    channel. `omitted` says, by channel, what is not expected to be there.
     """
 
     channels: tuple[str, ...] | None = None
     version: Version | None = None
     newest: bool = False
+    omitted: Mapping[str, Omission] = field(default_factory=dict)
+
+    def omission(self, channel: str) -> Omission:
+        """Return what was left out of a channel."""
+        return self.omitted.get(channel, Omission())
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +128,8 @@ class _Release:
     manifest: Manifest
     targets: dict[str, Target]
     differences: tuple[Delta, ...] = ()
+    pruned: frozenset[str] = frozenset()
+    left_out: frozenset[str] = frozenset()
     problems: list[Problem] = field(default_factory=list)
     signed: set[str] = field(default_factory=set)
     predicate_types: dict[str, set[str]] = field(default_factory=dict)
@@ -115,7 +143,7 @@ class _Release:
         yield from (
             self.targets[artifact.name]
             for artifact in self.manifest.artifacts
-            if artifact.name in self.targets
+            if artifact.name in self.targets and artifact.name not in self.left_out
         )
         yield from (delta.target for delta in self.differences)
 
@@ -152,25 +180,32 @@ def verify(
     started = time.monotonic()
     channels = [session.channel(name) for name in selection.channels or session.channel_names()]
     signers = _signers(session, scratch, rebuilders.keys)
-    releases = []
+    releases, left_out = [], []
     for channel, offer in _offers(channels, selection):
-        release = _check_signatures(session, channel.name, offer, signers.artifacts)
+        omission = selection.omission(channel.name)
+        if offer.version in omission.versions:
+            left_out.append((channel.name, offer.version))
+            continue
+        release = _check_signatures(session, channel.name, offer, signers.artifacts, omission.kinds)
         _count_rebuilds(session, release, signers.rebuilders, rebuilders.threshold)
         release.audit = audit(session, channel.name, offer, signers.qualifiers)
         for text in release.audit.problems:
             release.fail(MANIFEST, text)
         releases.append(release)
+    if selection.version and not releases:
+        raise NotFoundError(f"the export has left out {selection.version}", "verify its source")
     directory = None if "://" in location or session.source.is_export else Path(location)
     work = [(each, target) for each in releases for target in each.to_read]
     supplements = tuple(_supplements(session, channels, releases, selection))
     total = sum(target.size for target in (*(each for _, each in work), *supplements))
     on_total(total)
     damaged = tuple(_check_supplements(session, directory, supplements, on_bytes))
-    _read_all(session, directory, work, on_bytes)
+    _read_all(session, location, directory, work, on_bytes)
     if apply is not None:
         for each in releases:
+            absent = selection.omission(each.channel).versions
             for failure in check_deltas(
-                session, directory, scratch, apply, each.channel, each.version
+                session, directory, scratch, apply, each.channel, each.version, absent
             ):
                 each.fail(*failure)
     signed_at = session.timestamp.unrecognized_fields.get(SIGNED_AT)
@@ -186,6 +221,7 @@ def verify(
         bytes_read=total,
         seconds=time.monotonic() - started,
         supplements=supplements,
+        left_out=tuple(left_out),
     )
 
 
@@ -268,7 +304,9 @@ def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Sig
     )
 
 
-def _check_signatures(session: Session, channel: str, offer: Offer, signers: Verifier) -> _Release:
+def _check_signatures(
+    session: Session, channel: str, offer: Offer, signers: Verifier, omitted_kinds: frozenset[str]
+) -> _Release:
     """Verify the manifest, signatures and statements of a release, but not its artifacts."""
     path = target_path(channel, offer.version, MANIFEST)
     targets = {each.path.rpartition("/")[2]: each for each in session.files(channel, offer.version)}
@@ -282,11 +320,15 @@ def _check_signatures(session: Session, channel: str, offer: Offer, signers: Ver
         release.fail(MANIFEST, error.message)
         return release
     differences = session.differences(channel, offer.version)
-    release = _Release(channel, offer.version, manifest, targets, differences)
+    pruned = pruned_names(session.role(release_role(channel, offer.version)))
+    left_out = frozenset(each.name for each in manifest.artifacts if each.kind in omitted_kinds)
+    release = _Release(channel, offer.version, manifest, targets, differences, pruned, left_out)
     _compare(release, offer)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
     digests[MANIFEST] = offer.manifest.sha256
     for name in sorted(targets.keys() - digests.keys()):
+        if name.removesuffix(SUFFIX) in left_out:
+            continue
         if not name.endswith(SUFFIX):
             release.fail(name, "is neither in the manifest nor a signature")
             continue
@@ -294,7 +336,7 @@ def _check_signatures(session: Session, channel: str, offer: Offer, signers: Ver
             _check_bundle(session, release, name, digests, signers)
         except StrakeError as error:
             release.fail(name, error.message)
-    for name in sorted(digests.keys() - release.signed):
+    for name in sorted(digests.keys() - release.signed - left_out):
         release.fail(name, "is not signed")
     return release
 
@@ -324,7 +366,8 @@ def _compare(release: _Release, offer: Offer) -> None:
     for artifact in manifest.artifacts:
         target = release.targets.get(artifact.name)
         if target is None:
-            release.fail(artifact.name, "is in the manifest but not in the metadata")
+            if artifact.name not in release.pruned:
+                release.fail(artifact.name, "is in the manifest but not in the metadata")
         elif (target.sha256, target.size) != (artifact.sha256, artifact.size):
             release.fail(
                 artifact.name, "has a different digest in the manifest than in the metadata"
@@ -393,14 +436,19 @@ def _count_rebuilds(
 
 def _read_all(
     session: Session,
+    location: str,
     directory: Path | None,
     work: Sequence[tuple[_Release, Target]],
     on_bytes: OnBytes,
 ) -> None:
-    """Read and hash all files in parallel. A file that several channels share is read once."""
+    """Read and hash all files in parallel. A file that several channels share is read once.
+
+    A bucket has a copy for each channel, so all are read. A web server may be in front of a bucket,
+    so it must at least have the last byte of each copy.
+    """
     jobs: dict[object, list[tuple[_Release, Target]]] = {}
     for release, target in work:
-        key = _dedup_key(directory, target)
+        key = target.path if is_bucket(location) else _dedup_key(directory, target)
         jobs.setdefault(key, []).append((release, target))
         if len(jobs[key]) > 1:
             on_bytes(target.size)
@@ -410,6 +458,13 @@ def _read_all(
             _read_one(session, directory, users[0][1], on_bytes)
         except StrakeError as error:
             for release, target in users:
+                release.fail(target.path.rpartition("/")[2], error.message)
+            return
+        for release, target in users[1:] if location.startswith(("http://", "https://")) else ():
+            try:
+                with suppress(RangeNotSupportedError):
+                    list(session.part(target, target.size - 1, 1) if target.size else ())
+            except StrakeError as error:
                 release.fail(target.path.rpartition("/")[2], error.message)
 
     ordered = sorted(jobs.values(), key=lambda users: -users[0][1].size)
@@ -457,6 +512,7 @@ def _read_one(session: Session, directory: Path | None, target: Target, on_bytes
 
 
 def _report(release: _Release) -> ReleaseReport:
+    pruned = release.pruned - release.targets.keys()
     files = tuple(
         FileReport(
             artifact.name,
@@ -467,6 +523,7 @@ def _report(release: _Release) -> ReleaseReport:
             tuple(sorted(release.predicate_types.get(artifact.name, ()))),
         )
         for artifact in release.manifest.artifacts
+        if artifact.name not in pruned | release.left_out
     )
     return ReleaseReport(
         release.channel,
@@ -478,4 +535,6 @@ def _report(release: _Release) -> ReleaseReport:
         tuple(sorted(release.problems, key=lambda each: each.path)),
         release.audit.record,
         release.audit.notes,
+        tuple(sorted(pruned)),
+        tuple(sorted(release.left_out - pruned)),
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from release.errors import ReleaseError
@@ -27,10 +27,11 @@ def check_deltas(
     apply: ApplyDelta,
     channel: str,
     version: Version,
+    absent: Collection[Version] = (),
 ) -> Iterator[tuple[str, str]]:
     """Apply each delta to a release. Yield the file name and error message of each bad delta.
 
-    A delta is skipped if its source release is no longer in the channel.
+    A delta is skipped if its source release is no longer in the channel, or is `absent`.
 
     Args:
         directory: the repository directory if it is local. If None, files are downloaded to
@@ -40,7 +41,7 @@ def check_deltas(
     for delta in session.differences(channel, version):
         ends = (offers.offer(each) for each in (delta.version, version))
         old, new = (each and each.of_variant(delta.variant) for each in ends)
-        if old is None or new is None:
+        if old is None or new is None or delta.version in absent:
             continue
         try:
             root_hash = apply(

@@ -44,6 +44,8 @@ class ReleaseReport:
         deltas: the source version and the size in bytes of each delta to this release.
         qualification: what the release has passed, if anything is known.
         qualification_notes: the test results that are absent or do not count.
+        pruned: the names of the files that retention has removed. They are not in `files`.
+        left_out: the same for the files that an export has left out.
     """
 
     channel: str
@@ -55,6 +57,8 @@ class ReleaseReport:
     problems: tuple[Problem, ...]
     qualification: Record | None = None
     qualification_notes: tuple[str, ...] = ()
+    pruned: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +72,7 @@ class Report:
         bytes_read: the number of bytes that were hashed.
         seconds: the duration of the verification.
         supplements: the advisories and other signed files that were read beside the releases.
+        left_out: the channel and version of each release that an export has left out.
     """
 
     location: str
@@ -81,6 +86,7 @@ class Report:
     bytes_read: int
     seconds: float
     supplements: tuple[Target, ...] = ()
+    left_out: tuple[tuple[str, Version], ...] = ()
 
     @property
     def problems(self) -> Iterator[Problem]:
@@ -107,6 +113,7 @@ class Report:
             "milliseconds": int(self.seconds * 1000),
             "problems": [{"where": each.path, "what": each.message} for each in self.metadata],
             "releases": [_release(each) for each in self.releases],
+            "left_out": [{"channel": name, "version": str(each)} for name, each in self.left_out],
         }
 
 
@@ -118,6 +125,8 @@ def _release(release: ReleaseReport) -> Json:
         "good": not release.problems,
         "qualification": release.qualification.as_json() if release.qualification else None,
         "qualification_notes": list(release.qualification_notes),
+        "pruned": list(release.pruned),
+        "left_out": list(release.left_out),
         "rebuilds": {
             "different": sorted(release.rebuilds.mismatched),
             "strangers": release.rebuilds.untrusted,

@@ -1,0 +1,200 @@
+"""`./strake repository`: configure a repository, check it from outside, or move it to a bucket."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import click
+
+from cli.byte_progress import DelayedProgressBar
+from cli.groups import SubcommandGroup
+from cli.hints import suggest
+from cli.progress import log
+from cli.release_options import (
+    RepositoryPath,
+    keys_option,
+    now,
+    open_repository,
+    repository_dir,
+    repository_option,
+    writable_store,
+)
+from release.bucket import BucketPath
+from release.repository import Repository, RepositoryError, Store, public, settings
+from release.repository import move as moves
+from release.repository.garbage import live_files
+from release.repository.settings import Settings
+from services.lib.plural import counted
+
+_CONFIGURE = "./strake repository configure"
+
+
+@click.group(cls=SubcommandGroup)
+def repository() -> None:
+    """Configure a release repository, check it from outside, or move it to a bucket.
+
+    \b
+    ./strake repository move s3://acme-os/releases --public-url https://os.example.org
+    ./strake repository configure --keep-releases 5
+    ./strake repository check --repository s3://acme-os/releases
+    """
+
+
+def _count(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
+    if text not in (None, "all") and not (text and text.isdecimal() and int(text[:9]) > 0):
+        raise click.BadParameter(f"{text!r} is neither a number from 1 nor `all`")
+    return text
+
+
+@repository.command()
+@click.option(
+    "--public-url",
+    metavar="URL",
+    help="Where machines read the repository, or `none`. Each change is then checked there.",
+)
+@click.option(
+    "--keep-releases",
+    metavar="N",
+    callback=_count,
+    help="Keep the images of each channel's newest N releases, or of `all`.",
+)
+@click.option("--dry-run", is_flag=True, help="Show the result, and change nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@repository_option
+@keys_option
+def configure(
+    public_url: str | None,
+    keep_releases: str | None,
+    dry_run: bool,
+    as_json: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Show or change the settings, which are stored in the repository for all its publishers.
+
+    With --keep-releases, each cut, promotion and refresh takes the images of older releases out of
+    the metadata. That cannot be undone, so the releases that are due are listed. Their manifests,
+    SBOMs, signatures and sources stay, and so does every image that machines still need.
+
+    \b
+    ./strake repository configure --public-url https://os.example.org
+    ./strake repository configure --keep-releases 5 --dry-run
+    """
+
+    def change(old: Settings) -> Settings:
+        if public_url is not None:
+            old = replace(old, public_url=None if public_url == "none" else public_url.rstrip("/"))
+        if keep_releases is not None:
+            old = replace(old, keep_releases=None if keep_releases == "all" else int(keep_releases))
+        return old
+
+    store = Store(repository_dir(repository, brand))
+    new = change(settings.load(store))
+    due = []
+    if new.keep_releases and store.exists():
+        opened = open_repository(store.directory, keys, brand)
+        state = opened.state()
+        due = opened.to_prune(state, now(), new.keep_releases) if state else []
+    if not dry_run and (public_url, keep_releases) != (None, None):
+        new = settings.change(writable_store(store.directory, brand), change)
+    if as_json:
+        rows = [
+            {"channel": e.channel, "version": str(e.version), "files": len(e.files), "size": e.size}
+            for e in due
+        ]
+        click.echo(json.dumps({**asdict(new), "to_prune": rows}, indent=2))
+        return
+    click.echo(f"public URL:     {new.public_url or 'none'}")
+    click.echo(f"releases kept:  {new.keep_releases or 'all'}")
+    for each in due:
+        files = f"{counted(len(each.files), 'file')}, {each.size / 1e6:,.0f} MB"
+        click.echo(f"{each.version} in {each.channel} will lose {files}")
+    if dry_run:
+        click.echo("nothing was changed", err=True)
+    elif due:
+        suggest("apply it now", command="./strake refresh", err=True)
+    elif public_url and new.public_url and store.exists():
+        suggest("try the URL", command="./strake repository check", err=True)
+
+
+@repository.command()
+@click.option("--public-url", metavar="URL", help="Check this URL instead of the configured one.")
+@repository_option
+@keys_option
+def check(public_url: str | None, repository: Path | None, keys: Path | None, brand: str) -> None:
+    """Check that the public URL serves every signed file, and that a bucket is safe to publish in.
+
+    A bucket must honour conditional writes. Through the public URL, metadata is compared in full,
+    and other files by their size. To hash every file as well, run ./strake verify with that URL.
+    """
+    opened = open_repository(repository, keys, brand)
+    url = Settings(public_url).public_url or settings.load(opened.store).public_url
+    if opened.store.is_bucket:
+        opened.store.probe()
+        click.echo(f"{opened.store.directory} honours conditional writes")
+    if url is None:
+        raise RepositoryError(
+            f"{opened.store.directory} has no public URL",
+            "pass --public-url URL, here or to this command",
+            command=_CONFIGURE,
+        )
+    _check(opened, opened.store, url)
+
+
+@repository.command()
+@click.argument("destination", type=RepositoryPath(), metavar="BUCKET")
+@click.option("--public-url", metavar="URL", help="Where machines will read the bucket.")
+@repository_option
+@keys_option
+def move(
+    destination: Path,
+    public_url: str | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Copy the repository into BUCKET, an s3://, gs:// or az:// URL, and publish there from now on.
+
+    Everything is copied, also the archived packages, sources and statements. Nothing is signed
+    again, and the source is not changed. If the command is interrupted, run it again: it skips
+    what has arrived.
+
+    \b
+    ./strake repository move s3://acme-os/releases --public-url https://os.example.org
+    """
+    if not isinstance(destination, BucketPath):
+        raise click.BadParameter("write it like s3://acme-os/releases", param_hint="BUCKET")
+    url = Settings(public_url and public_url.rstrip("/")).public_url
+    source, store = open_repository(repository, keys, brand), Store(destination)
+    with DelayedProgressBar("uploading") as bar:
+        moved = moves.move(source, destination, bar.set_total, bar.advance)
+    if url:
+        settings.change(store, lambda old: replace(old, public_url=url))
+    click.echo(f"{destination} has {counted(moved.files, 'file')}, {moved.size / 1e6:,.0f} MB")
+    click.echo(
+        f"{source.store.directory} is unchanged; from now on, publish only in the bucket: "
+        f"export STRAKE_REPOSITORY={destination}",
+        err=True,
+    )
+    if not (url := settings.load(store).public_url):
+        command = f"{_CONFIGURE} --repository {destination} --public-url URL"
+        suggest("warning: not checked as machines see it; set the URL", command=command, err=True)
+        return
+    try:
+        _check(source, store, url)
+    except public.NotPublicError as error:
+        error.message = f"the files have arrived, but {error.message}"
+        error.command += f" --repository {destination}"
+        raise
+
+
+def _check(signed: Repository, store: Store, url: str) -> None:
+    state = signed.state()
+    names = [*live_files(state)] if state else []
+    names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
+    log(f"checking {counted(len(names), 'file')} through {url}")
+    count = public.check(store, url, [store.directory / name for name in names], log)
+    click.echo(f"{url} serves all {count} signed files")

@@ -1,0 +1,13 @@
+"""The exceptions of object storage. A missing object raises FileNotFoundError instead."""
+
+from __future__ import annotations
+
+from release.errors import ReleaseError
+
+
+class BucketError(ReleaseError):
+    """A bucket cannot be used. It is no OSError, so that nobody takes it for a missing file."""
+
+
+class NoReplyError(BucketError):
+    """A request got no usable reply. If it was a write, it may have taken effect."""

@@ -1,0 +1,106 @@
+"""Check that a repository's public URL serves what was published, as machines request it."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from urllib.parse import quote
+
+from release.bucket.client import in_parallel
+from release.repository.bucket_transaction import timestamp_version
+from release.repository.errors import RepositoryError
+from release.repository.store import Store
+from release.repository.transaction import TIMESTAMP
+from services.lib.http.client import Client
+from services.lib.http.errors import HttpError, StatusError
+from services.lib.retry import Backoff
+from services.lib.trust import LIMITS
+
+WAIT_S = 60
+"""How long a cache may take to show a new timestamp."""
+
+_BACKOFF = Backoff(1.0, 10.0)
+_MAX_AGE = re.compile(r"(?:max-age|s-maxage)=(\d{1,12})")
+_HINT = (
+    "check that the URL leads to this repository, that anyone may read it, and that no cache "
+    "keeps the timestamp or a 404 response; then check again"
+)
+
+
+class NotPublicError(RepositoryError):
+    """Machines do not get what the repository holds."""
+
+
+def check(store: Store, url: str, files: Iterable[Path], log: Callable[[str], None]) -> int:
+    """Compare the timestamp and some files with those at `url`. Return the number of files.
+
+    Metadata is compared in full, and targets by their size, so that no release is downloaded.
+
+    Raises:
+        NotPublicError: a file is missing or differs.
+    """
+    client, base = Client(agent="services.lib.trust"), url.rstrip("/")
+    _await_timestamp(store, client, base, log)
+
+    def problem(path: Path) -> str:
+        relative = path.relative_to(store.directory).as_posix()
+        address = f"{base}/{quote(relative)}"
+        try:
+            if relative.startswith("metadata/"):
+                same = client.read(address, LIMITS.targets_max_length) == path.read_bytes()
+            else:
+                same = _size(client, address) == path.stat().st_size
+        except HttpError as error:
+            return error.message
+        except FileNotFoundError:
+            return f"{path} is missing"
+        return "" if same else f"{address} differs from {path}"
+
+    wanted = sorted(set(files) - {store.metadata / TIMESTAMP})
+    if problems := [each for each in in_parallel(problem, wanted) if each]:
+        more = f" (and {len(problems) - 1} more)" if problems[1:] else ""
+        raise _error(base, f"{problems[0]}{more}")
+    return len(wanted) + 1
+
+
+def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:
+    address, waited, failures = f"{base}/metadata/{TIMESTAMP}", 0.0, 0
+    while True:
+        try:
+            with client.open(address, headers={"Cache-Control": "no-cache"}) as response:
+                policy = response.getheader("Cache-Control") or ""
+                served = response.read_all(LIMITS.timestamp_max_length)
+        except HttpError as error:
+            if isinstance(error, StatusError) and error.status < 500 or failures >= 2:
+                raise _error(base, error.message) from error
+            problem = error.message
+        else:
+            if served == (current := store.read(TIMESTAMP) or b""):
+                break
+            ours, theirs = timestamp_version(current), timestamp_version(served)
+            if not 0 < theirs < ours:
+                raise _error(base, f"{address} is not this repository's timestamp")
+            problem = f"{address} has version {theirs} instead of {ours}"
+        if waited >= WAIT_S:
+            raise _error(base, f"after {waited:.0f} s, {problem}")
+        if not failures:
+            log(f"waiting: {problem}")
+        failures += 1
+        waited += _BACKOFF.delay(failures)
+        time.sleep(_BACKOFF.delay(failures))
+    if (age := max(map(int, _MAX_AGE.findall(policy)), default=0)) > WAIT_S:
+        log(f"warning: caches may keep {address} for {age} s; let them obey its no-cache header")
+
+
+def _size(client: Client, address: str) -> int | None:
+    with client.open(address, method="HEAD") as response:
+        length = response.getheader("Content-Length") or ""
+    return int(length) if length.isdecimal() else None
+
+
+def _error(base: str, problem: str) -> NotPublicError:
+    return NotPublicError(
+        f"machines cannot update from {base}: {problem}", _HINT, command="./strake repository check"
+    )
