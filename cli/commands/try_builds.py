@@ -12,6 +12,7 @@ from cli.commands.build import artifacts, product_target, run_build
 from cli.commands.try_setup import scenario
 from cli.completers import complete_targets
 from cli.progress import Durations, Progress
+from qa.scenarios.builds import modules as kernel_modules
 from qa.scenarios.builds import product_images as product
 from qa.subject import IMAGE
 from tools.buildsystem import pants
@@ -29,6 +30,18 @@ def product_images() -> None:
     """
     with scenario() as context:
         product.run(context)
+
+
+@click.command()
+def modules() -> None:
+    """Build a brand with kernel modules of its own, and load them under Secure Boot.
+
+    The modules come from a source directory, a dkms.conf and one of Debian's DKMS packages. A
+    virtual machine must load them before and after an update. A machine that lacks the brand's key
+    must boot without them, and say why. The exit status is 1 if any step fails.
+    """
+    with scenario() as context:
+        kernel_modules.run(context)
 
 
 @click.command()

@@ -20,6 +20,7 @@ from services.update.settings import update_conf
 from tools import brand
 
 DESCRIPTIONS = Path(__file__).with_name("settings.toml")
+_ARRAYS = ("container_image", "kernel_module")
 
 
 class _RecordingTable(toml.Table):
@@ -74,7 +75,8 @@ def brand_toml(root: Path) -> str:
     directory = root / BRANDS / DEFAULT_BRAND
     sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
     keys: dict[str, tuple[str, bool]] = {}
-    top = _RecordingTable({**sample, "container_image": [{"name": "agent"}]}, "", keys)
+    sample["add"] = {**sample.get("add", {}), "flavors": ["metal"]}  # Kernel modules need it.
+    top = _RecordingTable({**sample, **{name: [{"name": "a"}] for name in _ARRAYS}}, "", keys)
     brand.read_brand(top, directory)
     _require_same("brand.toml", keys, texts["keys"])
     parts = [texts["before"]]
@@ -87,7 +89,7 @@ def brand_toml(root: Path) -> str:
             )
             for key in members
         )
-        title = f"[[{name}]]" if name == "container_image" else f"[{name}]"
+        title = f"[[{name}]]" if name in _ARRAYS else f"[{name}]"
         parts += [f"## {title if name else 'Top-level keys'}"]
         parts += [table(("Key", "Meaning", "Value"), rows), texts["notes"].get(name, "")]
     return page("brand.toml", *parts, texts["after"])
