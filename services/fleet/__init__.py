@@ -14,5 +14,6 @@ The layers, from top to bottom:
     engine, agent   assign units to machines; run them through the local systemd
     registry        the cluster's state in etcd
     unit            unit files, including their `[X-Fleet]` section
+    architecture    the metadata by which a unit asks for x86-64 or arm64
     model, events   the data types, and the engine's input
 """

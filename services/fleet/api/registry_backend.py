@@ -20,6 +20,7 @@ from collections.abc import (
 )
 from contextlib import contextmanager
 
+from services.fleet import architecture
 from services.fleet.api import journal_relay, moves
 from services.fleet.api.backend import (
     Event,
@@ -95,6 +96,10 @@ class RegistryBackend:
 
     async def put(self, unit: Unit) -> None:
         with _translate_errors():
+            if architecture.is_asked_for(unit.requirements):  # The leader may be too old to do it.
+                key, machines = architecture.KEY, await self._registry.machines()
+                unlabelled = [each.id for each in machines if key not in each.metadata]
+                await self._registry.default_metadata(unlabelled, key, architecture.DEFAULT)
             await self._registry.put(unit)
 
     async def set_desired(

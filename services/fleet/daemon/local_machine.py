@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from pathlib import Path
 
-from services.fleet import addresses, interfaces
+from services.fleet import addresses, architecture, interfaces
 from services.fleet.client.settings import Settings
 from services.fleet.model import FleetMachine, Resources
 
@@ -29,7 +29,7 @@ def machine(machine_id: str, settings: Settings, declared_disk: int) -> FleetMac
     return FleetMachine(
         machine_id,
         settings.public_ip or cluster_ip(settings.members) or primary_ip(),
-        settings.metadata,
+        {**settings.metadata, **architecture.declared()},
         _capacity(disk, declared_disk),
         hostname=socket.gethostname(),
         disk_full=is_full(disk),

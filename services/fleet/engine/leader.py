@@ -12,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence, Set
 
+from services.fleet import architecture
 from services.fleet.engine.heap_freezer import HeapFreezer
 from services.fleet.engine.scheduler import Decision, step
 from services.fleet.engine.state import ClusterState
@@ -78,6 +79,7 @@ class Engine:
         cluster = self.cluster = ClusterState()
         log.info("this engine is now the leader")
         self._metrics.set("fleet_engine_leader_start_time", time.time())
+        unlabelled = architecture.Unlabelled()
         with HeapFreezer(cluster) as freezer:
             async with self._registry.feed() as feed:
                 async for events in feed:
@@ -95,6 +97,10 @@ class Engine:
                     if cluster.timers:
                         feed.enqueue_later(tuple(cluster.timers), MIN_HEALTHY_S)
                         cluster.timers.clear()
+                    if machines := unlabelled.after(events):
+                        await self._registry.default_metadata(
+                            machines, architecture.KEY, architecture.DEFAULT
+                        )
 
     async def _check_leadership(self, leader_guard: Guard) -> None:
         """Raise StoreError if the leader key is gone. Its lease outlives a deletion of the key."""

@@ -38,6 +38,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any
@@ -54,7 +55,7 @@ from services.fleet.model import (
     Unit,
     UnitState,
 )
-from services.fleet.registry.store import Change, Guard
+from services.fleet.registry.store import Change, Guard, Item
 
 LAYOUT_VERSION = 1
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
@@ -290,6 +291,27 @@ def decode_machine(machine_id: str, value: bytes, changed: bytes | None) -> Flee
         metadata={key: value for key, value in metadata.items() if value},
         cordoned=machine.cordoned or overrides.get("cordoned", False),
     )
+
+
+def default_metadata(
+    machine_id: str, items: Mapping[str, Item], key: str, value: str
+) -> Change | None:
+    """Build the transaction that overrides a metadata key, unless the machine has or hides it.
+
+    `items` has the machine's registration and overrides. If one is malformed, nothing is changed.
+    """
+    name = f"changed/{machine_id}"
+    own, changed = items.get(f"machines/{machine_id}"), items.get(name)
+    try:
+        fields = load(changed.value) if changed and changed.value else {}
+        overrides = fields.get("metadata", {})
+        if own is None or key in overrides or load(own.value or b"")["metadata"].get(key):
+            return None
+        fields["metadata"] = {**overrides, key: value}
+    except (ValueError, KeyError, TypeError, AttributeError):
+        return None
+    guard = Guard(name, revision=changed.revision if changed else 0)
+    return Change((guard,), ((name, dump(fields)),))
 
 
 def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachine:

@@ -185,6 +185,23 @@ class Registry:
                 return
         raise StoreError(f"too many concurrent updates of machine {machine_id}", "try again")
 
+    async def default_metadata(self, machine_ids: Collection[str], key: str, value: str) -> None:
+        """Set an override on those live machines that neither declare nor override a key."""
+        pending = list(machine_ids)
+        for _ in range(MAX_ATTEMPTS):
+            kinds = ("machines", "changed")
+            found = await self.get(*(f"{kind}/{each}" for each in pending for kind in kinds))
+            planned = {
+                each: change
+                for each in pending
+                if (change := changes.default_metadata(each, found, key, value))
+            }
+            applied = await self.store.commit(list(planned.values())) if planned else ()
+            pending = [each for each, done in zip(planned, applied, strict=True) if not done]
+            if not pending:
+                return
+        raise StoreError(f"too many concurrent updates of machine {pending[0]}", "try again")
+
     async def states(self, unit: str = "") -> tuple[UnitState, ...]:
         """Return the reported states of all units, or only those of `unit`."""
         items: Collection[Item]

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import TypeVar
 
+from services.fleet.architecture import misspelling
 from services.fleet.model import Affinity, CutOff, Option, Requirements, Resources
 from services.fleet.unit import quantities, service
 from services.fleet.unit.errors import UnitError
@@ -189,11 +190,12 @@ def lint(options: Iterable[Option]) -> Iterator[str]:
                 if not _metadata(value):
                     yield f'MachineMetadata={value} has no effect: expected "key=value"'
                 for pair in _metadata(value):
-                    if warning := merged_pairs(*pair, separator="spaces"):
+                    if warning := merged_pairs(*pair, separator="spaces") or misspelling(*pair):
                         yield f"MachineMetadata={value} matches no machine: {warning}"
         elif key in ("Prefer", "Avoid"):
             for word in option.value.replace('"', " ").split():
-                if warning := merged_pairs(*word.partition("=")[::2], separator="spaces"):
+                pair = word.partition("=")[::2]
+                if warning := merged_pairs(*pair, separator="spaces") or misspelling(*pair):
                     yield f"{key}={word} matches no machine: {warning}"
         elif key == "Conflicts" and (wrong := set(option.value) & set(",;")):
             if "[" not in option.value:

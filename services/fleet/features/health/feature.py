@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from services.fleet import architecture
 from services.fleet.api import schema
 from services.fleet.api.access import Role
 from services.fleet.api.routes import Json, Request, Route, reply
@@ -202,7 +203,7 @@ class Monitor:
         machines = await host.registry.machines() if own.cordoned else (own,)
         report.problems += diagnosis.of_machines(list(map(schema.machine_json, machines)))
         from_token = host.identity.metadata if host.identity else {}
-        for key, value in host.settings().metadata.items():
+        for key, value in {**host.settings().metadata, **architecture.declared()}.items():
             if value not in ("", own.metadata.get(key), from_token.get(key)) and overrides:
                 message = (
                     f"{key}={value} in this machine's own metadata is overridden by the cluster"

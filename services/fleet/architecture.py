@@ -1,0 +1,65 @@
+"""The metadata key `architecture`, by which a unit asks for x86-64 or arm64.
+
+A machine that is not x86-64 declares the key itself. The others get it as an override, and only
+once the cluster has a use for it. Every version of fleetd reads overrides, so the key is right for
+machines that know no architectures, under any leader, and after a rollback. A cluster that has no
+use for the key never sees it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from services.fleet.events import Event, MachineGone, MachineSet, UnitSet
+from services.fleet.model import Requirements
+from services.lib import architectures
+
+KEY = "architecture"
+DEFAULT = architectures.DEFAULT.name
+
+
+def declared() -> dict[str, str]:
+    """Return the metadata that this machine declares about its architecture."""
+    name = architectures.running().name
+    return {} if name == DEFAULT else {KEY: name}
+
+
+def is_asked_for(requirements: Requirements) -> bool:
+    """Return whether the placement of a unit depends on the key."""
+    return (
+        KEY in requirements.metadata
+        or requirements.spread == KEY
+        or any(each.key == KEY for each in requirements.affinities)
+    )
+
+
+def misspelling(key: str, value: str) -> str:
+    """Return a warning if a pair calls an architecture by another name than ours, or else ""."""
+    found = architectures.find(value) if key == KEY else None
+    return f"write {KEY}={found}" if found and found.name != value else ""
+
+
+class Unlabelled:
+    """Follows the engine's events to find the machines that need the override. It does no I/O."""
+
+    def __init__(self) -> None:
+        self._in_use = False
+        self._waiting: set[str] = set()
+
+    def after(self, events: Iterable[Event]) -> list[str]:
+        """Return the IDs of the machines to label now."""
+        for event in events:
+            if isinstance(event, UnitSet):
+                self._in_use = self._in_use or is_asked_for(event.unit.requirements)
+            elif isinstance(event, MachineGone):
+                self._waiting.discard(event.machine_id)
+            elif isinstance(event, MachineSet):
+                if (name := event.machine.metadata.get(KEY)) is None:
+                    self._waiting.add(event.machine.id)
+                else:
+                    self._waiting.discard(event.machine.id)
+                    self._in_use = self._in_use or name == architectures.ARM64.name
+        if not self._in_use:
+            return []
+        found, self._waiting = sorted(self._waiting), set()
+        return found
