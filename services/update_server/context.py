@@ -34,11 +34,11 @@ class Files:
     """What this process can serve of the repository.
 
     Attributes:
-        served: the pairs of a channel and a version whose files it has. None is no restriction.
+        served: the releases whose files it has, as in `GroupState`. None is no restriction.
         problem: why its own copy of the repository is unfit for machines, or empty.
     """
 
-    served: frozenset[tuple[str, str]] | None = None
+    served: frozenset[tuple[str, ...]] | None = None
     problem: str = ""
 
 

@@ -12,7 +12,7 @@ from fastapi import Query, Request
 from pydantic import BaseModel, Field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.lib import flavors
+from services.lib import flavors, variants
 from services.lib.trust import vulnerabilities as published
 from services.update_server import model
 from services.update_server.api import routing
@@ -28,8 +28,13 @@ from services.update_server.store.schema import groups, machines
 
 router = routing.router("vulnerabilities")
 
-# The agent ends Omaha's `board` with its flavor.
-_FLAVOR = sa.case(*((machines.c.board.endswith(f"-{n}"), n) for n in flavors.ALL), else_="")
+# The agent sends its architecture and its flavor as Omaha's `board`.
+_BOARDS = {f"{v.architecture.kernel}-{v.flavor}": v.name for v in variants.ALL if not v.is_x86}
+_FLAVOR = sa.case(
+    *((machines.c.board == board, name) for board, name in _BOARDS.items()),
+    *((machines.c.board.endswith(f"-{n}"), n) for n in flavors.ALL),
+    else_="",
+)
 _AS_OF = Field(description="The date of the newest feeds behind the advisories.")
 _NOTES = Field(description="Why the answer may be incomplete.")
 
@@ -167,7 +172,8 @@ async def _counted(
 
 
 def _build(row: sa.Row[Any]) -> Build:
-    return Build(row.version, next((n for n in flavors.ALL if row.board.endswith(f"-{n}")), ""))
+    flavor = next((n for n in flavors.ALL if row.board.endswith(f"-{n}")), "")
+    return Build(row.version, _BOARDS.get(row.board, flavor))
 
 
 def _builds(rows: Sequence[sa.Row[Any]]) -> Counter[Build]:

@@ -16,6 +16,7 @@ from services.update_server.checks.batches import Batches
 from services.update_server.checks.transaction import Answer, Refusal, Submission
 from services.update_server.context import Server
 from services.update_server.errors import UnavailableError
+from services.update_server.model import Report
 
 Credentials = Callable[[str | None], Awaitable[Caller | None]]
 """Returns the owner of the machine credential in an Authorization header, if it is valid."""
@@ -69,16 +70,13 @@ class OmahaEndpoint:
         authorization = headers.get(b"authorization", b"").decode("latin-1")
         host = headers.get(b"host", b"").decode("latin-1") or "{}:{}".format(*scope["server"])
         files = (self._public_url or f"{scope['scheme']}://{host}") + omaha.REPOSITORY_PATH
-        apps = [
-            messages.to_response(app, await self._submit(app, address, authorization), files)
-            for app in request.apps
-        ]
+        apps = []
+        for app in request.apps:
+            report = messages.to_report(app, address, request.arch)
+            apps.append(messages.to_response(app, await self._submit(report, authorization), files))
         return omaha.render_response(omaha.Response(tuple(apps), int(self._clock()) % 86400))
 
-    async def _submit(
-        self, app: omaha.AppRequest, address: str, authorization: str
-    ) -> Answer | Refusal:
-        report = messages.to_report(app, address)
+    async def _submit(self, report: Report, authorization: str) -> Answer | Refusal:
         try:
             credential = await self._credentials(authorization) if authorization else None
             result = await self._batches.submit(Submission(report, credential))

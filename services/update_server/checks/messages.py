@@ -25,7 +25,7 @@ _KINDS = {
 }
 
 
-def to_report(app: omaha.AppRequest, address: str) -> Report:
+def to_report(app: omaha.AppRequest, address: str, architecture: str = "") -> Report:
     """Return what a request says about one application."""
     return Report(
         normal_app_id(app.app_id),
@@ -46,6 +46,7 @@ def to_report(app: omaha.AppRequest, address: str) -> Report:
         wait_reason=app.wait_reason,
         dry_run=app.dry_run,
         boot_id=app.boot_id,
+        architecture=architecture,
     )
 
 

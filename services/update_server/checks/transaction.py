@@ -167,7 +167,7 @@ class Batch:
         catalogs: Catalogs,
         admission: Admission,
         clock: Callable[[], float],
-        served: Container[tuple[str, str]] | None = None,
+        served: Container[tuple[str, ...]] | None = None,
     ) -> None:
         self._served = served
         self._conn, self._catalogs, self._admission, self._clock = conn, catalogs, admission, clock

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 from urllib.parse import quote, urlsplit
 
-from services.lib import files, textfile
+from services.lib import architectures, files, textfile
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
 from services.lib.http.client import Client
@@ -42,7 +42,14 @@ def _list(call: Call) -> None:
     found, columns = call.items(call.in_app("packages")), _COLUMNS
     if any(package["offers"] for package in found):
         columns = {**columns, "Signed For": _signed_for}
+    if any(len(_architectures(package)) > 1 for package in found):
+        columns = {**columns, "Architectures": _architectures}
     call.table(columns, found)
+
+
+def _architectures(package: Record) -> list[str]:
+    others = (name for each in package["offers"].values() for name in each.get("architectures", ()))
+    return [architectures.DEFAULT.name, *sorted(set(others))]
 
 
 def _signed_for(package: Record) -> list[str]:

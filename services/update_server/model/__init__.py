@@ -13,6 +13,7 @@ from services.update_server.model.catalog import (
     Halt,
     Offer,
     Package,
+    SlotFile,
     normal_app_id,
 )
 from services.update_server.model.machine import (
@@ -52,6 +53,7 @@ __all__ = [
     "Rollout",
     "RolloutState",
     "Stage",
+    "SlotFile",
     "State",
     "TimeWindow",
     "is_version",

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from services.lib import variants
 from services.lib.trust import MetadataError
 from services.lib.trust.vulnerabilities import Assessment, decode
 
@@ -29,7 +30,7 @@ class PackedList:
 
 @dataclass(slots=True)
 class Advisories:
-    """The lists by version and flavor. `problem` says why some may be missing or out of date."""
+    """The lists by version and variant. `problem` says why some may be missing or outdated."""
 
     lists: Mapping[str, Mapping[str, PackedList]] = field(default_factory=dict)
     problem: str = ""
@@ -41,6 +42,9 @@ class Advisories:
         return max(found, default=None)
 
     def of(self, version: str, flavor: str = "") -> dict[str, Assessment | None]:
-        """Return the assessment of one flavor of a release, or of all that are published."""
-        found = self.lists.get(version, {})
-        return {name: each.assessment for name, each in found.items() if flavor in ("", name)}
+        """Return the assessment of one variant of a release, or of all flavors for x86-64."""
+        return {
+            name: each.assessment
+            for name, each in self.lists.get(version, {}).items()
+            if name == flavor or (not flavor and variants.named(name).is_x86)
+        }

@@ -29,6 +29,15 @@ class Application:
 
 
 @dataclass(frozen=True, slots=True)
+class SlotFile:
+    """The root slot image of a release for one architecture. `sha256` is in base64."""
+
+    name: str
+    size: int
+    sha256: str
+
+
+@dataclass(frozen=True, slots=True)
 class Offer:
     """What a channel of the repository has signed about a release.
 
@@ -36,11 +45,13 @@ class Offer:
         percent: the share of machines that may take the release.
         floor: the oldest version that can update to it directly.
         withdrawn: the reason for its withdrawal, or None.
+        architectures: the files for architectures other than x86-64, whose file is the package's.
     """
 
     percent: int = 100
     floor: str | None = None
     withdrawn: str | None = None
+    architectures: dict[str, SlotFile] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,6 +54,7 @@ class Reason(enum.StrEnum):
     FLOOR = "floor"
     MAX_VERSION = "max-version"
     OEM = "oem"
+    ARCHITECTURE = "architecture"
     PINNED = "pinned"
     APPROVAL = "approval"
     PAUSED = "paused"
@@ -204,6 +205,7 @@ class Report:
         failed: the versions that it refuses, because they failed on it.
         wait_reason: why the machine itself puts off the reboot.
         dry_run: whether it only wants to know the answer.
+        architecture: the `arch` of the request's operating system, in the client's spelling.
     """
 
     app_id: str
@@ -224,3 +226,4 @@ class Report:
     wait_reason: str = ""
     dry_run: bool = False
     boot_id: str = ""
+    architecture: str = ""

@@ -25,7 +25,7 @@ from services.update_server.model import (
     State,
     version_key,
 )
-from services.update_server.policy import halts, limits, shares
+from services.update_server.policy import architecture, halts, limits, shares
 from services.update_server.policy.catalog import Catalog, above
 from services.update_server.policy.limits import Usage
 from services.update_server.policy.waits import Wait, moment
@@ -51,7 +51,8 @@ class GroupState:
 
     Attributes:
         served: the pairs of a channel and a signed version whose files machines can download
-            from this server. None is all of them.
+            from this server. None is all of them. If only some architectures of a version are
+            there, each is listed as a third element.
         earlier: the latest rollouts of other versions, as far as the machines at hand need them.
         participants: those machines' records, by the rollout's version and the machine's ID.
     """
@@ -60,7 +61,7 @@ class GroupState:
     group: Group
     rollout: Rollout | None = None
     usage: Usage = field(default_factory=Usage)
-    served: Container[tuple[str, str]] | None = None
+    served: Container[tuple[str, ...]] | None = None
     earlier: dict[str, Rollout] = field(default_factory=dict)
     participants: dict[tuple[str, str], Participant] = field(default_factory=dict)
 
@@ -101,12 +102,17 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
     if isinstance(version, Wait):
         return Decision(wait=version)
 
-    package, staged = state.catalog.packages[version], _is_staged(machine, report, version)
+    own = architecture.of_machine(machine, report)
+    if lacking := architecture.wait(state.catalog, source, version, own):
+        return Decision(wait=lacking)
+
+    package = architecture.package(state.catalog, source, version, own)
+    staged = _is_staged(machine, report, version)
     rollout = state.rollout if state.rollout and state.rollout.version == wanted else None
     if ordered:
         since = machine.ordered_at or 0.0
         halt = _halt(state.group, rollout, since) or halts.wait(state.group, wanted, version, since)
-        halt = halt or _files_wait(state, machine, source, version, staged=staged)
+        halt = halt or _files_wait(state, machine, (source, version, own), staged=staged)
         order = f"order-{machine.ordered_at}"
         return Decision(None if halt else package, halt, staged, order, wanted)
 
@@ -117,7 +123,7 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
         or _halt(state.group, rollout)
         or halts.wait(state.group, wanted, version)
         or (rollout and _share_wait(state, rollout, machine, source, version))
-        or _files_wait(state, machine, source, version, staged=staged)
+        or _files_wait(state, machine, (source, version, own), staged=staged)
     )
     if refusal:
         return Decision(wait=refusal, staged=staged)
@@ -157,6 +163,9 @@ def futile_order(state: GroupState, machine: MachineRecord, report: Report) -> s
     )
     if not wait and isinstance(step := catalog.next_step(source, machine.version, version), Wait):
         wait = step
+    if not wait:
+        own = architecture.of_machine(machine, report)
+        wait = architecture.wait(catalog, report.channel or source, version, own)
     if not wait and not (state.rollout and state.rollout.version == version):
         wait = halts.wait(group, version, version, machine.ordered_at or 0.0)
     return wait.text if wait else ""
@@ -275,13 +284,14 @@ def _share_wait(
 
 
 def _files_wait(
-    state: GroupState, machine: MachineRecord, source: str, version: str, *, staged: bool
+    state: GroupState, machine: MachineRecord, files: tuple[str, str, str], *, staged: bool
 ) -> Wait | None:
+    source, version, _ = files
     if state.served is None or not state.catalog.application.signed:
         return None
     # A refusal would cancel an update that another replica has served.
     under_way = staged or (machine.target == version and machine.state in BUSY)
-    if under_way or (source, version) in state.served:
+    if under_way or (source, version) in state.served or files in state.served:
         return None
     return Wait(Reason.REPOSITORY, f"the update server cannot serve the files of {version} now")
 

@@ -28,7 +28,7 @@ class Exposure(enum.StrEnum):
 
 
 class Build(NamedTuple):
-    """What a machine runs. `flavor` is empty if it does not report one."""
+    """What a machine runs. `flavor` names its variant, and is empty if it does not report one."""
 
     version: str
     flavor: str = ""

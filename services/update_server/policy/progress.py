@@ -21,7 +21,7 @@ from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState,
 from services.update_server.policy.rollouts import Census
 from services.update_server.policy.waits import counted
 
-_EXEMPT = (Reason.OEM, Reason.PINNED)
+_EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
 _LOST = "lost"
 _STUCK = {
     _LOST: "left the group or the stage, or went missing, before a successful update",

@@ -17,7 +17,7 @@ from services.lib import trust
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
 from services.update_server.errors import InvalidError
-from services.update_server.model import OS_APP_ID, Offer, Package, version_key
+from services.update_server.model import OS_APP_ID, Offer, Package, SlotFile, version_key
 from services.update_server.model.advisories import Advisories
 from services.update_server.repository import advisories
 from services.update_server.repository.location import Location, has_file
@@ -36,6 +36,7 @@ class Contents:
         root_digest: identifies the repository, and `snapshot` its version.
         left_out: a sentence for each channel that machines would reject.
         served: the pairs of a channel and a version whose files are there, and `missing` the rest.
+            A version of which only some architectures are there is listed with each of them.
     """
 
     root_digest: str
@@ -43,7 +44,7 @@ class Contents:
     channels: tuple[str, ...]
     packages: dict[str, Package]
     left_out: list[str]
-    served: frozenset[tuple[str, str]]
+    served: frozenset[tuple[str, ...]]
     missing: frozenset[tuple[str, str]]
     advisories: Advisories
 
@@ -73,16 +74,19 @@ def read(
                 channels.append(session.channel(name))
             except (trust.TestKeyError, trust.ExpiredError) as error:
                 left_out.append(f"channel {name} is left out: {error.message}")
-        packages, offered, missing = _packages(channels), set(), set()
+        packages, served, missing = _packages(channels), set[tuple[str, ...]](), set()
         found = previous.served if previous and not location.directory else frozenset()
         for channel in channels:
             offers = sorted(channel.offers, key=lambda each: each.version, reverse=True)
             barriers = {offer.floor for offer in offers}
             for rank, offer in enumerate(offers):
                 key = channel.name, str(offer.version)
-                offered.add(key)
                 look = location.directory or rank < _NEWEST or offer.version in barriers
-                if look and key not in found and not _has_files(source, channel.name, offer):
+                there = every = set(offer.architecture_names)
+                if look and key not in found:
+                    there = _present(source, channel.name, offer)
+                served.update([key] if there == every else ((*key, name) for name in there))
+                if not there:
                     missing.add(key)
                 elif rank < _NEWEST and not packages[key[1]].release_notes:
                     old = previous.packages[key[1]] if previous and key in previous.served else None
@@ -97,7 +101,7 @@ def read(
         names,
         packages,
         left_out,
-        frozenset(offered - missing),
+        frozenset(served),
         frozenset(missing),
         lists,
     )
@@ -133,13 +137,17 @@ def _sha1(source: trust.Source, package: Package) -> str:
     return base64.b64encode(digest.digest()).decode() if size == package.size else ""
 
 
-def _has_files(source: trust.Source, channel: str, offer: trust.Offer) -> bool:
-    """Return whether machines of some flavor can download a release. An export may have one."""
+def _present(source: trust.Source, channel: str, offer: trust.Offer) -> set[str]:
+    """Return the architectures of which some flavor can be downloaded. An export may have one."""
 
     def has(blob: trust.Blob) -> bool:
         return has_file(source, f"targets/{channel}/{offer.version}/{blob.sha256}.{blob.name}")
 
-    return has(offer.manifest) and any(has(f.slot) and has(f.uki) for f in offer.all_files)
+    present = set[str]()
+    for each in offer.all_files if has(offer.manifest) else ():
+        if each.architecture.name not in present and has(each.slot) and has(each.uki):
+            present.add(each.architecture.name)
+    return present
 
 
 def _notes(session: trust.Session, channel: str, version: str) -> str:
@@ -177,7 +185,8 @@ def _packages(channels: list[trust.Channel]) -> dict[str, Package]:
             offers.setdefault(version, {})[channel.name] = Offer(0, withdrawn=withdrawal.why)
         for offer in channel.offers:
             version, floor = str(offer.version), str(offer.floor) if offer.floor else None
-            offers.setdefault(version, {})[channel.name] = Offer(offer.rollout, floor)
+            others = {each.architecture.name: _slot_file(each.slot) for each in offer.architectures}
+            offers.setdefault(version, {})[channel.name] = Offer(offer.rollout, floor, None, others)
             packages.setdefault(version, _package(channel.name, offer))
     return {
         version: replace(packages.get(version) or Package(OS_APP_ID, version), offers=by_channel)
@@ -185,14 +194,20 @@ def _packages(channels: list[trust.Channel]) -> dict[str, Package]:
     }
 
 
+def _slot_file(slot: trust.Blob) -> SlotFile:
+    digest = base64.b64encode(bytes.fromhex(slot.sha256)).decode()
+    return SlotFile(f"{slot.sha256}.{slot.name}", slot.size, digest)
+
+
 def _package(channel: str, offer: trust.Offer) -> Package:
-    """Return a release as Omaha describes it: by its root slot image."""
+    """Return a release as Omaha describes it: by its root slot image for x86-64."""
+    file = _slot_file(offer.slot)
     return Package(
         OS_APP_ID,
         str(offer.version),
         url=f"targets/{channel}/{offer.version}/",
-        name=f"{offer.slot.sha256}.{offer.slot.name}",
-        size=offer.slot.size,
-        sha256=base64.b64encode(bytes.fromhex(offer.slot.sha256)).decode(),
+        name=file.name,
+        size=file.size,
+        sha256=file.sha256,
         created_at=offer.since.timestamp(),
     )

@@ -122,6 +122,7 @@ const offers = (release) =>
         ? channel
         : [badge(`Withdrawn from ${channel}`, "bad"), ` ${offer.withdrawn}`],
       offer.percent < 100 && `, ${percent(offer.percent)} of machines`,
+      Object.keys(offer.architectures).map((name) => `, also for ${name}`).join(""),
       offer.floor && `, from ${offer.floor} on`,
     ),
   );

@@ -1,0 +1,46 @@
+"""Gives a machine only the releases, and only the files, that are for its architecture.
+
+Packages that an operator uploads have no architecture, and go to every machine of their group.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import lru_cache
+
+from services.lib import architectures
+from services.update_server.model import MachineRecord, Package, Reason, Report
+from services.update_server.policy.catalog import Catalog
+from services.update_server.policy.waits import Wait
+
+_DEFAULT = architectures.DEFAULT.name
+
+
+def of_machine(machine: MachineRecord, report: Report) -> str:
+    """Return a machine's architecture. One that names none is x86-64."""
+    return named(machine.board, report.architecture)
+
+
+@lru_cache(maxsize=256)
+def named(board: str, reported: str = "") -> str:
+    """Return the architecture in a board such as `aarch64-metal` or `amd64-usr`, or `reported`."""
+    found = architectures.find(board) or architectures.find(board.rpartition("-")[0])
+    return (found or architectures.named(reported or _DEFAULT)).name
+
+
+def wait(catalog: Catalog, source: str, version: str, architecture: str) -> Wait | None:
+    """Return why a usable version is not for an architecture, or None if it is."""
+    if architecture == _DEFAULT or not catalog.application.signed:
+        return None
+    if architecture in catalog.offer(source, version).architectures:
+        return None
+    return Wait(Reason.ARCHITECTURE, f"{version} has no build for {architecture}")
+
+
+def package(catalog: Catalog, source: str, version: str, architecture: str) -> Package:
+    """Return a version's package, with the file for an architecture that it has."""
+    found = catalog.packages[version]
+    if architecture == _DEFAULT or not catalog.application.signed:
+        return found
+    file = catalog.offer(source, version).architectures[architecture]
+    return replace(found, name=file.name, size=file.size, sha256=file.sha256, sha1="")
