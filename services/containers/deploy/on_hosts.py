@@ -103,25 +103,30 @@ class _Deployment:
         )
 
     def _build(self) -> _Supplies:
-        """Build where the last version was built, whose cache gives an unchanged image again."""
+        """Build where the last version was built, whose cache gives an unchanged image again.
+
+        Each image is built once for each architecture that runs it.
+        """
         was_on = {it.id: it.on for it in self._record.deployed.instances}
-        built: dict[str, tuple[SurveyedHost, str]] = {}
+        built: dict[tuple[str, str], tuple[SurveyedHost, str]] = {}
         for instance in self._wanted.instances:
             component, target = (
                 self._wanted.components[instance.component],
                 self._machines[instance.on],
             )
-            if component.build and (name := component.template.image) not in built:
+            name = component.template.image
+            if component.build and (name, target.architecture) not in built:
                 old = self._machines.get(was_on.get(instance.id, ""), target)
                 machine = old if old.architecture == target.architecture else target
-                built[name] = (
+                built[name, target.architecture] = (
                     machine,
                     builds.run(self._client, machine.host, name, component.build, self._say),
                 )
         found = {}
         for instance in self._wanted.instances:
-            if (name := self._image_name(instance)) in built:
-                (machine, image_id), target = built[name], self._machines[instance.on]
+            name, target = self._image_name(instance), self._machines[instance.on]
+            if (name, target.architecture) in built:
+                machine, image_id = built[name, target.architecture]
                 source = None if machine is target else machine.host
                 found[target.id, name] = ImageSource(target, name, image_id, source, built=True)
         return found

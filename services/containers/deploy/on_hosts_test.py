@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 import pytest
 
 from services.containers.api.errors import (
@@ -9,7 +11,8 @@ from services.containers.api.errors import (
     Unreachable,
 )
 from services.containers.client import LOCAL, Host
-from services.containers.deploy import file_format, images, rollout
+from services.containers.deploy import builds, file_format, images, rollout
+from services.containers.deploy.description import Build
 from services.containers.deploy.testkit import FakeHosts, component, image_id
 from services.containers.model.link import parse_links
 
@@ -299,3 +302,25 @@ def test_a_refused_copy_of_a_build_is_not_replaced_by_a_pull_of_the_same_name(ho
     hosts.two.images["web:1"]["Built"] = False
     hosts.deploy(APP)
     assert hosts.one.containers["web-1"].container.image_id == image_id("web:1")
+
+
+def test_an_image_is_built_once_for_each_architecture(hosts, monkeypatch, tmp_path):
+    def build(client, host, image, *_):
+        target = hosts.named(host)
+        built.append(target.architecture)
+        target.build(image, len(built))
+        return target.images[image]["Id"]
+
+    def from_json(document):
+        wanted = parse(document)
+        own = {name: replace(it, build=Build(tmp_path)) for name, it in wanted.components.items()}
+        return replace(wanted, components=own)
+
+    built, parse = [], file_format.from_json
+    monkeypatch.setattr(builds, "run", build)
+    monkeypatch.setattr(file_format, "from_json", from_json)
+    hosts.two.architecture = "aarch64"
+    hosts.deploy([component("web", 8080, Count=3)], "one two three")
+    one, two, three = ([it.container.image_id for it in on.values()] for on in hosts.containers())
+    assert built == ["x86_64", "aarch64"]
+    assert one == three != two

@@ -49,6 +49,7 @@ class FakeHost:
     """The containers whose variables have changed since they started."""
     ran: list[str] = field(default_factory=list)
     """The containers whose release step or one-off command has run."""
+    architecture: str = "x86_64"
     is_old: bool = False
     """Whether its gear knows only the first API level."""
 
@@ -109,7 +110,11 @@ class FakeHost:
         return dict.fromkeys(self.listening, "") | owners
 
     def _survey(self) -> Json:
-        identity = {"Machine": self.address, "Boot": self.address, "Architecture": "x86_64"}
+        identity = {
+            "Machine": self.address,
+            "Boot": self.address,
+            "Architecture": self.architecture,
+        }
         state = {"Containers": list(self.containers), "Deployments": self.records}
         return {
             **identity,

@@ -19,9 +19,10 @@ from services.containers.host.local_images import PINNED
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import inspect
 from services.containers.trust import admission
-from services.lib import podman
+from services.lib import architectures, podman
 
 SPOOL = "/var/tmp"
+_EMULATORS = Path("/proc/sys/fs/binfmt_misc")
 _ID = re.compile(r"[0-9a-f]{64}")
 _TAGGED_NAME = re.compile(r"(localhost|[^/]*[.:][^/]*)/[a-z0-9._/-]+:\w[\w.-]*", re.ASCII)
 
@@ -124,11 +125,30 @@ def _check_contents(file: IO[bytes], image_id: str) -> None:
             paths = [os.path.normpath(path) for path in archive.getnames()]
             (entry,) = json.loads(_member(archive, "manifest.json"))
             has_names = any(key.casefold() == "repotags" and entry[key] for key in entry)
-            config = hashlib.sha256(_member(archive, entry["Config"])).hexdigest()
+            config = _member(archive, entry["Config"])
     except (tarfile.TarError, KeyError, TypeError, ValueError, AttributeError):
         raise Invalid("the archive is not one image in Docker's format") from None
-    if has_names or paths.count("manifest.json") != 1 or config != image_id:
+    if (
+        has_names
+        or paths.count("manifest.json") != 1
+        or hashlib.sha256(config).hexdigest() != image_id
+    ):
         raise Invalid(f"the archive must hold only the image {image_id[:12]}, without names")
+    _check_architecture(config)
+
+
+def _check_architecture(config: bytes) -> None:
+    """Refuse an image whose programs this host can neither run nor emulate."""
+    try:
+        its = architectures.find(str(json.loads(config)["architecture"]))
+    except (KeyError, TypeError, ValueError):
+        return  # podman judges a malformed configuration.
+    own = architectures.running()
+    if its and its != own and not (_EMULATORS / f"qemu-{its.kernel}").exists():
+        raise Invalid(
+            f"the image is for {its}, and this host is {own}",
+            f"build it on a host that is {own}, or pull it from a registry",
+        )
 
 
 def _member(archive: tarfile.TarFile, name: str) -> bytes:
