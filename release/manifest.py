@@ -35,7 +35,7 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release.canonical import Json, encode
@@ -134,6 +134,18 @@ class Manifest:
     def variants(self) -> tuple[Variant, ...]:
         """The bootable systems of the release, the default one first."""
         return variants.listed(self.flavors[1:], self.architectures[1:])
+
+    def of_architecture(self, name: str) -> Manifest:
+        """Return the part that is for one architecture, with the kinds that x86-64 uses.
+
+        What all architectures share, such as the notes, belongs to the part for x86-64.
+        """
+        own = tuple(
+            replace(each, kind=variants.plain_kind(each.kind))
+            for each in self.artifacts
+            if variants.architecture_of_kind(each.kind).name == name
+        )
+        return replace(self, artifacts=own)
 
     def by_kind(self, kind: str) -> Artifact:
         """Return the only artifact of the given kind.

@@ -10,8 +10,8 @@ Checks name files by the build targets of the default brand, whatever the brand 
 - `prebuilt` takes some outputs from given directories.
 - `unpublished` derives the outputs that a release does not publish from those that it does.
 
-A check whose subject does not exist, such as the metal flavor of a brand that has none, gets
-`NotApplicable`.
+A check whose subject does not exist, such as the metal flavor or arm64 of a brand without it,
+gets `NotApplicable`.
 
 The test host has none of a brand's private keys. So a check takes the Secure Boot certificate from
 the UKI (`secure_boot_certificate`), and file names from the release (`brand_id`).
@@ -23,13 +23,14 @@ import functools
 import os
 from pathlib import Path
 
-from qa.subject.base import IMAGE, METAL, TREE, Subject
+from qa.subject.base import ARM64, IMAGE, METAL, TREE, Subject
 from qa.subject.errors import NotApplicable, SubjectError
 from qa.subject.prebuilt import PrebuiltSubject
 from qa.subject.published import PublishedSubject, load_subject
 from qa.subject.work_tree import Builder, WorkTreeSubject, build_quietly
 
 __all__ = [
+    "ARM64",
     "IMAGE",
     "METAL",
     "TREE",

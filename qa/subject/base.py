@@ -12,6 +12,7 @@ from services.lib.version import Version, parse_version
 
 IMAGE = "os/image:strake"
 METAL = "os/image:metal"
+ARM64 = "os/image:arm64"
 TREE = "os/rootfs:tree"
 
 

@@ -28,7 +28,7 @@ from qa.subject.base import Subject
 from qa.subject.errors import NotApplicable, SubjectError
 from release.artifacts import BRANDS, DEFAULT_BRAND, artifact_set
 from release.manifest import Artifact, Kind, Manifest, load_manifest
-from services.lib import flavors, locks, textfile
+from services.lib import architectures, flavors, locks, textfile
 from services.lib.files import link_or_copy, sha256
 from services.lib.version import Version
 from tools.brand import load_brand
@@ -36,9 +36,13 @@ from tools.brand import load_brand
 DESCRIPTION = "subject.json"
 
 _SOURCE = Path(__file__).resolve().parents[2]
-_DISKS = ("os/image:strake", "os/image:metal")
-_TREES = {"os/rootfs:tree": "os/image:strake", "os/image:metal-tree": "os/image:metal"}
-_COCKPIT = "os/image:cockpit-sysext"
+_DISKS = ("os/image:strake", "os/image:metal", "os/image:arm64")
+_TREES = {
+    "os/rootfs:tree": "os/image:strake",
+    "os/image:metal-tree": "os/image:metal",
+    "os/image:arm64-tree": "os/image:arm64",
+}
+_COCKPITS = ("os/image:cockpit-sysext", "os/image:arm64-cockpit")
 _COPIES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "os/image:slot": {"os/image:strake": ("root.slot", "slot.json")},
     "os/image:uki": {"os/image:strake": ("strake.efi", "uki.json")},
@@ -51,6 +55,9 @@ _COPIES: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     },
     "os/image:metal-kernel": {"os/image:metal": ("bzImage", "initrd")},
     "os/image:metal-initrd": {"os/image:metal-pxe": ("root.cpio.zst",)},
+    "os/image:arm64-slot": {"os/image:arm64": ("root.slot", "slot.json")},
+    "os/image:arm64-uki": {"os/image:arm64": ("strake.efi", "uki.json")},
+    "os/image:arm64-kernel": {"os/image:arm64": ("bzImage", "initrd")},
 }
 """For each target, its outputs that are published as those of another target."""
 
@@ -129,7 +136,7 @@ class PublishedSubject(Subject):
         elif target in _TREES:
             slot = self.file(_TREES[target], "root.slot")
             unpublished.write_root_archive(slot, into / "tree.json", into / "root.tar")
-        elif target == _COCKPIT:
+        elif target in _COCKPITS:
             unpublished.write_extension_archive(into / "cockpit.raw", into / "cockpit.tar")
 
     def _verified(self, artifact: Artifact) -> Path:
@@ -146,7 +153,8 @@ class PublishedSubject(Subject):
     def _artifacts(self) -> dict[str, dict[str, Artifact]]:
         """The release's artifacts, by build target and by the name of its output."""
         default = load_brand(_SOURCE / BRANDS / DEFAULT_BRAND)
-        renamed = replace(default, id=self.brand_id, flavors=(flavors.METAL,))
+        others = architectures.NAMES[1:]
+        renamed = replace(default, id=self.brand_id, flavors=(flavors.METAL,), architectures=others)
         by_name = {artifact.name: artifact for artifact in self.manifest.artifacts}
         found: dict[str, dict[str, Artifact]] = {}
         for spec in artifact_set(_SOURCE, renamed, self.version).specs:

@@ -24,6 +24,7 @@ from release.audit.model import (
     Status,
 )
 from release.audit.settings import Decision, Ruling
+from services.lib import variants
 
 _NOT_PRESENT = "vulnerable_code_not_present"
 _MAX_LAG = 10
@@ -41,7 +42,7 @@ def assess(
     _require(feeds, contents.debian)
     current: dict[tuple[str, str], list[Decision]] = {}
     for each in decisions:
-        if not each.has_expired(today) and contents.flavor in (each.flavors or (contents.flavor,)):
+        if not each.has_expired(today) and each.covers(variants.named(contents.flavor)):
             current.setdefault((each.id, each.package), []).append(each)
     findings: list[Finding] = []
     for source in contents.sources:

@@ -20,10 +20,11 @@ from release.audit.model import IMAGE, LINUX, AuditError, Binary, Contents, Kern
 from release.channel_log import listed_target
 from release.manifest import Artifact, Kind, Manifest, load_manifest, parse_manifest
 from release.sbom import cyclonedx
-from services.lib import debian_version, flavors
+from services.lib import debian_version, variants
 from services.lib.cli.table import printable
 from services.lib.trust import Session
 from services.lib.trust.file_names import MANIFEST
+from services.lib.variants import Variant
 from services.lib.version import Version
 
 MAX_SBOM = 128 << 20
@@ -59,19 +60,22 @@ class _Sbom:
 
 
 def of_release(manifest: Manifest, read: Read, only: Sequence[str] = ()) -> tuple[Contents, ...]:
-    """Return the contents of each flavor of a release, or `only` of some.
+    """Return the contents of each variant of a release, or `only` of those with these names.
 
     Raises:
         AuditError: an SBOM is missing or malformed, or differs from the manifest.
     """
-    release = _Release(manifest, read)
-    parts = {
-        (each.kind, release.part_name(each)): release.sbom(each)
-        for each in manifest.artifacts
-        if each.kind in PART_KINDS
-    }
-    chosen = (flavor for flavor in manifest.flavors if flavor in (only or (flavor,)))
-    return tuple(release.contents(flavor, parts) for flavor in chosen)
+    chosen = [each for each in manifest.variants if each.name in (only or (each.name,))]
+    found: list[Contents] = []
+    for base in dict.fromkeys(each.base for each in chosen):
+        release = _Release(manifest.of_architecture(base.architecture.name), read, base)
+        parts = {
+            (each.kind, release.part_name(each)): release.sbom(each)
+            for each in release.manifest.artifacts
+            if each.kind in PART_KINDS
+        }
+        found += (release.contents(each, parts) for each in chosen if each.base == base)
+    return tuple(found)
 
 
 def of_published(
@@ -93,31 +97,34 @@ def of_directory(directory: Path, only: Sequence[str] = ()) -> tuple[Contents, .
     )
 
 
-def is_needed(kind: str, flavor: str) -> bool:
-    """Return whether the audit of a flavor reads the artifacts of this kind."""
-    own = (flavors.qualified(each, flavor) for each in (SYSTEM_KIND, evidence.KIND))
-    return kind in (*own, *PART_KINDS)
+def is_needed(kind: str, variant: Variant) -> bool:
+    """Return whether the audit of a variant reads the artifacts of this kind."""
+    own = map(variant.kind, (SYSTEM_KIND, evidence.KIND))
+    return kind in (*own, *map(variant.base.kind, PART_KINDS))
 
 
 @dataclass(frozen=True, slots=True)
 class _Release:
+    """The part of a release that is for the architecture of `base`."""
+
     manifest: Manifest
     read: Read
+    base: Variant
 
-    def contents(self, flavor: str, parts: Mapping[tuple[str, str], _Sbom]) -> Contents:
+    def contents(self, variant: Variant, parts: Mapping[tuple[str, str], _Sbom]) -> Contents:
         version = self.manifest.version
-        if (artifact := self._find(SYSTEM_KIND, flavor)) is None:
-            raise AuditError(f"{version} has no SBOM of its {flavor} flavor")
+        if (artifact := self._find(SYSTEM_KIND, variant)) is None:
+            raise AuditError(f"{version} has no SBOM of its {variant.title}")
         system = self.sbom(artifact, self._source_versions)
         if not system.debian or not any(each.is_kernel for each in system.packages):
             raise AuditError(
                 f"{artifact.name} does not name both its Debian release and its kernel"
             )
-        inputs, kernel_gaps = self._kernel_inputs(system, flavor)
+        inputs, kernel_gaps = self._kernel_inputs(system, variant)
         sources = _sources({("", IMAGE): system, **parts})
         gaps = tuple(map(printable, (*self._gaps(system, parts), *kernel_gaps)))
         return Contents(
-            str(version), flavor, system.debian, sources, inputs, gaps, system.debian_kernel
+            str(version), variant.name, system.debian, sources, inputs, gaps, system.debian_kernel
         )
 
     def sbom(
@@ -132,8 +139,10 @@ class _Release:
         """Return `docker` for `ID_VERSION-docker.cdx.json`, and for `ID_VERSION-docker.raw`."""
         name = artifact.name.partition(f"{self.manifest.version}-")[2] or artifact.name
         if name.endswith(".cdx.json"):
-            return name.removesuffix(".cdx.json").removeprefix("extension-")
-        return name.rpartition(".")[0]
+            stem = name.removesuffix(".cdx.json").removeprefix("extension-")
+        else:
+            stem = name.rpartition(".")[0]
+        return stem.removesuffix(self.base.suffixed(""))
 
     def _gaps(self, system: _Sbom, parts: Mapping[tuple[str, str], _Sbom]) -> Iterator[str]:
         described = {name for _, name in parts}
@@ -158,11 +167,13 @@ class _Release:
             else:
                 yield f"{name} is not audited, because it lists no Debian packages."
 
-    def _kernel_inputs(self, system: _Sbom, flavor: str) -> tuple[KernelInputs | None, list[str]]:
+    def _kernel_inputs(
+        self, system: _Sbom, variant: Variant
+    ) -> tuple[KernelInputs | None, list[str]]:
         by_version = "so the kernel is matched by its version only."
         if system.debian_kernel:
             return None, [f"Debian compiled this flavor's kernel, {by_version}"]
-        if (artifact := self._find(evidence.KIND, flavor)) is None:
+        if (artifact := self._find(evidence.KIND, variant)) is None:
             return None, [
                 f"The release does not list the files of its kernel's build, {by_version}"
             ]
@@ -173,13 +184,13 @@ class _Release:
 
     def _source_versions(self) -> Mapping[str, str]:
         """Return each package's source version from the package list, for the first SBOM format."""
-        if (artifact := self._find("packages", flavors.DEFAULT)) is None:
+        if (artifact := self._find("packages", self.base)) is None:
             return {}
         rows = json.loads(self._checked(artifact))["packages"]
         return {name: row["source_version"] for name, row in rows.items()}
 
-    def _find(self, kind: str, flavor: str) -> Artifact | None:
-        wanted = flavors.qualified(kind, flavor)
+    def _find(self, kind: str, variant: Variant) -> Artifact | None:
+        wanted = variants.plain_kind(variant.kind(kind))
         return next((each for each in self.manifest.artifacts if each.kind == wanted), None)
 
     def _checked(self, artifact: Artifact) -> bytes:

@@ -122,7 +122,7 @@ class KernelInputs:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """The packages of one flavor of a release, with its extensions and its toolbox.
+    """The packages of one variant of a release, named `flavor`, with its extensions and toolbox.
 
     Attributes:
         debian: the number of the Debian release, such as `13`.
@@ -192,7 +192,7 @@ class FeedInfo:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """All findings of one flavor of a release, sorted by source package and ID.
+    """All findings of one variant of a release, named `flavor`, sorted by source package and ID.
 
     `gaps` are sentences that say what the audit could not know.
     """

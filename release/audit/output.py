@@ -12,6 +12,7 @@ from typing import Any
 
 from release.audit.model import Basis, Binary, FeedInfo, Finding, Report, Severity, Status
 from release.audit.settings import Threshold
+from services.lib import variants
 from services.lib.cli.durations import format_age
 from services.lib.cli.table import printable, table_lines
 from services.lib.plural import counted
@@ -93,7 +94,8 @@ def as_text(result: Result, *, everything: bool, detailed: bool = False) -> Iter
         report = audit.report
         channels = f" ({', '.join(audit.channels)})" if audit.channels else ""
         yield ""
-        yield printable(f"{audit.title}{channels}, {report.flavor} flavor: {_summary(report)}")
+        variant = variants.named(report.flavor)
+        yield printable(f"{audit.title}{channels}, {variant.title}: {_summary(report)}")
         if everything or detailed:
             for findings in _by_source(report.findings):
                 yield from _source_lines(findings, True, detailed)
@@ -240,7 +242,7 @@ def _release(audit: Audit, threshold: Threshold, everything: bool) -> dict[str, 
     return {
         "version": report.version,
         "channels": list(audit.channels),
-        "flavor": report.flavor,
+        **variants.named(report.flavor).as_json(),
         "counts": {status.value: counts[status] for status in Status},
         "gaps": list(report.gaps),
         "sources": [

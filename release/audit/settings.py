@@ -12,9 +12,10 @@ from pathlib import Path
 
 from release.audit import fields
 from release.audit.model import JUSTIFICATIONS, AuditError, Finding, Severity, Status
-from services.lib import flavors, textfile, toml
+from services.lib import architectures, flavors, textfile, toml
 from services.lib.cli.durations import duration
 from services.lib.toml import StringFormat, Table
+from services.lib.variants import Variant
 
 FILE = "audit.toml"
 DEBIAN_FEED = "https://security-tracker.debian.org/tracker/data/json"
@@ -84,7 +85,8 @@ class Threshold:
 class Decision:
     """A vendor's decision about a vulnerability in a source package.
 
-    An empty `versions`, `binaries` or `flavors` means all. `expires` is its last day.
+    An empty `versions`, `binaries`, `flavors` or `architectures` means all. `expires` is its last
+    day.
     """
 
     id: str
@@ -96,6 +98,12 @@ class Decision:
     binaries: tuple[str, ...] = ()
     flavors: tuple[str, ...] = ()
     expires: datetime.date | None = None
+    architectures: tuple[str, ...] = ()
+
+    def covers(self, variant: Variant) -> bool:
+        """Return whether the decision is about a flavor and architecture."""
+        scopes = ((variant.flavor, self.flavors), (variant.architecture.name, self.architectures))
+        return all(name in names for name, names in scopes if names)
 
     def has_expired(self, today: datetime.date) -> bool:
         """Return whether the decision no longer counts."""
@@ -107,6 +115,7 @@ class Decision:
             (self.versions, other.versions),
             (self.binaries, other.binaries),
             (self.flavors, other.flavors),
+            (self.architectures, other.architectures),
         )
         is_same = (self.id, self.package) == (other.id, other.package)
         return is_same and all(not (a and b) or {*a} & {*b} for a, b in scopes)
@@ -144,7 +153,8 @@ def parse(text: str, path: Path) -> Settings:
             if any(map(decision.overlaps, decisions.setdefault(decision.id, []))):
                 row.fail(
                     f"there already is a decision about it for {decision.package}",
-                    "remove one, or give them different versions, binaries or flavors",
+                    "remove one, or give them different versions, binaries, flavors"
+                    " or architectures",
                 )
             decisions[decision.id].append(decision)
     return Settings(feeds, threshold, tuple(each for same in decisions.values() for each in same))
@@ -181,6 +191,7 @@ def _decision(row: Table) -> Decision:
         versions=row.strings("versions", _VERSION, default=()),
         binaries=row.strings("binaries", _PACKAGE, default=()),
         flavors=row.strings("flavors", _one_of(*flavors.ALL), default=()),
+        architectures=row.strings("architectures", _one_of(*architectures.NAMES), default=()),
         expires=row.date("expires") if "expires" in row else None,
     )
     if not decision.reason.isprintable():
@@ -189,7 +200,7 @@ def _decision(row: Table) -> Decision:
         row.fail("justification is missing", f"choose one of {', '.join(JUSTIFICATIONS)}")
     if decision.status is not Ruling.NOT_AFFECTED and decision.justification:
         row.fail("only the status not_affected has a justification", "remove it")
-    for name in ("versions", "binaries", "flavors"):
+    for name in ("versions", "binaries", "flavors", "architectures"):
         if name in row and not getattr(decision, name):
             row.fail(f"{name} is empty", "remove the key to mean all of them")
     return decision

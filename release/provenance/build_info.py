@@ -7,14 +7,14 @@ import os
 import platform
 import re
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote
 
 from release.canonical import Json
 from release.git import WorkTree
 from release.provenance.statement import BuildInfo, Dependency
-from services.lib import textfile, toml
+from services.lib import architectures, textfile, toml
 from services.lib.files import sha256
 from tools.brand import Brand
 from tools.debian import lock
@@ -37,6 +37,10 @@ def gather(
 ) -> BuildInfo:
     """Return the provenance data for a build of HEAD of `tree`. Raises GitError, LockError."""
     source = source_uri(tree.origin()) or f"{brand.urls.home}/source"
+    others = [
+        lock.for_architecture(_PACKAGES, architectures.named(name).debian)
+        for name in brand.architectures
+    ]
     internal: dict[str, Json] = {
         "targets": list(targets),
         "machine": platform.machine(),
@@ -51,8 +55,8 @@ def gather(
         internal=internal,
         dependencies=(
             Dependency(f"git+{source}", {"gitCommit": tree.head()}, "source"),
-            *_locks(tree.root),
-            *_packages(tree.root),
+            *_locks(tree.root, others),
+            *_packages(tree.root, others),
         ),
         invocation=str(uuid.uuid4()),
         started=started,
@@ -74,16 +78,18 @@ def builder_id(brand: Brand, env: Mapping[str, str] = os.environ) -> str:
     return env.get(BUILDER) or f"{brand.urls.home}/builders/unnamed"
 
 
-def _locks(root: Path) -> Iterator[Dependency]:
-    for pattern in LOCKS:
+def _locks(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
+    for pattern in (*LOCKS, *map(str, others)):
         for path in sorted(root.glob(pattern)):
             digest = sha256(path)
             relative = path.relative_to(root).as_posix()
             yield Dependency(f"file:{relative}", {"sha256": digest}, relative)
 
 
-def _packages(root: Path) -> Iterator[Dependency]:
-    for package in lock.load(root / _PACKAGES).packages:
+def _packages(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
+    """Yield the packages of the lock, and of the `others` for further architectures, once each."""
+    locks = (lock.load(root / path) for path in (_PACKAGES, *others))
+    for package in {each.sha256: each for found in locks for each in found.packages}.values():
         uri = f"pkg:deb/debian/{quote(package.name)}@{quote(package.version, safe='')}"
         yield Dependency(f"{uri}?arch={package.arch}", {"sha256": package.sha256})
 

@@ -8,6 +8,8 @@ from pathlib import Path
 
 from release.sbom import cyclonedx, spdx
 from release.sbom.model import Bom, Component
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from services.lib.version import Version
 from tools.brand import Brand
 
@@ -25,6 +27,13 @@ def bom(
     """Return the SBOM of a brand's release."""
     name, home = brand.pretty_name(version), brand.urls.home
     return Bom(brand.id, name, str(version), brand.vendor, home, epoch, tuple(components), texts)
+
+
+def of_architecture(document: Bom, architecture: Architecture) -> Bom:
+    """Return an SBOM under the name of its architecture. That for x86-64 has the release's name."""
+    if architecture == architectures.DEFAULT:
+        return document
+    return of_part(document, architecture.name, architecture.name)
 
 
 def of_part(whole: Bom, name: str, title: str) -> Bom:

@@ -1,8 +1,8 @@
 """Build step that writes the SBOMs of the system extensions and of the toolbox.
 
 Inputs: `brand`, `version`, `lock` (which says what is in each set), `notices.json`, and
-`extensions` if the brand has its own. Debs: the packages of the sets. Parameters: `sets`, and the
-brand's `extensions`.
+`extensions` if the brand has its own. Debs: the packages of the sets. Parameters: `sets`, the
+brand's `extensions`, and `architecture`.
 
 Outputs: SET.spdx.json and SET.cdx.json, and the same two for each extension-NAME.
 """
@@ -19,6 +19,7 @@ from release.sbom import collect, debs, documents
 from release.sbom.model import Component, File, Role
 from services.lib.version import load_version
 from tools.brand import load_brand
+from tools.image import flavor
 from tools.image.tree.nodes import from_directory
 from tools.sandbox import guest
 
@@ -28,7 +29,10 @@ _TOOLBOX = "toolbox"
 def build(step: guest.Step) -> None:
     """Write the output files."""
     brand, version = load_brand(step.inputs["brand"]), load_version(step.inputs["version"])
-    whole = documents.bom(brand, version, step.epoch, (), {})
+    architecture = flavor.architecture(step)
+    whole = documents.of_architecture(
+        documents.bom(brand, version, step.epoch, (), {}), architecture
+    )
     guest.progress(f"read the licences of {len(step.debs)} packages")
     described = debs.describe(step.debs, step.jobs)
     distribution = collect.distribution(described)
@@ -53,7 +57,10 @@ def build(step: guest.Step) -> None:
         texts |= collect.licence_texts(package_info)
         documents.write(replace(part, components=components, texts=texts), step.out, name)
     for name in step.params.get("extensions", ()):
-        files = tuple(sorted(_files(step.inputs["extensions"] / name / "overlay")))
+        folder = step.inputs["extensions"] / name
+        overlays = (folder / "overlay", folder / architecture.name / "overlay")
+        by_path = {file.path: file for each in overlays if each.is_dir() for file in _files(each)}
+        files = tuple(sorted(by_path.values()))
         part = documents.of_part(whole, name, f"extension {name}")
         part = replace(part, components=(replace(own(name, brand.licence), files=files),))
         documents.write(part, step.out, f"extension-{name}")

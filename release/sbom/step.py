@@ -86,6 +86,7 @@ def build(step: guest.Step) -> None:
         ),
         texts | collect.licence_texts(package_info),
     )
+    bom = documents.of_architecture(bom, flavor.architecture(step))
     documents.write(bom, step.out, "sbom")
     for name in step.params.get("images", ()):
         guest.progress(f"list the packages of the container image {name}")

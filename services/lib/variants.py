@@ -48,6 +48,10 @@ class Variant(NamedTuple):
         """The role of the build target of its disk image."""
         return "image" if self == DEFAULT else self.name
 
+    def as_json(self) -> dict[str, str]:
+        """Return the fields that name it in the output of a command."""
+        return {"flavor": self.flavor, "architecture": self.architecture.name}
+
     def role(self, role: str) -> str:
         """Return its name for the role of a build target, such as `arm64-tree`."""
         return flavors.qualified(role, self.name)
