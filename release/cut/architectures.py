@@ -24,7 +24,9 @@ def manifest_fields(brand: Brand) -> dict[str, Json]:
 
 def image_packages(root: Path, variant: Variant) -> Sequence[lock.LockedPackage]:
     """Return the locked packages that every image of a variant's architecture has."""
-    return lock.load(root / _LOCK).subset("image")
+    return lock.load(lock.for_architecture(root / _LOCK, variant.architecture.debian)).subset(
+        "image"
+    )
 
 
 def require_kept(
