@@ -61,7 +61,7 @@ class Builder:
         self._added: dict[Path, Path] = {}
         for path in (*self._trees.values(), self._trees["install"] / release):
             path.mkdir(parents=True)
-        self._env = _environment(scratch / "bin", release, epoch)
+        self._env = environment(scratch / "bin", release, epoch)
 
     def build(self, label: str, directory: Path, shown: Path) -> Built:
         """Build the sources in `directory`, which error messages call `shown`.
@@ -147,8 +147,8 @@ class Builder:
         )
 
 
-def _environment(programs: Path, release: str, epoch: int) -> dict[str, str]:
-    """Makefiles ask for the running kernel, the host and the time. Give them fixed answers."""
+def environment(programs: Path, release: str, epoch: int) -> dict[str, str]:
+    """Return an environment with fixed answers about the running kernel, the host and the time."""
     programs.mkdir()
     for name, script in (("uname", _UNAME), ("date", _DATE), ("hostname", _HOSTNAME)):
         text = script.format(release=release, architecture=_ARCHITECTURE, epoch=epoch)

@@ -6,7 +6,7 @@ from Debian. Outputs: a `bundle` with the unsigned modules.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from services.lib import textfile, toml
@@ -28,9 +28,9 @@ def build(step: guest.Step) -> None:
     drivers = settings.read(toml.parse(textfile.read(path, ModuleError), str(path), ModuleError))
     debs = {each.name: deb for each in drivers if (deb := _package(each, step))}
     unpacked = {each: _unpack(each, debs.get(each.name), step) for each in drivers}
-    built = _build_all(
-        unpacked, Builder(headers, release, step.build / "work", step.epoch, step.jobs), step
-    )
+    builder = Builder(headers, release, step.build / "work", step.epoch, step.jobs)
+    directories = {driver: each.directories for driver, each in unpacked.items()}
+    built = build_all(directories, builder.build, path.parent)
     parts: dict[str, list[Node]] = {
         bundle.PACKAGES: [file(f"{name}.deb", deb.read_bytes(), "") for name, deb in debs.items()]
     }
@@ -80,20 +80,22 @@ def _unpack(driver: Driver, deb: Path | None, step: guest.Step) -> Sources:
     return found
 
 
-def _build_all(
-    unpacked: Mapping[Driver, Sources], builder: Builder, step: guest.Step
+def build_all(
+    directories: Mapping[Driver, Iterable[Path]],
+    build_one: Callable[[str, Path, Path], Built],
+    brand: Path,
 ) -> dict[Path, Built]:
     """Build in the order of brand.toml, but put off what BUILD_DEPENDS on a later driver."""
-    todo = {path: driver for driver, each in unpacked.items() for path in each.directories}
+    todo = {path: driver for driver, paths in directories.items() for path in paths}
     built: dict[Path, Built] = {}
     while todo:
         waiting: list[MissingDependencyError] = []
         for directory, driver in todo.items():
             guest.progress(f"compile {driver.name}")
-            shown = step.inputs["module-sources"] / settings.DIRECTORY / driver.name
+            shown = brand / settings.DIRECTORY / driver.name
             shown = Path("/usr/src", directory.name) if driver.package else shown
             try:
-                built[directory] = builder.build(driver.name, directory, shown)
+                built[directory] = build_one(driver.name, directory, shown)
             except MissingDependencyError as error:
                 waiting.append(error)
         if len(waiting) == len(todo):
