@@ -78,6 +78,9 @@ SBOM_OUTPUTS = (
 PARTS = ("cockpit", "docker", "kubernetes", "toolbox")
 """The package sets that a release offers as downloads of their own."""
 
+MACHINES = (("arm64", "aarch64"),)
+"""The architectures besides x86-64, each with its name in the tags of wheels."""
+
 PIP_SETTINGS = (
     "PIP_INDEX_URL",
     "PIP_EXTRA_INDEX_URL",
@@ -217,6 +220,7 @@ def brand_image(
     containerfile=False,
     images=(),
     flavors=(),
+    architectures=(),
 ):
     """Define all targets of a brand in the current directory.
 
@@ -231,6 +235,7 @@ def brand_image(
         images: the container images that releases carry: names of directories in images/, or
             addresses of `container_image` targets.
         flavors: the flavors to build besides the default one. There is only `metal`.
+        architectures: the architectures to build for besides x86-64. There is only `arm64`.
     """
     files(  # noqa: F821
         name="brand",
@@ -241,6 +246,9 @@ def brand_image(
             "trust/*.root.json",
             "overlay/**",
             "!overlay/**/BUILD",
+            *(f"{name}/overlay/**" for name in architectures),
+            *(f"!{name}/overlay/**/BUILD" for name in architectures),
+            *(f"{name}/notices.json" for name in architectures if packages),
             *(["notices.json"] if packages else []),
             # Steps validate brand.toml, which names these files.
             *(["kernel.d/*"] if kernel else []),
@@ -277,6 +285,8 @@ def brand_image(
     inputs, params = image_steps(base, own_kernel, debs, containerfile, images, extensions)
     if "metal" in flavors:
         metal_steps(":brand", debs, inputs, params)
+    for name in architectures:
+        architecture_steps(name, ":brand", packages=packages, extensions=extensions)
     if extensions:
         files(name="extensions", sources=["extensions/**", "!extensions/**/BUILD"])  # noqa: F821
     for name in extensions:
@@ -299,6 +309,7 @@ def brand_image(
 
 def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
     """Define a step that builds a brand's root tree, with further `inputs`."""
+    architecture = (params or {}).get("architecture")
     strake_step(  # noqa: F821
         name=name,
         program="tools.image.tree_step",
@@ -307,7 +318,7 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
             base,
             brand,
             "release:version",
-            "os/rootfs:compiled",
+            f"os/rootfs:{architecture}-compiled" if architecture else "os/rootfs:compiled",
             "os/rootfs:overlay",
             "os/rootfs:setuid.toml",
             "os/rootfs:tree.toml",
@@ -316,6 +327,7 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
         ],
         payload=IMAGE_SERVICES,
         payload_wheels=IMAGE_WHEELS,
+        payload_machine=dict(MACHINES).get(architecture),
         params=params or {},
         outputs=outputs,
     )
@@ -363,16 +375,24 @@ def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=(
     return inputs, params
 
 
-def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=None):
+def metal_steps(
+    brand, debs=("os/packages:image",), tree_inputs=(), tree_params=None, *, architecture=None
+):
     """Define the disk `metal`, and the other targets of that flavor, such as `metal-iso`.
 
-    `tree_inputs` and `tree_params` are what the brand adds to its tree step.
+    `tree_inputs` and `tree_params` are what the brand adds to its tree step. For another
+    `architecture` than x86-64, its name takes the place of `metal` in the names of the targets.
     """
-    debs, own = [*debs, "os/packages:metal"], {"flavor": "metal"}
+    disk, own, locked = "metal", {"flavor": "metal"}, "os/packages"
+    bios, boot_debs, sbom = ["os/image:bios"], [], "papers"
+    if architecture:
+        disk, own["architecture"], locked = architecture, architecture, f"{locked}/{architecture}"
+        bios, boot_debs, sbom = [], [f"{locked}:efi"], "sbom"
+    debs = [*debs, f"{locked}:metal"]
 
     def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
         strake_step(  # noqa: F821
-            name=name,
+            name=f"{disk}-{name}" if name else disk,
             program=program,
             tools=f"os/packages:{tools}",
             debs=debs,
@@ -382,24 +402,24 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
         )
 
     base, kernel, tree, slot, uki = (
-        f":metal-{name}" for name in ("base", "kernel", "tree", "slot", "uki")
+        f":{disk}-{name}" for name in ("base", "kernel", "tree", "slot", "uki")
     )
     release, layout = [brand, "release:version"], "os/image:layout.toml"
     step(
-        "metal-base",
+        "base",
         "tools.image.metal_base_step",
-        [*PACKAGE_INPUTS, "os/metal:modules.toml"],
+        ["os/packages:packages.toml", f"{locked}:notices.json", "os/metal:modules.toml"],
         ["base.tar", "base.json"],
         debs=debs,
     )
     step(
-        "metal-kernel",
+        "kernel",
         "tools.image.metal_kernel_step",
         [base, "os/metal:modules.toml", "os/metal:initrd"],
         ["bzImage", "config", "initrd", "kernel.json"],
     )
     tree_step(
-        "metal-tree",
+        f"{disk}-tree",
         base,
         ["root.tar", "tree.json", "elf.json"],
         ["os/metal:changes", *tree_inputs],
@@ -407,54 +427,114 @@ def metal_steps(brand, debs=("os/packages:image",), tree_inputs=(), tree_params=
         brand,
     )
     step(
-        "metal-slot",
+        "slot",
         "tools.image.slot_step",
         [tree, layout],
         ["root.slot", "slot.json"],
         budget=not tree_inputs,
     )
     step(
-        "metal-uki",
+        "uki",
         "tools.image.uki_step",
         [slot, kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"],
         ["strake.efi", "systemd-boot.efi", "uki.json"],
+        debs=boot_debs,
     )
     step(
-        "metal",
+        "",
         "tools.image.disk_step",
         [
             slot,
             uki,
             kernel,
             layout,
-            "os/image:bios",
+            *bios,
             "os/image:loader.conf",
             "os/image:startup.nsh",
         ],
         [*IMAGE_OUTPUTS, "initrd"],
     )
     step(
-        "metal-papers",
+        sbom,
         "release.sbom.step",
-        [tree, kernel, *release, *SBOM_INPUTS],
+        [tree, kernel, *release, "3rdparty/python:locks", f"{locked}:notices.json"],
         list(SBOM_OUTPUTS),
-        debs=sbom_debs(debs),
+        debs=[*boot_debs, *debs, "os/packages:source"] if architecture else sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),
     )
     templates = "os/image/formats:templates"
     step(
-        "metal-initrd",
+        "initrd",
         "tools.formats.initrd_step",
         [tree, slot, kernel, templates],
         ["root.cpio.zst"],
     )
-    inputs = [":metal", ":metal-initrd", *release, "os/image/formats:formats.toml", templates]
+    inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
+    initrd = f":{disk}-initrd"
     for name, more, outputs in (
         ("ec2", [], ["register.sh"]),
-        ("pxe", [], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
-        ("iso", [uki, "os/image:bios"], ["system.iso"]),
+        ("iso", [initrd, uki, *bios], ["system.iso"]),
+        ("qcow2", [], ["disk.qcow2"])
+        if architecture
+        else ("pxe", [initrd], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
     ):
-        step(f"metal-{name}", "tools.formats.step", inputs + more, outputs, "formats", format=name)
+        step(name, "tools.formats.step", inputs + more, outputs, "formats", format=name)
+
+
+def architecture_steps(architecture, brand, *, packages=False, extensions=()):
+    """Define all targets of an architecture besides x86-64, such as `arm64` and `arm64-docker`.
+
+    `packages` and `extensions` are those of `brand_image`.
+    """
+    locked = f"os/packages/{architecture}"
+    debs, own = [f"{locked}:image"], {"flavor": "metal", "architecture": architecture}
+    if packages:
+        name, lock = f"{architecture}-packages", f"{architecture}/packages.lock"
+        debian_packages(name=name, lock=lock, set="brand")  # noqa: F821
+        debs.append(f":{name}")
+    metal_steps(brand, debs, architecture=architecture)
+    notices, release = f"{locked}:notices.json", [brand, "release:version"]
+    rules = ["os/packages:packages.toml", notices]
+
+    def step(name, program, sets, dependencies, outputs, params=None, **fields):
+        strake_step(  # noqa: F821
+            name=f"{architecture}-{name}",
+            program=program,
+            tools="os/packages:mkimage",
+            debs=[f"{locked}:{each}" for each in sets],
+            dependencies=dependencies,
+            params={**own, **(params or {})},
+            outputs=outputs,
+            **fields,
+        )
+
+    def extension(target, name, sets, inputs, program="sysext", outputs=(), **fields):
+        inputs = [f":{architecture}-base", *release, "os/image:layout.toml", *rules, *inputs]
+        outputs = [f"{name}.raw", f"{name}.json", *outputs]
+        step(target, f"tools.image.{program}_step", sets, inputs, outputs, {"name": name}, **fields)
+
+    for name in ("docker", "kubernetes"):
+        extension(name, name, [name], [f"os/image:{name}"])
+    for name in extensions:
+        extension(f"extension-{name}", name, [], [":extensions"])
+    extension(
+        "cockpit",
+        "cockpit",
+        ["cockpit"],
+        ["os/image:cockpit", "services/console:pages", "services/fleet/api:static"],
+        "console",
+        ["cockpit.tar"],
+        payload=CONSOLE_SERVICES,
+    )
+    step("toolbox", "tools.image.toolbox_step", ["toolbox"], rules, ["toolbox.tar"])
+    step(
+        "parts-sbom",
+        "release.sbom.parts_step",
+        PARTS,
+        [*release, f"{locked}:lock", notices, *([":extensions"] if extensions else [])],
+        sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
+        {"sets": list(PARTS), "extensions": list(extensions)},
+    )
 
 
 def disk_steps(

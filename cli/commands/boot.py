@@ -10,18 +10,26 @@ from pathlib import Path
 
 import click
 
-from cli.commands.build import brand_option, flavor_option, image_target, run_build
+from cli.commands.build import (
+    architecture_option,
+    brand_option,
+    flavor_option,
+    image_target,
+    is_given,
+    run_build,
+)
 from cli.paths import CallerPath
 from cli.progress import log, spinner
 from qa.cloud_mocks import Instance
 from qa.cloud_mocks.guest import GUESTS, mock_cloud
-from services.lib import flavors
+from services.lib import architectures, flavors
+from services.lib.architectures import Architecture
 from services.lib.proc import Output, run
 from tools.vm import console
 from tools.vm.check import BootReport, boot_check
 from tools.vm.errors import VmTimeout
 from tools.vm.image import Image
-from tools.vm.launch import Options, launched, vm_dir
+from tools.vm.launch import Options, check_arm64, launched, vm_dir
 from tools.vm.programs import Programs
 from tools.vm.spec import Credential
 from tools.vm.ssh import wait_for_banner
@@ -74,6 +82,7 @@ firmware_option = click.option(
 )
 @brand_option
 @flavor_option
+@architecture_option
 @firmware_option
 @click.option(
     "--config",
@@ -99,6 +108,7 @@ def boot(
     image: Path | None,
     brand: str,
     flavor: str,
+    architecture: Architecture,
     firmware: str,
     config: Path | None,
     cloud: str | None,
@@ -116,6 +126,7 @@ def boot(
     ./strake boot --accel tcg     boot without hardware virtualisation
     ./strake boot --brand acme    boot the image of os/brands/acme
     ./strake boot --flavor metal  boot the flavor for physical servers
+    ./strake boot --arch arm64    boot the image for arm64, under emulation
     ./strake boot --firmware bios boot with a BIOS instead of UEFI
     ./strake boot --config FILE   provision the machine with FILE
     ./strake boot --tpm --config FILE          with a TPM, so that FILE can encrypt STATE
@@ -130,6 +141,10 @@ def boot(
         raise click.UsageError("--direct and --firmware exclude each other")
     if image and flavor != flavors.DEFAULT:
         raise click.UsageError("--image and --flavor exclude each other")
+    if image and is_given("architecture"):
+        raise click.UsageError("--image and --arch exclude each other; an image knows its own")
+    if architecture != architectures.DEFAULT and is_given("flavor") and flavor != flavors.METAL:
+        raise click.UsageError(f"{architecture} has only the metal flavor")
     with claim(vm_dir(), name):
         pass  # Fail before the build if the name is invalid or in use.
     options = Options(
@@ -145,8 +160,10 @@ def boot(
         outbound=not check,
         extra=fw_cfg_args(config) if config and not cloud else (),
     )
-    directory = image or image_dir(run_build(image_target(brand, flavor)).artifacts)
-    programs = vm_programs()
+    if architecture == architectures.ARM64:
+        check_arm64(options)
+    directory = image or image_dir(run_build(image_target(brand, flavor, architecture)).artifacts)
+    programs = vm_programs() if architecture == architectures.DEFAULT else _emulator(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
             cloud_data = Instance(user_data=config.read_bytes() if config else b"")
@@ -192,6 +209,11 @@ def vm_programs() -> Programs:
     """Return QEMU and the other VM programs from the locked tools tree."""
     with spinner("preparing QEMU and its tools"):
         return Programs(materialised())
+
+
+def _emulator(architecture: Architecture) -> Programs:
+    with spinner(f"preparing QEMU for {architecture}"):
+        return Programs(materialised(architecture))
 
 
 def image_dir(artifacts: tuple[Path, ...]) -> Path:

@@ -9,14 +9,17 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from cli import remote, scratch_cleanup
 from cli.completers import complete_brands, complete_targets
 from cli.paths import assembled_product
 from cli.progress import Durations, Progress
-from services.lib import flavors
+from services.lib import architectures, flavors, variants
+from services.lib.architectures import Architecture
 from services.lib.files import sha256
 from tools.buildsystem import pants
 from tools.sandbox import kept
@@ -55,10 +58,36 @@ flavor_option = click.option(
 )
 
 
-def image_target(brand: str, flavor: str = flavors.DEFAULT) -> str:
+class _ArchitectureName(click.Choice):
+    """One of our names of the architectures. Other usual names, such as aarch64, work too."""
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        found = architectures.find(str(value))
+        return architectures.named(super().convert(found.name if found else value, param, ctx))
+
+
+architecture_option = click.option(
+    "--arch",
+    "architecture",
+    default=architectures.DEFAULT.name,
+    show_default=True,
+    type=_ArchitectureName(architectures.NAMES),
+    help="The CPU architecture of the image. arm64 has only the metal flavor.",
+)
+
+
+def is_given(name: str) -> bool:
+    """Return whether the running command's option `name` is on the command line."""
+    return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
+
+
+def image_target(
+    brand: str, flavor: str = flavors.DEFAULT, architecture: Architecture = architectures.DEFAULT
+) -> str:
     """Return the target of a brand's disk image. Raises BrandError if it has no such image."""
+    variant = variants.of(architecture, flavor)
     if brand == "strake":
-        return IMAGE if flavor == flavors.DEFAULT else f"os/image:{flavor}"
+        return IMAGE if variant == variants.DEFAULT else f"os/image:{variant}"
     # Imported lazily: booting the default brand does not need the release code.
     from cli.release_options import brand_dir
     from release.brand import find_inconsistencies
@@ -67,12 +96,13 @@ def image_target(brand: str, flavor: str = flavors.DEFAULT) -> str:
     selected = load_brand(brand_dir(brand))
     for line in find_inconsistencies(repo_root(), selected):
         click.echo(f"warning: {line}", err=True)
-    if flavor not in (flavors.DEFAULT, *selected.flavors):
+    if variant not in selected.variants:
+        kind = "flavor" if variant.is_x86 else "architecture"
         raise BrandError(
-            f"{selected.name} has no flavor {flavor}",
-            f'add flavors = ["{flavor}"] to [add] in brand.toml, and lock the brand again',
+            f"{selected.name} has no {kind} {variant}",
+            f'add {kind}s = ["{variant}"] to [add] in brand.toml, and lock the brand again',
         )
-    return f"os/brands/{brand}:{'image' if flavor == flavors.DEFAULT else flavor}"
+    return f"os/brands/{brand}:{variant.image_role}"
 
 
 def product_target(address: str) -> str:
@@ -145,16 +175,23 @@ def _artifact(path: Path) -> Artifact:
 @click.command()
 @click.argument("target", required=False, shell_complete=complete_targets)
 @brand_option
+@architecture_option
 @click.option("--json", "as_json", is_flag=True, help="Print the artifacts as JSON.")
-def build(target: str | None, brand: str, as_json: bool) -> None:
+def build(target: str | None, brand: str, architecture: Architecture, as_json: bool) -> None:
     """Build TARGET, a Pants target address, and list its artifacts.
 
     \b
     ./strake build                     the disk image and its dependencies
     ./strake build os/kernel:kernel    only the kernel
     ./strake build --brand acme        the disk image of os/brands/acme
+    ./strake build --arch arm64        the disk image for arm64
     """
-    target = target or image_target(brand)
+    if target and is_given("architecture"):
+        raise click.UsageError(
+            "TARGET and --arch exclude each other; targets for arm64 have names such as "
+            "os/image:arm64-iso"
+        )
+    target = target or image_target(brand, architecture=architecture)
     found = artifacts(run_build(target))
     root = repo_root()
     rows = [

@@ -48,3 +48,5 @@ disk_steps(
 )
 
 metal_steps("os/brands/strake:brand")
+
+architecture_steps("arm64", "os/brands/strake:brand")

@@ -17,6 +17,17 @@ strake_step(
     outputs=["modules-3.13.so", "modules.json", "LICENSE.mypyc"],
 )
 
+strake_step(
+    name="arm64-compiled",
+    program="tools.native.step",
+    tools="os/packages:crossbuild",
+    debs=["os/packages/arm64:pyheaders"],
+    site_packages="mypyc",
+    payload=["services/etcd/compiled_modules.py:package"],
+    params={"list": "services/etcd/compiled_modules.py", "triplet": "aarch64-linux-gnu"},
+    outputs=["modules-3.13.so", "modules.json", "LICENSE.mypyc"],
+)
+
 # The complete, validated root file system: packages, overlay files, users and units.
 strake_step(
     name="tree",

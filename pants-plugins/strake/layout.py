@@ -99,6 +99,18 @@ def python_version(tools: PackageSet) -> str:
     return found[1]
 
 
+def pins(lock: str, names: Iterable[str]) -> str:
+    """Return the entries of a Python lock for the named packages, with their hashes.
+
+    Raises:
+        LayoutError: the lock lacks one of them.
+    """
+    entries = {each.partition("==")[0]: each for each in re.split(r"(?<=[^\\]\n)", lock)}
+    if missing := sorted(set(names) - entries.keys()):
+        raise LayoutError(f"the Python lock has no package {missing[0]!r}")
+    return "".join(entries[name] for name in sorted(names))
+
+
 def source_inputs(directory: str, files: Iterable[str]) -> dict[str, str]:
     """Map the input names of a step's own sources to their paths below `in/`.
 

@@ -12,6 +12,7 @@ from strake.layout import (
     merged_inputs,
     missing_outputs,
     package_set,
+    pins,
     python_version,
     source_inputs,
     spec,
@@ -172,3 +173,11 @@ def test_a_further_set_of_tools_adds_packages_but_replaces_none():
     assert both.epoch == own.epoch
     assert both.path not in (base.path, own.path)
     assert union([base]) == base
+
+
+def test_pins_keep_all_hashes_of_the_named_packages():
+    one, two = "a==1 \\\n    --hash=sha256:1 \\\n    --hash=sha256:2\n", "b==2 \\\n    --hash=3\n"
+    assert pins(one + two, ["a"]) == one
+    assert pins(one + two, ["b"]) == two
+    with pytest.raises(LayoutError, match="no package 'c'"):
+        pins(one + two, ["c"])

@@ -67,6 +67,7 @@ from strake.target_types import (
     StepOutputsField,
     StepParamsField,
     StepPayloadField,
+    StepPayloadMachineField,
     StepPayloadWheelsField,
     StepProgramField,
     StepResolveField,
@@ -89,6 +90,7 @@ class StepFieldSet(PackageFieldSet):
     debs: StepDebsField
     payload: StepPayloadField
     wheels: StepPayloadWheelsField
+    machine: StepPayloadMachineField
     site_packages: StepResolveField
     sources: StepSourcesField
     dependencies: StepDependenciesField
@@ -219,7 +221,7 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     sources, payload, wheels, own_digest, *inputs = await MultiGet(
         Get(TransitiveSources, TransitiveSourcesRequest(Addresses([driver.address, *code]))),
         Get(TransitiveSources, TransitiveSourcesRequest(payload_roots)),
-        Get(WheelSources, WheelSourcesRequest(step.wheels.value)),
+        Get(WheelSources, WheelSourcesRequest(step.wheels.value, step.machine.value)),
         Get(Digest, RemovePrefix(own.snapshot.digest, address.spec_path)),
         *(Get(StepInput, StepInputRequest(target)) for target in others),
     )

@@ -67,6 +67,14 @@ class StepPayloadWheelsField(StringSequenceField):
     )
 
 
+class StepPayloadMachineField(StringField):
+    alias = "payload_machine"
+    help = (
+        "The CPU that `payload_wheels` are for, such as `aarch64`, if it is not the host's. Their "
+        "dependencies must then be listed too."
+    )
+
+
 class StepResolveField(StringField):
     alias = "site_packages"
     help = (
@@ -134,6 +142,7 @@ class StrakeStep(Target):
         StepDebsField,
         StepPayloadField,
         StepPayloadWheelsField,
+        StepPayloadMachineField,
         StepResolveField,
         StepSourcesField,
         StepParamsField,

@@ -18,8 +18,11 @@ from pants.backend.python.util_rules.pex_requirements import (
 )
 from pants.engine.fs import (
     EMPTY_DIGEST,
+    CreateDigest,
     Digest,
+    DigestContents,
     DigestSubset,
+    FileContent,
     MergeDigests,
     PathGlobs,
     RemovePrefix,
@@ -29,6 +32,9 @@ from pants.engine.rules import Get, MultiGet, Rule, collect_rules, rule
 from pants.engine.unions import UnionRule
 from pants.util.logging import LogLevel
 
+from strake import layout
+
+_PINS = "pins.txt"
 _PEX = "wheels.pex"
 _SHIPPED = ("**/*.py", "**/*.abi3.so", "*.dist-info/**")
 """The files of a payload wheel: its modules, and its metadata for the notices."""
@@ -38,9 +44,10 @@ _DEPTH = 3
 
 @dataclass(frozen=True)
 class WheelSourcesRequest:
-    """Names of packages in the lock of the default resolve."""
+    """Names of packages in the lock of the default resolve, and their CPU if not the host's."""
 
     names: tuple[str, ...]
+    machine: str | None = None
 
 
 @dataclass(frozen=True)
@@ -79,6 +86,22 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
         return WheelSources(EMPTY_DIGEST)
     interpreters = InterpreterConstraints(python.interpreter_constraints)
     lock = await Get(Lockfile, Resolve(python.default_resolve, use_entire_lockfile=True))
+    if request.machine:
+        (locked,) = await Get(DigestContents, PathGlobs([lock.url]))
+        pins = FileContent(_PINS, layout.pins(locked.content.decode(), request.names).encode())
+        foreign = await Get(
+            Pex,
+            PexRequest(
+                output_filename=_PEX,
+                internal_only=False,
+                layout=PexLayout.LOOSE,
+                platforms=PexPlatforms([f"linux_{request.machine}-cp-3.11-cp311"]),
+                additional_inputs=await Get(Digest, CreateDigest([pins])),
+                additional_args=("--requirement", _PINS, "--no-transitive"),
+                description=f"Fetch {', '.join(request.names)} for {request.machine}",
+            ),
+        )
+        return WheelSources(await Get(Digest, MergeWheels(foreign.digest, _SHIPPED)))
     everything = await Get(
         Pex,
         PexRequest(

@@ -2,6 +2,7 @@
 
 The sandbox uses the tools tree of the image build, so deltas are reproducible on any host.
 Compression uses the old release's liblz4, because machines apply the delta with that library.
+For arm64, the tools tree's build of the same version takes its place.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def generate_delta(old: PublishedFiles, new: PublishedFiles, target: Path) -> st
     """Generate and verify the delta from `old` to `new`, and write it to `target`.
 
     Return the root hash of the old slot. Return None if the old release has no liblz4 and therefore
-    cannot apply deltas.
+    cannot apply deltas, or if it is for arm64 and has another version of it than the tools tree.
 
     Raises:
         UpdateError: a release is incomplete.

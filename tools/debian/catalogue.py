@@ -48,7 +48,13 @@ class Catalogue:
         """Return the same mirror's catalogue for an architecture. Raises DebianError."""
         if architecture == self.architecture:
             return self
-        return replace(self, indices=self.fetch_indices(architecture))
+        if architecture not in self._others:
+            self._others[architecture] = replace(self, indices=self.fetch_indices(architecture))
+        return self._others[architecture]
+
+    @cached_property
+    def _others(self) -> dict[str, Catalogue]:
+        return {}
 
     @cached_property
     def candidates(self) -> Candidates:

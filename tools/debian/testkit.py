@@ -191,11 +191,12 @@ class Archive:
         scripts: Mapping[str, str] | None = None,
         **fields: str,
     ) -> LockedPackage:
-        """Put a package into the pool and the index."""
+        """Put a package into the pool, and into the index of its `architecture`, or of amd64."""
+        arch = fields.get("architecture", "amd64")
         named = {key.replace("_", "-").title(): value for key, value in fields.items()}
         control = {"Package": name, "Version": version, "Architecture": "amd64", **named}
         content = deb({**control, "Description": name}, members, scripts=scripts)
-        path = f"pool/main/{name}_{version}_amd64.deb"
+        path = f"pool/main/{name}_{version}_{arch}.deb"
         file = self.root / "debian" / path
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content)
@@ -204,7 +205,7 @@ class Archive:
         self.stanzas.append({**control, **found, "Description": name})
         pool = f"debian/{path}"
         size = len(content)
-        return LockedPackage(name, version, "amd64", self.suite, pool, digest, size, ("image",))
+        return LockedPackage(name, version, arch, self.suite, pool, digest, size, ("image",))
 
     def release(self, index: bytes) -> str:
         """Return the text of the Release file for an index."""
@@ -218,6 +219,10 @@ class Archive:
             "Components": "main",
             "SHA256": f"\n{digest} {len(index)} main/binary-amd64/Packages.xz",
         }
+        if data := self._index("arm64"):
+            line = f"{hashlib.sha256(data).hexdigest()} {len(data)} main/binary-arm64/Packages.xz"
+            fields["SHA256"] += f"\n{line}"
+            fields["Architectures"] += " arm64"
         if self.sources:
             data = self._source_index()
             line = f"{hashlib.sha256(data).hexdigest()} {len(data)} main/source/Sources.xz"
@@ -229,15 +234,25 @@ class Archive:
 
     def publish(self, key: Key) -> None:
         """Write the index and sign the release file."""
-        text = "\n".join(deb822.dump(stanza) for stanza in self.stanzas)
-        index = lzma.compress(text.encode(), preset=0)
+        index = self._index("amd64") or lzma.compress(b"")
         self.index_path.parent.mkdir(parents=True, exist_ok=True)
         self.index_path.write_bytes(index)
+        if other := self._index("arm64"):
+            path = self.inrelease_path.parent / "main/binary-arm64/Packages.xz"
+            path.parent.mkdir(exist_ok=True)
+            path.write_bytes(other)
         if self.sources:
             path = self.inrelease_path.parent / "main/source/Sources.xz"
             path.parent.mkdir(exist_ok=True)
             path.write_bytes(self._source_index())
         self.inrelease_path.write_bytes(clear_sign(self.release(index), key))
+
+    def _index(self, architecture: str) -> bytes:
+        """Return an architecture's index, or nothing if it has no package of its own."""
+        is_arm = architecture == "arm64"
+        listed = [each for each in self.stanzas if (each.get("Architecture") == "arm64") == is_arm]
+        text = "\n".join(map(deb822.dump, listed))
+        return lzma.compress(text.encode(), preset=0) if text else b""
 
     def _source_index(self) -> bytes:
         return lzma.compress("\n".join(map(deb822.dump, self.sources)).encode(), preset=0)

@@ -87,3 +87,17 @@ def test_rejects_in_one_line(old: str, new: str, message: str, tmp_path: Path) -
     with pytest.raises(LockError, match=message) as caught:
         _load(tmp_path, TEXT.replace(old, new, 1))
     assert "packages.toml" in caught.value.message
+
+
+def test_a_set_can_differ_between_architectures(tmp_path: Path) -> None:
+    both = '[sets.image]\narchitectures = ["amd64", "arm64"]\n'
+    own = '[sets.image.arm64.packages]\nu-boot = ""\n[sets.image.amd64.omit]\n"grub-*" = ""\n'
+    native = _load(tmp_path, TEXT.replace("[sets.image]\n", both) + own)
+    (image,) = wanted.load(tmp_path / "packages.toml", "arm64").sets
+    assert native.architectures == ("amd64", "arm64")
+    assert (image.packages, image.omit) == (("bash", "curl", "dash", "u-boot"), ("dpkg",))
+    assert (native.sets[0].packages[-1], native.sets[0].omit) == ("dash", ("dpkg", "grub-*"))
+    with pytest.raises(LockError, match="arm64"):
+        _load(tmp_path, TEXT + own)
+    with pytest.raises(LockError, match="extends image, which is not for arm64"):
+        _load(tmp_path, TEXT.replace('on = "image"', 'on = "image"\narchitectures = ["arm64"]'))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from services.lib import textfile
 from services.lib.proc import run
-from tools.image import base_step
+from tools.image import base_step, flavor
 from tools.image.rootfs import apply, modules
 from tools.image.rootfs.modules import FIRMWARE, MODULES, Needs
 from tools.image.tree import merge
@@ -47,8 +47,14 @@ def index_files(root: Path, release: str, tree: Mapping[str, Node]) -> Iterator[
         yield f"{directory}/{path.name}", path.read_bytes()
 
 
+def module_rules(step: guest.Step) -> modules.Rules:
+    """Return the rules of the input `modules.toml` for the step's architecture."""
+    text = textfile.read(step.inputs["modules.toml"])
+    return modules.parse_rules(text, "modules.toml", flavor.architecture(step))
+
+
 def _select_modules(tree: dict[str, Node], step: guest.Step) -> None:
-    rules = modules.parse_rules(textfile.read(step.inputs["modules.toml"]), "modules.toml")
+    rules = module_rules(step)
     release, root = kernel_release(tree), step.build / "modules"
     prefix, package = f"{MODULES}/{release}/kernel/", tree[f"boot/vmlinuz-{release}"].origin
     packed = {

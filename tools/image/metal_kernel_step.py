@@ -2,11 +2,11 @@
 
 Inputs: `base` (the outputs of metal_base_step), `modules.toml`, and `initrd` (its scripts).
 
-Outputs: bzImage, config, initrd and kernel.json.
+Outputs: bzImage, config, initrd and kernel.json. On arm64, bzImage is the uncompressed `Image`.
 
-The initrd is a series of cpio archives, which the kernel unpacks in turn. The first has the CPU
-microcode, and must not be compressed. Each further file is compressed by itself, so that a delta
-between two UKIs has only the files that changed.
+The initrd is a series of cpio archives, which the kernel unpacks in turn. On x86-64, the first has
+the CPU microcode, and must not be compressed. Each further file is compressed by itself, so that a
+delta between two UKIs has only the files that changed.
 """
 
 from __future__ import annotations
@@ -17,13 +17,12 @@ import tarfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 
-from services.lib import textfile
 from services.lib.proc import run
 from tools.elf.tree import from_tar
 from tools.formats import closure, initrd_step
 from tools.formats.cpio import Member, directory, encode
 from tools.image import flavor
-from tools.image.metal_base_step import index_files, kernel_release
+from tools.image.metal_base_step import index_files, kernel_release, module_rules
 from tools.image.rootfs import modules
 from tools.image.rootfs.modules import FIRMWARE, MODULES
 from tools.image.tree import tarball
@@ -59,7 +58,8 @@ def build(step: guest.Step) -> None:
     members = [*initrd_step.skeleton(), *programs, *scripts, *_drivers(tree, release, step)]
     guest.progress(f"compress the {len(members)} paths of the initrd")
     with (step.out / "initrd").open("wb") as out:
-        out.writelines(encode(with_parents(microcode(tree))))
+        if flavor.variant(step).is_x86:
+            out.writelines(encode(with_parents(microcode(tree))))
         out.writelines(_compressed(with_parents(members), step.build / "parts"))
 
 
@@ -83,7 +83,7 @@ def with_parents(members: Iterable[Member]) -> list[Member]:
 
 
 def _drivers(tree: Mapping[str, Node], release: str, step: guest.Step) -> Iterator[Member]:
-    rules = modules.parse_rules(textfile.read(step.inputs["modules.toml"]), "modules.toml")
+    rules = module_rules(step)
     prefix, root = f"{MODULES}/{release}/kernel/", step.build / "modules"
     available = [path.removeprefix(prefix) for path in tree if path.endswith(".ko")]
     kept = modules.with_dependencies(

@@ -5,7 +5,7 @@ no file is also in the OS image). An optional input directory <name> holds an `o
 `tree.toml` for the extension. For a brand's own extension, that directory is in the input
 `extensions`. The optional input `notices.json` has the notices of statically linked code.
 
-Parameter: `name`.
+Parameters: `name`, and `architecture` if it is not x86-64.
 
 Outputs: <name>.raw and <name>.json.
 
@@ -20,27 +20,25 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from uuid import UUID
 
-from services.lib import textfile
-from services.lib.disk import gpt, verity
+from services.lib import architectures, textfile
+from services.lib.architectures import Architecture
+from services.lib.disk import gpt, partition_types, verity
 from services.lib.files import sha256
 from services.lib.version import load_version
 from tools.brand import load_brand
 from tools.elf.policy import Policy
+from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
-from tools.image.rootfs import apply, config, licences, ordering, tree_checks
+from tools.image.rootfs import apply, config, licences, ordering, overlays, tree_checks
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
-from tools.image.tree.nodes import Kind, Node, directory, file, from_directory
+from tools.image.tree.nodes import Kind, Node, directory, file
 from tools.sandbox import guest
 from tools.selinux import archive
 
-# Partition types from UAPI.2 for /usr on x86-64 and for its dm-verity hash tree.
-_USR = UUID("8484680c-9521-48c6-9c11-b0720656f69e")
-_USR_VERITY = UUID("77ff5f63-e7b6-4633-acf4-1565b864c0e6")
 _ANY_FILE_NAME = ("user.extension-release.strict", b"0")
 _ALIGN = layout.MIB // gpt.SECTOR
 
@@ -51,7 +49,7 @@ Customize = Callable[[dict[str, Node], guest.Step], None]
 
 def build(step: guest.Step, customize: Customize | None = None) -> None:
     """Build the extension image and its metadata. `customize` may change the tree first."""
-    name = str(step.params["name"])
+    step, name = flavor.with_plain_inputs(step), str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
     tree = compose(step, name, step.build / "debs", customize)
     tar = step.build / ARCHIVE
@@ -62,7 +60,7 @@ def build(step: guest.Step, customize: Customize | None = None) -> None:
     salt = derive.digest(seed, "verity salt")
     hash_info, hash_tree = verity.tree(data, salt, derive.uuid(seed, "verity"))
     image = step.out / f"{name}.raw"
-    write_image(image, data, hash_tree, hash_info, seed)
+    write_image(image, data, hash_tree, hash_info, seed, flavor.architecture(step))
     metadata = {
         "version": 1,
         "name": name,
@@ -92,7 +90,7 @@ def compose(
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
     )
     if source is not None:
-        overlay = list(from_directory(source / "overlay", "overlay"))
+        overlay = overlays.read(source, source / "overlay", flavor.architecture(step), "overlay")
         check_overlay(overlay, name)
         divert(tree, overlay, name)
         apply.overlay(tree, overlay)
@@ -103,7 +101,8 @@ def compose(
     if customize is not None:
         customize(tree, step)
     brand = load_brand(step.inputs["brand"])
-    apply.overlay(tree, [release_file(name, brand.id, load_version(step.inputs["version"]).build)])
+    level = load_version(step.inputs["version"]).build
+    apply.overlay(tree, [release_file(name, brand.id, level, flavor.architecture(step))])
     # A brand may have added one of the extension's packages to its image.
     duplicates = sorted(
         path
@@ -143,7 +142,9 @@ def divert(tree: dict[str, Node], overlay: Iterable[Node], name: str) -> None:
             apply.overlay(tree, [replace(tree[node.path], path=f"usr/libexec/{name}/{program}")])
 
 
-def release_file(name: str, system: str, level: int) -> Node:
+def release_file(
+    name: str, system: str, level: int, architecture: Architecture = architectures.DEFAULT
+) -> Node:
     """Return the extension-release file, which names the OS and release that the extension fits.
 
     Its xattr allows the image to have any file name (UAPI.3, "Identification"). The published name
@@ -151,6 +152,8 @@ def release_file(name: str, system: str, level: int) -> Node:
     """
     path = f"usr/lib/extension-release.d/extension-release.{name}"
     text = f"ID={system}\nSYSEXT_LEVEL={level}\nEXTENSION_RELOAD_MANAGER=1\n"
+    if architecture != architectures.DEFAULT:
+        text += f"ARCHITECTURE={architecture.systemd}\n"
     return replace(file(path, text.encode(), "os/image"), xattrs=(_ANY_FILE_NAME,))
 
 
@@ -193,15 +196,20 @@ def labelled(tree: Mapping[str, Node]) -> dict[str, Node]:
 
 
 def write_image(
-    image: Path, data: Path, hash_tree: bytes, hash_info: verity.Verity, seed: str
+    image: Path,
+    data: Path,
+    hash_tree: bytes,
+    hash_info: verity.Verity,
+    seed: str,
+    architecture: Architecture = architectures.DEFAULT,
 ) -> None:
     """Write a GPT disk image with a data partition and a hash tree partition."""
     tree = data.with_suffix(".verity")
     tree.write_bytes(hash_tree)
     at, parts = _ALIGN, []
     for kind, uuid, label, source in (
-        (_USR, hash_info.partition_uuid, "usr", data),
-        (_USR_VERITY, hash_info.tree_uuid, "usr-verity", tree),
+        (partition_types.USR[architecture], hash_info.partition_uuid, "usr", data),
+        (partition_types.USR_VERITY[architecture], hash_info.tree_uuid, "usr-verity", tree),
     ):
         sectors = -(-source.stat().st_size // layout.MIB) * _ALIGN
         parts.append(gpt.Partition(kind, uuid, at, at + sectors - 1, label, gpt.READ_ONLY))

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from services.lib import textfile
 from services.lib.files import sha256
+from tools.image import flavor
 from tools.image.errors import TreeError
 from tools.image.rootfs import apply, config, licences
 from tools.image.tree import debs, merge, oci, tarball
@@ -64,7 +65,7 @@ def build(step: guest.Step) -> None:
     guest.progress(f"compress {len(tree)} paths")
     layer = step.build / "layer.tar"
     tarball.write(tree, layer, step.epoch)
-    write_oci_archive(layer, step.out / "toolbox.tar")
+    write_oci_archive(layer, step.out / "toolbox.tar", flavor.architecture(step).oci)
 
 
 def _check_tools(tree: Mapping[str, Node]) -> None:
@@ -74,7 +75,7 @@ def _check_tools(tree: Mapping[str, Node]) -> None:
         raise TreeError(f"the toolbox has no {', '.join(missing)}", "see os/packages/packages.toml")
 
 
-def write_oci_archive(layer: Path, out: Path) -> None:
+def write_oci_archive(layer: Path, out: Path, architecture: str = "amd64") -> None:
     """Write a reproducible OCI image archive with a single layer."""
     compressed = layer.with_suffix(".gz")
     with (
@@ -84,7 +85,7 @@ def write_oci_archive(layer: Path, out: Path) -> None:
     ):
         shutil.copyfileobj(plain, zipped, 1 << 20)
     image_config = {
-        "architecture": "amd64",
+        "architecture": architecture,
         "os": "linux",
         "config": {"Env": [f"PATH={_PATH}"], "Cmd": ["/bin/bash"]},
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{sha256(layer)}"]},

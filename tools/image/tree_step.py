@@ -24,6 +24,7 @@ from pathlib import Path
 from services.lib import textfile
 from services.lib.notices import COMMON, Notice
 from tools.brand import Brand, load_brand, load_for_image, rebrand, render_files
+from tools.debian.lock import for_architecture
 from tools.elf.policy import Policy, parse_policy
 from tools.image import flavor
 from tools.image.base_step import PYTHON_ROOTS
@@ -36,6 +37,7 @@ from tools.image.rootfs import (
     etc_snapshot,
     licences,
     linker_cache,
+    overlays,
     sysusers,
     tree_checks,
     units,
@@ -87,7 +89,8 @@ def build(step: guest.Step) -> None:
     units.enable(tree, units.USER)
     _add_accounts(tree, rules, step.epoch)
     apply.overlay(tree, list(certificates.nodes(tree)))
-    apply.overlay(tree, list(linker_cache.nodes(tree, step.build / "libraries")))
+    cache = linker_cache.nodes(tree, step.build / "libraries", flavor.architecture(step))
+    apply.overlay(tree, list(cache))
     if layer:
         layer.finish(tree)
     _clear_setid_bits(tree, policy)
@@ -137,8 +140,9 @@ def _add_flavor(
 
 
 def _add_brand(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
-    if brand.overlay is not None:
-        apply.overlay(tree, from_directory(brand.overlay, "brand"))
+    apply.overlay(
+        tree, overlays.read(brand.directory, brand.overlay, flavor.architecture(step), "brand")
+    )
     brand, version = load_for_image(brand.directory, step.inputs["version"])
     files = render_files(brand, version, flavor.of(step))
     apply.overlay(tree, [file(path, data, "brand") for path, data in sorted(files.items())])
@@ -188,7 +192,8 @@ def _add_notices(tree: dict[str, Node], step: guest.Step, brand: Brand) -> None:
         found += licences.of_wheels(step.inputs["python"])
     if (runtime := f"{COMPILED}/LICENSE.mypyc") in tree:
         found.append(Notice("mypyc", "", content(tree, runtime).decode()))
-    if (locked := brand.directory / licences.LOCKED).exists():
+    locked = for_architecture(brand.directory / licences.LOCKED, flavor.architecture(step).debian)
+    if locked.exists():
         found += licences.completed(licences.in_tree(tree), locked)
     apply.overlay(tree, [licences.archive("system", found)])
 

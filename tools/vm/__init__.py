@@ -13,7 +13,7 @@ an SSH key, systemd credentials and UEFI variables, and yields a `VirtualMachine
 that another process started.
 
 Preparing:  tree, programs (QEMU and other tools), image (disks), accel (KVM or emulation),
-            firmware, uefivars, first_boot (OVMF and its variables)
+            firmware, uefivars, first_boot (OVMF and its variables), arm64 (AAVMF)
 Running:    spec (QEMU arguments), launch, machine, state (names and locks), relay (guestfwd),
             tpm (swtpm)
 Accessing:  serial, lines, prompt, console (serial console), qmp (monitor), ssh

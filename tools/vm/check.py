@@ -109,10 +109,9 @@ def boot_check(
             the report's `problems`.
     """
     limits = limits or Limits()
-    options = dataclasses.replace(
-        options, credentials=(*options.credentials, *probe.credentials(limits.settle))
-    )
     image = Image.load(directory)
+    probing = probe.credentials(limits.settle, image.architecture)
+    options = dataclasses.replace(options, credentials=(*options.credentials, *probing))
     with launched(image, options, programs, base=base, notify=notify) as machine:
         firmware = "bios" if options.bios else "uefi"
         return examine(machine, "direct" if options.direct else firmware, limits, notify)

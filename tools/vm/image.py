@@ -1,7 +1,8 @@
 """Locate the files of a built image and prepare its disk for a VM.
 
 An image is a directory with `disk.raw.zst`, as written by `./pants package os/image:strake`. A
-direct kernel boot also needs `bzImage`, and the kernel command line in `uki.json`.
+direct kernel boot also needs `bzImage`, and the kernel command line in `uki.json`. The
+architecture is in `image.json`.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import locks
+from services.lib import architectures, locks
+from services.lib.architectures import Architecture
 from services.lib.files import sha256
 from tools.vm.errors import VmError
 from tools.vm.programs import Programs
@@ -32,6 +34,7 @@ class Image:
     uki: Path | None
     slot: Path | None
     cmdline: str
+    architecture: Architecture = architectures.DEFAULT
 
     @classmethod
     def load(cls, directory: Path) -> Image:
@@ -50,6 +53,7 @@ class Image:
             uki=_optional_file(directory, "strake.efi"),
             slot=_optional_file(directory, "root.slot"),
             cmdline=_cmdline(description) if description else "",
+            architecture=_architecture(directory / "image.json"),
         )
 
     def direct(self) -> DirectBoot:
@@ -124,6 +128,20 @@ def _cmdline(path: Path) -> str:
         raise VmError(
             f"{path} has no kernel command line", _BUILD_HINT, command=_BUILD_COMMAND
         ) from error
+
+
+def _architecture(path: Path) -> Architecture:
+    """Return the architecture in image.json. An image that names none is for x86-64."""
+    if not path.is_file():
+        return architectures.DEFAULT
+    try:
+        name = json.loads(path.read_bytes()).get("architecture", architectures.DEFAULT.name)
+    except (ValueError, AttributeError) as error:
+        raise VmError(f"{path} is damaged", _BUILD_HINT, command=_BUILD_COMMAND) from error
+    if (found := architectures.find(str(name))) is None:
+        known = " and ".join(architectures.NAMES)
+        raise VmError(f"{path} is for {name}, but only images for {known} can be booted")
+    return found
 
 
 def _prune(cache: Path) -> None:

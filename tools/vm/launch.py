@@ -7,8 +7,10 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from tools.vm import ssh, tpm
+from services.lib import architectures
+from tools.vm import arm64, ssh, tpm
 from tools.vm.accel import AccelChoice, choose
+from tools.vm.errors import VmError
 from tools.vm.firmware import uefi
 from tools.vm.image import MIB, Image, overlay, raw_disk
 from tools.vm.machine import VirtualMachine
@@ -94,6 +96,9 @@ def launched(
         VmError: the machine cannot be started, or a machine with that name is already running.
     """
     base_dir = base or vm_dir()
+    if image.architecture == architectures.ARM64:
+        check_arm64(options)
+        programs, options = programs.for_guest(image.architecture), replace(options, accel="tcg")
     choice = choose(options.accel, programs)
     if choice.note:
         notify(choice.note)
@@ -114,6 +119,22 @@ def launched(
             )
             publish(directory, state)
             yield machine
+
+
+def check_arm64(options: Options) -> None:
+    """Raise VmError for a setting that an arm64 machine cannot have."""
+    for is_set, problem, hint in (
+        (options.accel == "kvm", "KVM cannot run an arm64 machine on x86-64", "use --accel tcg"),
+        (options.bios, "an arm64 machine has no BIOS", "use --firmware uefi"),
+        (options.direct, "an arm64 machine gets its SSH key from its firmware", "omit --direct"),
+        (
+            options.tpm,
+            "Debian's arm64 kernel has no driver for QEMU's TPM",
+            "try the encryption of STATE on x86-64, or on a machine whose TPM has a CRB interface",
+        ),
+    ):
+        if is_set:
+            raise VmError(problem, hint)
 
 
 def _disk(
@@ -153,6 +174,8 @@ def _spec(
     boot: Uefi | Bios | DirectBoot
     if options.direct or options.bios:
         boot = image.direct() if options.direct else Bios()
+    elif image.architecture == architectures.ARM64:
+        boot = arm64.uefi(programs, directory, options.secure_boot)
     else:
         boot = uefi(programs, directory, options.secure_boot)
     keys = Credential(f"ssh.authorized_keys.{ssh.USER}", ssh.public_key(key).encode())
@@ -173,6 +196,7 @@ def _spec(
         nics=options.nics,
         display=options.display,
         extra=options.extra,
+        architecture=image.architecture,
     )
 
 

@@ -30,7 +30,6 @@ from tools.vm.qmp import Qmp
 from tools.vm.serial import Serial
 from tools.vm.spec import SSH_PORT, QemuFds, VmSpec, qemu_argv
 
-QEMU = "qemu-system-x86_64"
 _COMMAND_TIMEOUT_S = 60.0
 _SHUTDOWN_S = 30.0
 _QUIT_S = 5.0
@@ -261,7 +260,7 @@ class VirtualMachine:
 
     def _qemu(self, fds: QemuFds) -> tuple[str, ...]:
         args = qemu_argv(self.spec, fds, self.programs.data_dirs)
-        return self.programs.argv(QEMU, *args)
+        return self.programs.argv(f"qemu-system-{self.spec.architecture.kernel}", *args)
 
     def _wait(self, timeout: float) -> bool:
         try:

@@ -17,10 +17,13 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from tools.vm.lines import Line
 from tools.vm.spec import Credential
 
 PORT = "/dev/ttyS1"
+_PORTS = {architectures.X86_64: PORT, architectures.ARM64: "/dev/ttyAMA1"}
 BEGIN, END = "STRAKE-BEGIN", "STRAKE-END"
 _SCRIPT_NAME = "strake.probe"
 _CREDENTIALS = "/run/credentials/@system"
@@ -62,14 +65,16 @@ class GuestReport:
     version: str
 
 
-def credentials(settle: int) -> tuple[Credential, ...]:
+def credentials(
+    settle: int, architecture: Architecture = architectures.DEFAULT
+) -> tuple[Credential, ...]:
     """Return the credentials that make the guest report `settle` seconds after it has booted."""
     service = f"""\
 [Unit]
 Description=Report to the host
 [Service]
 ExecStart=/bin/sh {_CREDENTIALS}/{_SCRIPT_NAME}
-StandardOutput=file:{PORT}
+StandardOutput=file:{_PORTS[architecture]}
 """
     timer = f"""\
 [Unit]

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from services.lib.architectures import Architecture
 from services.lib.proc import Completed, ProgramFailed, run
 from tools.vm.errors import ToolFailed, VmError
 
@@ -45,6 +46,18 @@ class Programs:
             "QEMU_MODULE_DIR": str(libraries / "qemu"),
             "GCONV_PATH": str(libraries / "gconv"),
         }
+
+    def for_guest(self, architecture: Architecture) -> Programs:
+        """Return these programs if their QEMU has the architecture, or else the locked ones for it.
+
+        Raises:
+            DebianError: a package cannot be downloaded.
+        """
+        if self.is_host or (self.root / f"usr/bin/qemu-system-{architecture.kernel}").is_file():
+            return self
+        from tools.vm.tree import materialised
+
+        return Programs(materialised(architecture))
 
     def argv(self, name: str, *arguments: str | os.PathLike[str]) -> tuple[str, ...]:
         """Return the command line that runs the program `name`.

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from tools.vm import relay
 
 SSH_PORT = 22
@@ -168,6 +170,7 @@ class VmSpec:
     display: bool = False
     tpm_socket: Path | None = None
     extra: tuple[str, ...] = ()
+    architecture: Architecture = architectures.DEFAULT
 
     def __post_init__(self) -> None:
         for name, value, minimum in (("memory", self.memory, 16), ("cpus", self.cpus, 1)):
@@ -186,7 +189,7 @@ class QemuFds:
     console: int
     monitor: int
     probe: int | None = None
-    """Second serial port (ttyS1), for output that must not mix with the console's."""
+    """Second serial port, for output that must not mix with the console's."""
 
 
 def qemu_argv(spec: VmSpec, fds: QemuFds, data_dirs: tuple[Path, ...] = ()) -> tuple[str, ...]:
@@ -208,21 +211,35 @@ def qemu_argv(spec: VmSpec, fds: QemuFds, data_dirs: tuple[Path, ...] = ()) -> t
 
 
 def _board(spec: VmSpec, data_dirs: tuple[Path, ...]) -> Iterator[str]:
-    secure = isinstance(spec.boot, Uefi) and spec.boot.secure
     yield from ("-name", spec.name)
     for directory in data_dirs:
         yield from ("-L", str(directory))
+    yield from ("-smp", str(spec.cpus), "-m", str(spec.memory))
+    yield from ("-nodefaults", "-no-user-config", "-display", "none")
+    yield from _virt(spec) if spec.architecture == architectures.ARM64 else _pc(spec)
+    yield from ("-action", "watchdog=reset", "-device", "virtio-rng-pci")
+
+
+def _pc(spec: VmSpec) -> Iterator[str]:
+    secure = isinstance(spec.boot, Uefi) and spec.boot.secure
     # Unused controllers cost boot time, threads and memory under emulation.
     unused = "sata=off,smbus=off" if spec.display else "sata=off,smbus=off,i8042=off"
     yield from ("-machine", f"q35,smm={'on' if secure else 'off'},{unused}")
     yield from spec.accel.arguments
-    yield from ("-smp", str(spec.cpus), "-m", str(spec.memory))
-    yield from ("-nodefaults", "-no-user-config", "-display", "none")
     if spec.display:
         yield from ("-device", "VGA,romfile=")
     # Let the chipset's watchdog reset the machine. It is idle until the guest starts it.
-    yield from ("-global", "ICH9-LPC.noreboot=false", "-action", "watchdog=reset")
-    yield from ("-device", "virtio-rng-pci")
+    yield from ("-global", "ICH9-LPC.noreboot=false")
+
+
+def _virt(spec: VmSpec) -> Iterator[str]:
+    # The core of Graviton2 and Ampere Altra. It lacks the features that are slow to emulate.
+    yield from ("-machine", "virt,gic-version=3", "-accel", "tcg,thread=multi")
+    yield from ("-cpu", "neoverse-n1", "-device", "i6300esb")
+    # Without this, the firmware waits for a key.
+    yield from ("-boot", "menu=on,splash-time=0")
+    if spec.display:
+        yield from ("-device", "ramfb", "-device", "qemu-xhci", "-device", "usb-kbd")
 
 
 def _chardevs(fds: QemuFds) -> Iterator[str]:

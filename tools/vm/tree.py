@@ -1,4 +1,4 @@
-"""The tools tree of the locked package set `vm`, which is unpacked on first use."""
+"""The tools tree of the locked package set `vm` or `vm-arm64`, which is unpacked on first use."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from services.lib.proc import ProgramError
 from tools.debian import lock, toolstree
 from tools.vm.errors import ToolFailed
@@ -16,13 +18,14 @@ LOCK = Path(__file__).resolve().parents[2] / "os/packages/packages.lock"
 SET = "vm"
 
 
-def materialised() -> Path:
-    """Return the root of the tools tree, downloading and unpacking its packages if needed.
+def materialised(guest: Architecture = architectures.DEFAULT) -> Path:
+    """Return the root of the tools tree for guests of an architecture, unpacking it if needed.
 
     Raises:
         DebianError: a package cannot be downloaded or unpacked.
     """
-    return toolstree.materialise(lock.load(LOCK).subset(SET), store_dir())
+    name = SET if guest == architectures.DEFAULT else f"{SET}-{guest}"
+    return toolstree.materialise(lock.load(LOCK).subset(name), store_dir())
 
 
 @contextmanager

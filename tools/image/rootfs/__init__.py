@@ -1,6 +1,6 @@
 """What turns unpacked packages into a root file system, in place of their maintainer scripts.
 
-config, apply                          `tree.toml` and the overlay files
+config, apply, overlays                `tree.toml` and the overlay files
 bytecode, certificates, linker_cache   generated files
 sysusers, presets, units               systemd-sysusers and `systemctl preset-all`
 modules                                the selection of kernel modules and firmware

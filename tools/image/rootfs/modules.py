@@ -10,7 +10,8 @@ from pathlib import PurePosixPath
 
 from elftools.elf.elffile import ELFFile
 
-from services.lib import toml
+from services.lib import architectures, toml
+from services.lib.architectures import Architecture
 from tools.image.errors import DataError
 from tools.image.tree.nodes import Kind, Node, real_path
 
@@ -34,14 +35,20 @@ class Needs:
     firmware: tuple[str, ...] = ()
 
 
-def parse_rules(text: str, name: str) -> Rules:
-    """Parse `modules.toml`. Raises DataError."""
+def parse_rules(text: str, name: str, architecture: Architecture = architectures.DEFAULT) -> Rules:
+    """Return the rules of `modules.toml` for an architecture. Raises DataError."""
+
+    def patterns(row: toml.Table) -> tuple[str, ...]:
+        row.string("reason")
+        own = {each: row.strings(each.name, default=()) for each in architectures.ALL}
+        return (*row.strings("paths"), *own[architecture])
+
     with toml.parse(text, name, DataError) as top:
         omit, initrd = (
-            [(row.strings("paths"), row.string("reason")) for row in top.table_array(key)]
+            tuple(each for row in top.table_array(key) for each in patterns(row))
             for key in ("omit", "initrd")
         )
-    return Rules(*(tuple(each for paths, _ in rows for each in paths) for rows in (omit, initrd)))
+    return Rules(omit, initrd)
 
 
 def read_needs(module: bytes) -> Needs:
