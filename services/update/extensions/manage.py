@@ -77,7 +77,17 @@ def enable(
         if other.version is not None:
             store.link_fallbacks({name}, running, other.version)
     activate(host, replaced=replaced)
+    if _lacks_modules(host, name):
+        notes.append("not all kernel modules can be loaded; see why: strakectl health")
     return Change(name, changed or replaced, fetched, tuple(notes))
+
+
+def _lacks_modules(host: ExtensionHost, name: str) -> bool:
+    """Read the results of /usr/lib/strake/load-kernel-modules, which only some images have."""
+    if not host.path(f"/usr/lib/strake/kernel-modules/extension-{name}").exists():
+        return False
+    results = host.path("/run/strake/kernel-modules")
+    return not results.exists() or any(path.is_file() for path in results.rglob("*"))
 
 
 def disable(host: ExtensionHost, name: str) -> Change:
