@@ -156,7 +156,8 @@ def _create_keyring(
         if prefix:
             raise KeysError(
                 f"{path} already has a keyring",
-                "move its keys to the service with ./strake keys replace --service PREFIX",
+                "move its keys to the service",
+                command="./strake keys replace --service PREFIX",
             )
         raise KeysError(
             f"{path} already has a keyring",
@@ -244,7 +245,8 @@ def replace(directory: Path, service: str | None, uri: str | None, names: tuple[
     if not has_own_keys(directory):
         raise KeysError(
             f"{directory} has only test keys, which cannot be rotated",
-            "start with ./strake keys init --generate --service PREFIX",
+            "start with your own",
+            command="./strake keys init --generate --service PREFIX",
         )
     entries = _named(key_directory, names) or online_keys(key_directory.keyring, place)
     for each in replace_keys(key_directory, entries, place, click.echo, is_prefix=uri is None):

@@ -1,0 +1,9 @@
+"""The exception of this package."""
+
+from __future__ import annotations
+
+from release.errors import ReleaseError
+
+
+class PipelineError(ReleaseError):
+    """The pipelines cannot be generated or saved, or a job cannot log in."""
