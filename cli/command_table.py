@@ -54,6 +54,7 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("refresh", "channels", "Re-sign metadata that expires soon; run this daily."),
                 ("keys", "keys", "Manage the keys that sign releases."),
                 ("package", "package", "Build Python packages of the services."),
+                ("repository", "repository", "Configure a repository, or move it to a bucket."),
                 ("serve", "serve", "Serve a release repository over HTTP."),
                 ("export", "export", "Export to a registry, a USB stick, OSTree or an image."),
                 ("verify", "verify", "Verify a release repository against a trusted root."),
