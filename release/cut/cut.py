@@ -159,7 +159,7 @@ def _build_and_publish(
     )  # The build reads the work tree, but the release must match the commit.
     _require_same_head(tree, commit)
     finished = effects.clock()
-    directory = request.repository.store.directory
+    directory = request.repository.store.local_directory
     check_free_space(built.specs, request.root, directory)
     with staging(directory, version) as stage:
         with report_full_disk(stage.files):
