@@ -152,8 +152,7 @@ def release_file(
     """
     path = f"usr/lib/extension-release.d/extension-release.{name}"
     text = f"ID={system}\nSYSEXT_LEVEL={level}\nEXTENSION_RELOAD_MANAGER=1\n"
-    if architecture != architectures.DEFAULT:
-        text += f"ARCHITECTURE={architecture.systemd}\n"
+    text += f"ARCHITECTURE={architecture.systemd}\n"
     return replace(file(path, text.encode(), "os/image"), xattrs=(_ANY_FILE_NAME,))
 
 

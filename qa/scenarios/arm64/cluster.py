@@ -15,6 +15,12 @@ from tools.lab import ByName, System, VmBackend
 _TIMEOUT_S = 600.0
 _ETCDCTL = "ETCDCTL_API=3 etcdctl --command-timeout=60s --dial-timeout=60s"
 _IS_COMPILED = "grep -c -m 1 native/modules- /proc/$(systemctl show -P MainPID etcd)/maps"
+_UNIT = """\
+[Service]
+ExecStart=/bin/sleep infinity
+[X-Fleet]
+MachineMetadata=architecture=arm64
+"""
 
 
 def run(context: Context) -> None:
@@ -47,9 +53,12 @@ def run(context: Context) -> None:
         context.log("it leads the cluster, and all members have the same data")
 
         retry(one, f"fleetctl list-machines | grep {arm.address}", _TIMEOUT_S, interval=5)
+        output(one, "cd /run; cat >arm.service; fleetctl start --no-block arm.service", _UNIT)
+        retry(arm, "systemctl is-active arm.service", _TIMEOUT_S, interval=5)
+        context.log("a unit that asks for arm64 runs on it")
         two.run(cluster.POWER_OFF, check=False)
         _etcdctl(one, "put after-a-loss 3")
-        context.log("it is in fleet, and keeps the quorum when an x86-64 member fails")
+        context.log("it keeps the quorum when an x86-64 member fails")
 
 
 def _etcdctl(system: System, arguments: str) -> str:
