@@ -22,6 +22,7 @@ from cli.release_options import (
     source_location,
 )
 from cli.repository_reader import location_option, root_option
+from release.bucket import source_at
 from release.export import oci as exports
 from services.lib import architectures, trust
 from services.lib.oci import reference
@@ -91,7 +92,7 @@ def oci(
     others = frozenset(architectures.NAMES) - {arch} if arch else frozenset()
     selection = exports.Selection(names, parse_version(since) if since else None, left_out, others)
     podman = Places(auth_file=str(authfile or ""))
-    source = trust.Source.at(source_location(repository, brand), podman=podman)
+    source = source_at(source_location(repository, brand), podman=podman)
     source = replace(source, expiry=trust.Expiry(ignore=accept_expired))
     pinned = pinned_root(root, keys, brand)
     with ExitStack() as stack:

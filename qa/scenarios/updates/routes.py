@@ -9,6 +9,7 @@ from pathlib import Path
 from qa.scenarios.frame.context import Context
 from qa.scenarios.frame.machines import UpdateSetup
 from qa.scenarios.releases.derived import adjacent_versions
+from release.bucket import source_at
 from release.errors import ReleaseError
 from services.lib import trust
 from services.lib.trust.layout import target_path
@@ -55,7 +56,7 @@ def from_repository(
     """
     channel, version = old
     disk, now = context.work / f"{brand_id}_{version}.raw.zst", datetime.datetime.now(datetime.UTC)
-    with trust.session(context.work / "trust", root, trust.Source.at(str(source)), now) as session:
+    with trust.session(context.work / "trust", root, source_at(source), now) as session:
         if session.channel(new[0]).offer(new[1]) is None:
             raise _missing(f"{new[0]} has no version {new[1]}")
         target = session.find(target_path(channel, str(version), disk.name))

@@ -74,7 +74,7 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     Raises:
         StrakeError: a channel does not exist, or the repository fails verification.
     """
-    since, source = selection.since, _source_catalog(session)
+    since, source = selection.since, source_catalog(session)
     named = sorted(set(selection.channels)) or session.channel_names()
     own = Filter(since, selection.without_kinds, False, selection.without_architectures)
     asked = {**others, **dict.fromkeys(named, own)}
@@ -125,7 +125,7 @@ def collect(session: Session, selection: Selection, others: Mapping[str, Filter]
     return Contents(releases, filters, tuple(targets), documents, max(roots))
 
 
-def _source_catalog(session: Session) -> Catalog | None:
+def source_catalog(session: Session) -> Catalog | None:
     """Return the catalog of a source that is an export itself."""
     fetcher = session.source.fetcher
     if not isinstance(fetcher, OciFetcher):
