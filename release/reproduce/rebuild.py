@@ -55,13 +55,20 @@ class Outcome:
 
 
 def rebuild(
-    source: WorkTree, commit: str, manifest: Manifest, brand: str, work: Path, log: Log
+    source: WorkTree,
+    commit: str,
+    manifest: Manifest,
+    brand: str,
+    work: Path,
+    log: Log,
+    *,
+    shared_caches: bool = False,
 ) -> Mapping[str, str]:
     """Rebuild a release and return the digests of its artifacts, by published name.
 
     Artifacts that the build did not produce are omitted. `work` is an empty directory for the clone
     and the caches. Packages are fetched by hash from the local package store or from a mirror. No
-    earlier build results are reused.
+    earlier build results are reused, unless `shared_caches` is set.
 
     Raises:
         RebuildError: the commit has a different version than the manifest.
@@ -75,7 +82,7 @@ def rebuild(
     own = load_brand(tree.root / BRANDS / brand)
     built = artifact_set(tree.root, own, version)
     args = [str(tree.root / "pants"), "--no-pantsd", "--no-dynamic-ui", "package", *built.targets]
-    env = isolated_environment(work, os.environ)
+    env = dict(os.environ) if shared_caches else isolated_environment(work, os.environ)
     try:
         run(args, env=env, cwd=tree.root, on_line=log, stop_signal=signal.SIGINT)
         if built.packages:

@@ -15,7 +15,6 @@ from release.reproduce.signer import self_verified
 from release.reproduce.statement import parse_report
 from release.reproduce.tally import Tally, tally
 from release.signing import Verifier, parse_bundle
-from services.lib import locks
 from services.lib.trust import statements
 from services.lib.version import Version
 
@@ -26,7 +25,7 @@ _MAX_COPIED, _MAX_COPIED_BYTES = 4096, 64 << 20
 
 
 class Store:
-    """The rebuilder statements in a local repository directory."""
+    """The rebuilder statements in a repository."""
 
     def __init__(self, repository: Path) -> None:
         self.directory = repository / REPRODUCTIONS.name
@@ -38,10 +37,12 @@ class Store:
         key, finished = statements.claimed_key_id(bundle), _finished(bundle, version)
         if key is not None and finished is not None:
             copy = self._repository.directory / statements.path_by_key(version, key)
-            with locks.held(copy.parent):
-                before = _finished(copy.read_bytes(), version) if copy.exists() else None
-                if before is None or before <= finished:
-                    self._repository.replace(copy, bundle)
+
+            def newer(old: bytes | None) -> bytes:
+                before = _finished(old, version) if old else None
+                return old if old and before and before > finished else bundle
+
+            self._repository.update(copy, newer)
         return path
 
     def tally(self, manifest: Manifest, rebuilders: Verifier) -> Tally:
