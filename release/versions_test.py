@@ -108,3 +108,14 @@ def test_invalid_explicit_versions(requested: str, published: str, message: str)
     taken = frozenset(parse_version(each) for each in published.split())
     with pytest.raises(VersionTakenError, match=message):
         check_requested(parse_version(requested), on("324.0.2"), "alpha", TODAY, taken)
+
+
+def test_a_line_shares_the_numbers_of_stable_and_never_fills_a_gap(tmp_path) -> None:
+    taken, day = {Version(324, 2, 0), Version(324, 2, 2)}, datetime.date(2027, 1, 1)
+    for channel in ("stable", "lts2027"):
+        assert versions.next_version(on("324.0.0"), channel, day, taken) == Version(324, 2, 3)
+    before = "epoch = 2026-01-01\nbuild = 324\nbranch = 2\npatch = 0\n"
+    text = versions.with_version(before, Version(324, 2, 0), "lts2027")
+    assert text.endswith('\nline = "lts2027"\n')
+    assert versions.with_version(text, Version(324, 2, 0), "lts2027") == text
+    assert versions.with_version(text, Version(324, 2, 0)) == before

@@ -230,9 +230,9 @@ def _tag(checkout: Checkout, brand: Brand, result: cuts.Result) -> str | None:
 def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repository) -> None:
     """Tag the tree's version, if the cut that published it made no tag."""
     with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
-        version, state = versions.load(checkout.built.root).version, repository.state()
+        version = versions.load(checkout.built.root).version
         name = checkout.tag_name(version)
-        if state is None or checkout.own.resolve(f"refs/tags/{name}"):
+        if checkout.own.resolve(f"refs/tags/{name}") or not (state := repository.state()):
             return
         for channel in state.channel_names():
             if commit := contents.published_commit(repository.store, state, channel, version):

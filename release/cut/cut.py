@@ -26,7 +26,7 @@ from release.manifest import Manifest, Policy, Release
 from release.modules import signatures as modules
 from release.qualification.gate import Gate, NotQualifiedError
 from release.qualification.record import Record
-from release.repository import DeltaGenerator, GenerateDelta, Repository, add
+from release.repository import DeltaGenerator, GenerateDelta, Repository, State, add
 from release.signing import ArtifactSigner, sign_release
 from services.lib import locks
 from services.lib.trust.layout import TEST_KEY_CHANNEL
@@ -126,10 +126,12 @@ def cut(request: Request, effects: SideEffects) -> Result:
         _require_complete_brand(request.root, request.brand)
         _check_keys(request, tree)
         _check_gate(request)
-        version = _choose_version(request)
+        state = request.repository.state()
+        require_current_keys(request.repository.keys, state)
+        version = _choose_version(request, state)
         if request.guard:  # Missing commits show before the build, and packages after it.
             early = contents.Contents(version, tree.head())
-            request.guard.check(request.repository.state(), request.channel, early)
+            request.guard.check(state, request.channel, early)
         line = versions.line_of(request.channel)
         new_version = _commit_version(tree, version, line, effects.log)
         if not new_version and not any(release_notes.cuts(tree, request.brand)):
@@ -342,18 +344,18 @@ def published_versions(repository: Repository) -> frozenset[Version]:
     return contents.published_versions(repository.state())
 
 
-def _choose_version(request: Request) -> Version:
-    taken = published_versions(request.repository)
+def _choose_version(request: Request, state: State | None) -> Version:
+    taken = contents.published_versions(state)
     tree = versions.load(request.root)
     if request.version is not None:
         versions.check_requested(request.version, tree, request.channel, request.now.date(), taken)
         version = request.version
     else:
         version = versions.next_version(tree, request.channel, request.now.date(), taken)
-        _require_same_build(request, version)
+        _require_same_build(state, request.channel, version)
     request.policy.check(version)
     architectures.require_kept(
-        request.repository.state(),
+        state,
         request.channel,
         version,
         [each.architecture.name for each in request.brand.variants],
@@ -362,10 +364,9 @@ def _choose_version(request: Request) -> Version:
     return version
 
 
-def _require_same_build(request: Request, version: Version) -> None:
+def _require_same_build(state: State | None, name: str, version: Version) -> None:
     """A cut from the wrong branch would move all machines of a long-term line to another one."""
-    state = request.repository.state() if versions.line_of(request.channel) else None
-    channel = state.channel(request.channel) if state else None
+    channel = state.channel(name) if state and versions.line_of(name) else None
     if channel and channel.current and channel.current.version.build != version.build:
         raise CutError(
             f"{channel.name} is at {channel.current.version}, and this tree is another line: it "
@@ -440,7 +441,6 @@ def _check_keys(request: Request, tree: WorkTree) -> None:
     keys = request.repository.keys
     keys.complete_targets()
     keys.key_files()
-    require_current_keys(keys, request.repository.state())
     for role in (request.channel, "snapshot", "timestamp"):
         keys.require_threshold(role)
     signers = keys.signers(request.channel)

@@ -1,20 +1,30 @@
 """Tests of a channel that a brand adds to an existing repository and keyring."""
 
 import datetime
+import re
 import shutil
 from dataclasses import replace
 
 import pytest
 
+from cli.release_options import now
+from cli.testkit import call
+from qa.qualification.verdict import Verdict
 from release.hotfix.carry import Tools, for_older_tools, with_lines
 from release.hotfix.errors import HotfixError
 from release.hotfix.testkit import LINE
-from release.keys import KeysError
+from release.keys import KeysError, generate_keyring
 from release.keys.keyring import parse_keyring
 from release.keys.policy import QualificationPolicy
 from release.keys.setup import make_test_keyring
-from release.testkit import channel_of
+from release.manifest import Policy
+from release.qualification.result import Outcome
+from release.repository import Repository, add
+from release.testkit import channel_of, make_keys, make_release
 from release.versions import FILE
+from services.lib.version import Version
+from services.update_server.repository import reader
+from services.update_server.repository.location import Location
 from tools.brand import BrandError, Line, load_for_image, render_files
 
 BRAND = "os/brands/strake/brand.toml"
@@ -22,7 +32,7 @@ BRAND = "os/brands/strake/brand.toml"
 
 def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     tree, git = vendor.tree, vendor.tree.git
-    monkeypatch.setattr("cli.commands.keys.now", lambda: vendor.now)
+    monkeypatch.setattr("qa.qualification.runner.execute", lambda *_: Verdict(Outcome.PASSED))
     # The keys move into git, where they change after the release.
     trust = tree.brand.directory / "trust"
     (trust / "private/secure-boot.pem").rename(tmp_path / "keys/private/secure-boot.pem")
@@ -85,6 +95,29 @@ def test_a_long_term_line_beside_stable(vendor, tmp_path, monkeypatch):
     assert "qualif" not in older
     (trust / "keyring.toml").write_text(older)
     assert "cannot be removed" in vendor.refused("keys rotate")
+
+
+def test_every_reader_knows_the_channel(tmp_path, monkeypatch):
+    keys = tmp_path / "keys"
+    ring = generate_keyring(keys, 1, 1, "", lines=["longterm2027"])
+    repository = Repository(tmp_path / "repository", make_keys(keys, now(), ring))
+    release = make_release(tmp_path, Version(324, 2, 0), repository.keys)
+    add(repository, release, "longterm2027", Policy(), now())
+    monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path))
+    monkeypatch.setenv("STRAKE_KEYS", "keys")
+    monkeypatch.setenv("STRAKE_REPOSITORY", "repository")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    for words in (
+        "log --oneline",
+        "channels",
+        "export oci stick --channel longterm2027",
+        "verify stick",
+    ):
+        done = call(*words.split())
+        assert re.search(r"longterm2027 +324\.2\.0", done.output), (done.output, done.exception)
+    served = reader.read(Location(str(tmp_path / "repository")), None, tmp_path, now().timestamp())
+    assert "longterm2027" in served.channels
+    assert "longterm2027" in call("withdraw", "324.2.0", "--why", "broken").output
 
 
 @pytest.mark.parametrize("name", ["lts-2027", "LTS", "2027", "lts_27", "targets", "keys", "x" * 25])

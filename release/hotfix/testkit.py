@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -11,11 +12,13 @@ from typing import Any
 import pytest
 
 from cli.testkit import call, small_tree
+from release.artifacts import ARTIFACTS_FILE
 from release.cut.testkit import NOW, FakeTree
 from services.lib.errors import StrakeError
 
 LINE = '\n[channels.lts2027]\nurl = "https://lts.example.org"\nsupport_end = 2030-07-01\n'
 CVE = "CVE-2026-1234"
+_NOT_NEEDED = re.compile(r'^kind = "(metal|sysext|toolbox|manual|\w*-?loader|\w+-packed)', re.M)
 
 
 @dataclass
@@ -28,15 +31,30 @@ class Vendor:
     @classmethod
     def new(cls, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Vendor:
         """Create a tree with its own Secure Boot key. The keys are beside it."""
-        made = cls(small_tree(directory, monkeypatch))
-        for module in ("commands.cut", "commands.channels", "commands.hotfix", "add_channel"):
-            monkeypatch.setattr(f"cli.{module}.now", lambda: made.now)
-        monkeypatch.setenv("STRAKE_KEYS", str(directory / "keys"))
-        monkeypatch.setenv("STRAKE_REPOSITORY", str(directory / "repository"))
-        # One flavor halves the time of a cut.
+        made = cls.in_directory(directory, monkeypatch)
+        # One flavor and fewer artifacts shorten each cut.
+        rows = (made.tree.root / ARTIFACTS_FILE).read_text().split("[[artifact]]")
+        kept = (row for row in rows if not _NOT_NEEDED.search(row))
+        made.tree.write(str(ARTIFACTS_FILE), "[[artifact]]".join(kept))
         file = made.tree.brand.directory / "brand.toml"
         file.write_text(file.read_text().replace('flavors = ["metal"]', ""))
         made.tree.take_own_key()
+        return made
+
+    @classmethod
+    def in_directory(cls, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Vendor:
+        """Create a plain tree, and point the commands at it."""
+        made = cls(small_tree(directory, monkeypatch))
+        for module in (
+            "commands.cut",
+            "commands.channels",
+            "commands.hotfix",
+            "commands.keys",
+            "add_channel",
+        ):
+            monkeypatch.setattr(f"cli.{module}.now", lambda: made.now)
+        monkeypatch.setenv("STRAKE_KEYS", str(directory / "keys"))
+        monkeypatch.setenv("STRAKE_REPOSITORY", str(directory / "repository"))
         made.has_openssl("3.5-1")
         return made
 
