@@ -2,10 +2,11 @@
 
 `os/image/formats/formats.toml` lists the formats, and `table` parses it. `step` is the build step
 that produces one format: it passes a `job.Job` to the format's writer. `initrd_step` builds the
-initrd for the PXE and ISO formats.
+initrd for PXE, and `live_step` the signed UKI of the ISO.
 
     disks                    writers of disk images, the OVA and the Vagrant box
     diskless                 writers of the PXE files, the ISO and the EC2 registration script
+    certificate              writer of the Secure Boot certificate, for firmware and clouds
     qcow2, vmdk, vhd, gz     encoders that read the raw disk directly
     ovf, archives, cpio      OVF descriptors, tar archives and initramfs archives
     blocks                   sparse reading of a raw disk, and parallel compression

@@ -1,8 +1,8 @@
 """Writers of the formats that contain no disk image: PXE, ISO and the EC2 registration script.
 
 When booted from memory, the root is verified with dm-verity as it is on a disk (see `initrd_step`).
-The kernel and the initrd themselves are protected only by the download method, such as TUF, HTTPS
-or iPXE's imgverify.
+The ISO's kernel and initrd are signed (see `live_step`). Those for PXE are protected only by the
+download method, such as TUF, HTTPS or iPXE's imgverify.
 """
 
 from __future__ import annotations
@@ -12,11 +12,15 @@ import unicodedata
 from pathlib import Path
 
 from services.lib import flavors
+from services.lib.disk import pe
 from services.lib.files import sha256
 from services.lib.proc import run
+from services.lib.secureboot import boot_files
 from tools.formats.job import Job
 from tools.image import flavor
+from tools.image.boot import bios
 from tools.image.disk import derive
+from tools.image.disk_step import boot_programs
 
 _LIVE_ARGUMENTS = (
     "strake.state=memory",
@@ -27,6 +31,8 @@ _LIVE_ARGUMENTS = (
 
 They keep STATE in memory, so that no disk is modified, and log in automatically on the console.
 """
+_LIVE_UKI = "EFI/Linux/live.efi"
+_LIVE_SLOT = f"{_LIVE_UKI}.extra.d/root.raw"
 _ROOT_ARGUMENTS = ("dm-mod.create=", "dm-mod.waitfor=", "root=", "rootfstype=", "init=")
 
 
@@ -55,35 +61,34 @@ def cmdline(signed: str) -> str:
     return " ".join(word for word in words if not word.startswith(_ROOT_ARGUMENTS))
 
 
+def live_cmdline(signed: str) -> str:
+    """Return the kernel command line of the live ISO, given that of the release's UKI."""
+    return " ".join((cmdline(signed), *_LIVE_ARGUMENTS))
+
+
 def write_iso(job: Job) -> None:
-    """Write an ISO 9660 image whose ESP holds the kernel and initrd, for UEFI and for a BIOS."""
+    """Write an ISO 9660 image whose ESP holds the live UKI and the slot, for UEFI and a BIOS."""
     root = job.step.build / "iso"
     root.mkdir()
-    esp = root / "esp.img"
-    entry = job.step.build / "entry.conf"
-    arguments = " ".join((cmdline(str(job.metadata["cmdline"])), *_LIVE_ARGUMENTS))
-    entry.write_text(job.template("entry.conf", quote_loader_value, cmdline=arguments))
-    loader, grub = job.step.inputs["uki"] / "systemd-boot.efi", job.step.inputs["bios"]
-    # coreos-install needs the boot loader and the UKI, in addition to the root slot in memory.
+    esp, live = root / "esp.img", job.step.inputs["live"] / "live.efi"
+    files = {
+        **boot_programs(job.step, always_shim=True),
+        "loader/loader.conf": job.step.inputs["templates"] / "loader.conf",
+        _LIVE_UKI: live,
+        _LIVE_SLOT: job.image / "root.slot",
+    }
+    grub = job.step.inputs["bios"]
+    # coreos-install needs the release's UKI, in addition to the root slot in memory.
     kernel = f"EFI/Linux/{job.brand.id}_{job.version}.efi"
     for path, source in {
-        "EFI/BOOT/BOOTX64.EFI": loader,
         kernel: job.step.inputs["uki"] / "strake.efi",
+        boot_files.CERTIFICATE: files[boot_files.CERTIFICATE],
         "loader/bios.img": grub / "bios.img",
         "loader/eltorito.img": grub / "eltorito.img",
     }.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         copy(source, root / path)
-    (root / "loader/bios.cfg").write_text(
-        f"loopback esp /{esp.name}\nlinux (esp)/vmlinuz {arguments}\ninitrd (esp)/root.cpio.zst\n"
-    )
-    files = {
-        "EFI/BOOT/BOOTX64.EFI": loader,
-        "loader/loader.conf": job.step.inputs["templates"] / "loader.conf",
-        "loader/entries/system.conf": entry,
-        "vmlinuz": job.image / "bzImage",
-        "root.cpio.zst": job.step.inputs["initrd"] / "root.cpio.zst",
-    }
+    (root / "loader/bios.cfg").write_text(_grub_script(live, esp.name, job))
     make_fat(files, esp, f"{job.brand.id} {job.version}", job.step.epoch)
     env = {"SOURCE_DATE_EPOCH": str(job.step.epoch)}
     volume = f"{job.brand.id}_{job.version}".upper().replace(".", "_").replace("-", "_")[:32]
@@ -113,9 +118,16 @@ def write_iso(job: Job) -> None:
     )  # fmt: skip
 
 
-def quote_loader_value(value: str) -> str:
-    """Quote a value for a boot entry. systemd-boot strips one pair of enclosing double quotes."""
-    return f'"{value}"' if value[:1] == value[-1:] == '"' else value
+def _grub_script(live: Path, esp: str, job: Job) -> str:
+    """Return the commands with which GRUB boots the kernel and the initrd inside the live UKI."""
+    with live.open("rb") as image:
+        sections = pe.sections(image)
+    kernel, initrd = (bios.block_list(sections[name]) for name in (".linux", ".initrd"))
+    return (
+        f"loopback esp /{esp}\nloopback uki (esp)/{_LIVE_UKI}\n"
+        f"linux (uki){kernel} {live_cmdline(str(job.metadata['cmdline']))}\n"
+        f"initrd (uki){initrd} newc:root.slot:(esp)/{_LIVE_SLOT}\n"
+    )
 
 
 def make_fat(files: dict[str, Path], target: Path, seed: str, epoch: int) -> None:

@@ -32,26 +32,27 @@ _LEVEL = 3
 def build(step: guest.Step) -> None:
     """Build root.cpio.zst."""
     step = flavor.with_plain_inputs(step)
-    slot = step.inputs["slot"]
-    metadata = json.loads((slot / "slot.json").read_text())
+    slot = (step.inputs["slot"] / "root.slot").read_bytes()
+    with (step.out / "root.cpio.zst").open("wb") as out:
+        if "kernel" in step.inputs:
+            out.write((step.inputs["kernel"] / "initrd").read_bytes())
+        out.write(pack(step, Member("root.slot", stat.S_IFREG | 0o400, slot)))
+
+
+def pack(step: guest.Step, *others: Member) -> bytes:
+    """Return a compressed archive of `init`, the programs that it runs, and other members."""
+    metadata = json.loads((step.inputs["slot"] / "slot.json").read_text())
     values = {"root_hash": metadata["root_hash"], "hash_offset": str(metadata["erofs_bytes"])}
     init = TemplateValues(values).render((step.inputs["templates"] / "init").read_text(), "init")
     with tarfile.open(step.inputs["tree"] / "root.tar") as archive:
         programs = closure.members(from_tar(archive), PROGRAMS)
     guest.progress(f"add {len(programs)} paths of programs and libraries to the initrd")
-    members = [
-        *programs,
-        *skeleton(),
-        Member("init", stat.S_IFREG | 0o755, init.encode()),
-        Member("root.slot", stat.S_IFREG | 0o400, (slot / "root.slot").read_bytes()),
-    ]
+    members = [*programs, *skeleton(), Member("init", stat.S_IFREG | 0o755, init.encode()), *others]
     plain = step.build / "root.cpio"
     with plain.open("wb") as out:
         out.writelines(encode(members))
     run(["zstd", "-q", f"-{_LEVEL}", "-T1", plain])
-    parts = [step.inputs["kernel"] / "initrd"] if "kernel" in step.inputs else []
-    with (step.out / "root.cpio.zst").open("wb") as out:
-        out.writelines(part.read_bytes() for part in (*parts, step.build / "root.cpio.zst"))
+    return (step.build / "root.cpio.zst").read_bytes()
 
 
 def skeleton() -> list[Member]:

@@ -1,7 +1,7 @@
 """Build step that converts the image to one format.
 
 Inputs: the outputs of the image step (under any name), `formats.toml`, `templates`, `brand` and
-`version`. Some formats also need the outputs of the `uki` and `initrd` steps.
+`version`. Some formats also need the outputs of the `uki`, `initrd` and `live` steps.
 
 Parameters: `format`, a name from formats.toml, and `flavor`.
 
@@ -15,7 +15,7 @@ from types import MappingProxyType
 
 from services.lib.version import load_version
 from tools.brand import load_brand
-from tools.formats import diskless, disks, table
+from tools.formats import certificate, diskless, disks, table
 from tools.formats.errors import FormatError
 from tools.formats.job import Job, load_image_metadata
 from tools.image import flavor
@@ -33,6 +33,7 @@ WRITERS: Mapping[str, Callable[[Job], None]] = MappingProxyType(
         "ec2": diskless.write_ec2,
         "pxe": diskless.write_pxe,
         "iso": diskless.write_iso,
+        "certificate": certificate.write,
     }
 )
 

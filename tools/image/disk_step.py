@@ -17,10 +17,12 @@ from pathlib import Path
 
 from services.lib.disk import gpt
 from services.lib.files import sha256
+from services.lib.secureboot import boot_files
 from tools.image import flavor
 from tools.image.boot import bios
 from tools.image.disk import derive, layout, sparse
 from tools.image.disk.filesystems import Target
+from tools.image.errors import ImageError
 from tools.sandbox import guest
 
 BOOT_TRIES = 3
@@ -106,18 +108,34 @@ def write_table(table: gpt.Table, disk: Path, bios_loader: bytes = b"") -> None:
 
 def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
     """Return the source of each file on the ESP. The UKI's name has a boot counter (UAPI.1)."""
-    loader = step.inputs["uki"] / "systemd-boot.efi"
     attempts = step.build / "bios.env"
     attempts.write_bytes(bios.environment_block({}))
     return {
-        "EFI/BOOT/BOOTX64.EFI": loader,
-        "EFI/systemd/systemd-bootx64.efi": loader,
+        **boot_programs(step),
         f"EFI/Linux/{name}+{BOOT_TRIES}.efi": step.inputs["uki"] / "strake.efi",
         "loader/bios.env": attempts,
         "loader/bios.img": step.inputs["bios"] / "bios.img",
         "loader/loader.conf": step.inputs["loader.conf"],
         "startup.nsh": step.inputs["startup.nsh"],
     }
+
+
+def boot_programs(step: guest.Step, *, always_shim: bool = False) -> dict[str, Path]:
+    """Unpack the boot files of the step's UKI, and return their sources by path on the ESP.
+
+    A disk begins with the shim only if the brand has signed that, so that firmware which trusts
+    nothing but the brand's key boots every disk.
+    """
+    with (step.inputs["uki"] / "strake.efi").open("rb") as uki:
+        files = boot_files.of(uki)
+    if files is None:
+        raise ImageError(f"the UKI has no section {boot_files.SECTION}")
+    places = boot_files.Places(flavor.architecture(step))
+    contents = files.for_esp(places, with_shim=always_shim or files.signs_shim)
+    sources = {path: step.build / path.replace("/", "-") for path in contents}
+    for path, data in contents.items():
+        sources[path].write_bytes(data)
+    return sources
 
 
 def write_partition(source: Path, disk: Path, partition: gpt.Partition) -> None:

@@ -2,9 +2,13 @@
 
 Inputs: `kernel` (a directory with bzImage), `slot` (the outputs of slot_step), `cmdline.toml`,
 `brand` and `version`. With the parameter `flavor`, `kernel` also has an initrd, and
-`arguments.toml` has further kernel arguments.
+`arguments.toml` has further kernel arguments. Debs: the set `shim`.
 
-Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json.
+Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json. The UKI carries the shim, the boot
+loader and the key lists for the ESP; see `services.lib.secureboot.boot_files`.
+
+The kernel inside is not signed. The shim accepts it as a part of the UKI, from version 16.1 on. It
+must stay so: anybody could take a signed kernel out, and boot it with another initrd.
 
 If the brand's private key is not in the source tree, detached signatures are used (see
 `signatures`). The signed kernel command line contains the dm-verity root hash, so the UKI's
@@ -18,21 +22,18 @@ import hashlib
 import json
 import struct
 from collections.abc import Callable, Mapping
-from functools import partial
 from pathlib import Path
 
 from services.lib import textfile
 from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
-from tools.brand import Brand, load_for_image, loader_release
+from services.lib.secureboot import boot_files
+from tools.brand import load_for_image, loader_release
 from tools.image import flavor
-from tools.image.boot import authenticode, bios, cmdline, signatures
+from tools.image.boot import authenticode, bios, cmdline, loaders, signatures
 from tools.image.errors import ImageError
 from tools.sandbox import guest
 
-_BOOT = Path("/usr/lib/systemd/boot/efi")
-STUB = _BOOT / "linuxx64.efi.stub"
-LOADER = _BOOT / "systemd-bootx64.efi"
 POLICY = "the TPM policy"
 """The name of the policy in the list of missing signatures."""
 
@@ -53,16 +54,22 @@ def build(step: guest.Step) -> None:
     release = kernel_release(kernel.read_bytes())
     unsigned = step.build / "plain.efi"
     guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {release}")
-    certificate = authenticode.read_certificate(brand.keys.secure_boot_certificate)
-    signer = _signer(brand, certificate)
-    os_release = loader_release(brand, version)
-    build_uki = partial(assemble, kernel, line, os_release, release, unsigned, step.build)
-    policy = add_policy(build_uki, unsigned, authenticode.public_key(certificate), signer)
-    images = {"strake.efi": unsigned, "systemd-boot.efi": LOADER}
-    signed, missing = _sign_images(images, certificate, signer)
-    if policy is not None:  # its signature becomes part of the UKI, which can be signed only then
-        missing.pop("strake.efi", None)
+    architecture, signing = flavor.architecture(step), loaders.Signing.of(brand)
+    files = loaders.collect(step.debs, architecture, brand, signing)
+    stub = _stub_with_room(loaders.stub(step.debs, architecture), step.build)
+    texts, packed = (line, loader_release(brand, version), release), files.pack()
+
+    def build_uki(sections: Mapping[str, bytes]) -> None:
+        ukify(stub, kernel, *texts, unsigned, {boot_files.SECTION: packed, **sections})
+        unsigned.write_bytes(bios.with_map(unsigned.read_bytes(), line))
+
+    key, missing = authenticode.public_key(signing.certificate), signing.missing
+    if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
         missing[POLICY] = policy.hex()
+    uki = unsigned.read_bytes()
+    if not missing:  # The other signatures are a part of the UKI, which can be signed only then.
+        uki = signing.program("strake.efi", uki)
+    signed = {"strake.efi": uki, "systemd-boot.efi": files.loader}
     for name, data in signed.items():
         (step.out / name).write_bytes(data)
     metadata: dict[str, object] = {
@@ -104,21 +111,21 @@ def add_policy(
     return None
 
 
-def assemble(
+def ukify(
+    stub: Path,
     kernel: Path,
     line: str,
     release_text: str,
     uname: str,
     target: Path,
-    scratch: Path,
-    sections: Mapping[str, bytes],
+    sections: Mapping[str, bytes] | None = None,
 ) -> None:
-    """Build an unsigned UKI with ukify. `sections` are added at the end, where preinit looks.
+    """Build an unsigned UKI. `sections` are added at the end, where preinit looks for the last two.
 
     A file `initrd` beside the kernel becomes its initrd.
     """
-    initrd = kernel.with_name("initrd")
-    for name, content in sections.items():
+    initrd, scratch = kernel.with_name("initrd"), target.parent
+    for name, content in (sections or {}).items():
         (scratch / name).write_bytes(content)
     (scratch / "cmdline").write_text(line)
     (scratch / "os-release").write_text(release_text)
@@ -131,22 +138,22 @@ def assemble(
             f"--cmdline=@{scratch / 'cmdline'}",
             f"--os-release=@{scratch / 'os-release'}",
             f"--uname={uname}",
-            *(f"--section={name}:@{scratch / name}" for name in sections),
-            f"--stub={_stub_with_room(scratch)}",
+            *(f"--section={name}:@{scratch / name}" for name in sections or ()),
+            f"--stub={stub}",
             f"--output={target}",
         ]
     )
-    target.write_bytes(bios.with_map(target.read_bytes(), line))
 
 
-def _stub_with_room(scratch: Path) -> Path:
+def _stub_with_room(original: bytes, scratch: Path) -> Path:
     """Return the stub with the section for the BIOS map, which must come before the kernel."""
-    room, sbat, stub = (scratch / name for name in ("room", "sbat", "stub.efi"))
+    plain, room, sbat, stub = (scratch / name for name in ("plain", "room", "sbat", "stub.efi"))
+    plain.write_bytes(original)
     room.write_bytes(bytes(bios.SECTION_BYTES))
-    with STUB.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
+    with plain.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
         sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))
     sections = (f"--section={bios.SECTION}:@{room}", f"--sbat=@{sbat}")
-    run(["ukify", "build", f"--stub={STUB}", *sections, f"--output={stub}"])
+    run(["ukify", "build", f"--stub={plain}", *sections, f"--output={stub}"])
     return stub
 
 
@@ -161,30 +168,6 @@ def kernel_release(image: bytes) -> str:
     (offset,) = struct.unpack_from("<H", image, 0x20E)
     text, _, _ = image[0x200 + offset :][:256].partition(b"\0")
     return text.decode("ascii", "replace").split(" ")[0]
-
-
-def _signer(brand: Brand, certificate: bytes) -> authenticode.Signer:
-    if brand.keys.secure_boot_key is not None:
-        return authenticode.openssl_signer(brand.keys.secure_boot_key)
-    return signatures.signer(signatures.load(brand.directory), certificate)
-
-
-def _sign_images(
-    images: Mapping[str, Path], certificate: bytes, signer: authenticode.Signer
-) -> tuple[dict[str, bytes], dict[str, str]]:
-    """Sign the images. Return their contents, and the hex data to sign for each missing signature.
-
-    An image whose signature is missing is returned unsigned.
-    """
-    signed: dict[str, bytes] = {}
-    missing: dict[str, str] = {}
-    for name, path in images.items():
-        unsigned = path.read_bytes()
-        try:
-            signed[name] = authenticode.sign_pe(unsigned, certificate, signer)
-        except signatures.NotSignedError as error:
-            signed[name], missing[name] = unsigned, error.data.hex()
-    return signed, missing
 
 
 if __name__ == "__main__":

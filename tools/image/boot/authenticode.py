@@ -10,19 +10,21 @@ with a key file; other signers can keep the key elsewhere.
 from __future__ import annotations
 
 import hashlib
+import io
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib.der import certificate_fields
 from services.lib.der import encode as _der
 from services.lib.proc import run
+from services.lib.secureboot import signed
 from tools.image.errors import ImageError
 
 Signer = Callable[[bytes], bytes]
 """A function that returns the RSA PKCS#1 v1.5 SHA-256 signature of its argument."""
 
+_DATA = "1.2.840.113549.1.7.1"
 _SIGNED_DATA = "1.2.840.113549.1.7.2"
 _CONTENT_TYPE = "1.2.840.113549.1.9.3"
 _MESSAGE_DIGEST = "1.2.840.113549.1.9.4"
@@ -31,16 +33,6 @@ _SHA256 = "2.16.840.1.101.3.4.2.1"
 _INDIRECT_DATA = "1.3.6.1.4.1.311.2.1.4"
 _PE_IMAGE_DATA = "1.3.6.1.4.1.311.2.1.15"
 _SEQUENCE, _SET, _OCTETS, _OID, _INTEGER, _NULL, _BITS = 0x30, 0x31, 0x04, 0x06, 0x02, 0x05, 0x03
-_CERTIFICATE_ENTRY = 4
-_PE32, _PE32_PLUS = 0x10B, 0x20B
-
-
-@dataclass(frozen=True, slots=True)
-class _Offsets:
-    checksum: int
-    directory: int
-    signature_at: int
-    signature_size: int
 
 
 def sign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
@@ -53,33 +45,38 @@ def sign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
     Raises:
         ImageError: `image` is not a PE file, or the certificate cannot be parsed.
     """
-    unsigned = _without_signature(image)
-    unsigned += bytes(-len(unsigned) % 8)
-    signature = _signed_data(pe_digest(unsigned), certificate, sign)
+    return countersign_pe(_without_signature(image), certificate, sign)
+
+
+def countersign_pe(image: bytes, certificate: bytes, sign: Signer) -> bytes:
+    """Like `sign_pe`, but the new signature follows the existing ones, which stay valid."""
+    _without_signature(image)  # It refuses a file whose signatures are not at its end.
+    image += bytes(-len(image) % 8)
+    signature = _signed_data(pe_digest(image), certificate, sign)
     signature += bytes(-len(signature) % 8)
-    block = struct.pack("<IHH", 8 + len(signature), 0x0200, 0x0002) + signature
-    signed = bytearray(unsigned + block)
-    offsets = _offsets(unsigned)
-    struct.pack_into("<II", signed, offsets.directory, len(unsigned), len(block))
-    struct.pack_into("<I", signed, offsets.checksum, _checksum(signed, offsets.checksum))
-    return bytes(signed)
+    result = bytearray(image + struct.pack("<IHH", 8 + len(signature), 0x0200, 0x0002) + signature)
+    offsets = _offsets(image)
+    table = offsets.table or len(image)
+    struct.pack_into("<II", result, offsets.directory, table, len(result) - table)
+    struct.pack_into("<I", result, offsets.checksum, _checksum(result, offsets.checksum))
+    return bytes(result)
+
+
+def sign_detached(data: bytes, certificate: bytes, sign: Signer) -> bytes:
+    """Return a PKCS#7 SignedData without content and attributes, as UEFI variables need it."""
+    return _envelope(_der(_SEQUENCE, _oid(_DATA)), certificate, b"", sign(data))
 
 
 def pe_digest(image: bytes) -> bytes:
     """Return the Authenticode SHA-256 digest, which excludes the checksum and the signature."""
-    offsets = _offsets(image)
-    end = offsets.signature_at or len(image)
-    digest = hashlib.sha256(image[: offsets.checksum])
-    digest.update(image[offsets.checksum + 4 : offsets.directory])
-    digest.update(image[offsets.directory + 8 : end])
-    digest.update(bytes(-end % 8))
-    return digest.digest()
+    _offsets(image)
+    return signed.digest(io.BytesIO(image))
 
 
 def signature_of(image: bytes) -> bytes:
-    """Return a PE file's PKCS#7 signature, which is empty if it has none. Raises ImageError."""
-    offsets = _offsets(image)
-    return image[offsets.signature_at :][8 : offsets.signature_size]  # after WIN_CERTIFICATE
+    """Return a PE file's first PKCS#7 signature, which may be empty. Raises ImageError."""
+    _offsets(image)
+    return next(signed.signatures(io.BytesIO(image)), b"")
 
 
 def openssl_signer(key: Path) -> Signer:
@@ -98,31 +95,20 @@ def public_key(certificate: bytes) -> bytes:
     return run(argv, stdin=certificate).stdout
 
 
-def _offsets(image: bytes) -> _Offsets:
+def _offsets(image: bytes) -> signed.Offsets:
     try:
-        (pe,) = struct.unpack_from("<I", image, 0x3C)
-        (magic,) = struct.unpack_from("<H", image, pe + 24)
-        if (
-            image[:2] != b"MZ"
-            or image[pe : pe + 4] != b"PE\0\0"
-            or magic not in (_PE32, _PE32_PLUS)
-        ):
-            raise ImageError("not a PE file")
-        directories = pe + 24 + (112 if magic == _PE32_PLUS else 96)
-        directory = directories + 8 * _CERTIFICATE_ENTRY
-        at, size = struct.unpack_from("<II", image, directory)
-    except struct.error as error:
-        raise ImageError("not a PE file: the headers are truncated") from error
-    return _Offsets(pe + 24 + 64, directory, at, size)
+        return signed.offsets(io.BytesIO(image))
+    except ValueError as error:
+        raise ImageError(str(error)) from error
 
 
 def _without_signature(image: bytes) -> bytes:
     offsets = _offsets(image)
-    if not offsets.signature_at:
+    if not offsets.table:
         return image
-    if offsets.signature_at + offsets.signature_size != len(image):
+    if offsets.table + offsets.table_size != len(image):
         raise ImageError("the PE file has data after its signature")
-    unsigned = bytearray(image[: offsets.signature_at])
+    unsigned = bytearray(image[: offsets.table])
     struct.pack_into("<II", unsigned, offsets.directory, 0, 0)
     return bytes(unsigned)
 
@@ -153,6 +139,14 @@ def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:
             )
         )
     )
+    info = _der(_SEQUENCE, _oid(_INDIRECT_DATA), _der(0xA0, _der(_SEQUENCE, content)))
+    envelope = _envelope(info, certificate, _der(0xA0, attributes), sign(_der(_SET, attributes)))
+    return _der(_SEQUENCE, _oid(_SIGNED_DATA), _der(0xA0, envelope))
+
+
+def _envelope(content_info: bytes, certificate: bytes, attributes: bytes, value: bytes) -> bytes:
+    """Return the SignedData of one signer, whose RSA signature is `value`."""
+    algorithm = _der(_SEQUENCE, _oid(_SHA256), _der(_NULL))
     try:
         serial, _, issuer, *_ = certificate_fields(certificate)
     except ValueError as error:
@@ -162,19 +156,18 @@ def _signed_data(digest: bytes, certificate: bytes, sign: Signer) -> bytes:
         _der(_INTEGER, b"\1"),
         _der(_SEQUENCE, _der(_SEQUENCE, issuer), _der(_INTEGER, serial)),
         algorithm,
-        _der(0xA0, attributes),
+        attributes,
         _der(_SEQUENCE, _oid(_RSA), _der(_NULL)),
-        _der(_OCTETS, sign(_der(_SET, attributes))),
+        _der(_OCTETS, value),
     )
-    signed = _der(
+    return _der(
         _SEQUENCE,
         _der(_INTEGER, b"\1"),
         _der(_SET, algorithm),
-        _der(_SEQUENCE, _oid(_INDIRECT_DATA), _der(0xA0, _der(_SEQUENCE, content))),
+        content_info,
         _der(0xA0, certificate),
         _der(_SET, signer),
     )
-    return _der(_SEQUENCE, _oid(_SIGNED_DATA), _der(0xA0, signed))
 
 
 def _attribute(oid: str, value: bytes) -> bytes:

@@ -55,8 +55,13 @@ def with_map(uki: bytes, command_line: str) -> bytes:
     variables = {"arguments": " ".join(word for word in words if word != table), "table": table}
     for variable, name in (("kernel", ".linux"), ("initrd", ".initrd")):
         if (section := sections.get(name)) is not None:
-            variables[variable] = f"{section.offset // SECTOR}+{-(-section.size // SECTOR)}"
+            variables[variable] = block_list(section)
     return uki[:MAP_OFFSET] + environment_block(variables) + uki[MAP_OFFSET + BLOCK_BYTES :]
+
+
+def block_list(section: pe.Section) -> str:
+    """Return the sectors of a UKI's section, in GRUB's notation."""
+    return f"{section.offset // SECTOR}+{-(-section.size // SECTOR)}"
 
 
 def loader_image(boot_sector: bytes, core: bytes) -> bytes:
