@@ -11,6 +11,7 @@ The layers, from top to bottom:
 
     __main__, cloudinit, ctl           at boot, `coreos-cloudinit`, and `strakectl config`
     cloud, disks                       the tasks of clouds' guest agents; `strakectl disk`
+    secureboot                         `strakectl secure-boot`; updates of the shim and the loader
     provision                          ties the stages together
     group_config                       applies the configs that fleet assigns to a running machine
     predict                            finds out what a config will do

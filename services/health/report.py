@@ -27,6 +27,7 @@ def collect(of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT) -> l
         "updates": of_updates,
         "the services": lambda: problems.posted(now.timestamp(), posts),
         "the certificates": lambda: certificates.expiring(root, now),
+        "the TPM's bindings": lambda: system.tpm_change(root),
         "the notices": lambda: system.notices(root),
     }
     found: list[Problem] = []

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 from services.health import report
 from services.lib.cli.exits import report_errors
+from services.lib.secureboot.firmware import Firmware
 from services.update import client as updates
 
 
@@ -25,12 +26,16 @@ def main(arguments: Sequence[str]) -> int:
         _parser().parse_args(arguments)
     snapshot, now = updates.read_snapshot(), datetime.datetime.now(datetime.UTC)
     own = list(updates.problems(snapshot))
-    found = report.collect(lambda: own)
+    found, secure_boot = report.collect(lambda: own), Firmware().state
     if arguments:
         document = updates.as_json(snapshot, now) | {"problems": report.as_json(found)}
+        document["secure_boot"] = secure_boot
         print(json.dumps(document, indent=1))
         return 0
     print(updates.as_text(snapshot, now))
+    if secure_boot != "unsupported":
+        step = "off; for the next step: sudo strakectl secure-boot"
+        print(f"{'firmware:':12}Secure Boot is {'on' if secure_boot == 'on' else step}")
     others = [each for each in found if each not in own and each.kind != "etc-merge"]
     for label, text in report.lines(others):
         print(f"{label + ':':12}{text}")

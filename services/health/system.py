@@ -95,6 +95,14 @@ def _quoted(unit: str) -> str:
     return f"'{unit}'" if "\\" in unit else unit
 
 
+def tpm_change(root: Path) -> Iterator[Problem]:
+    """Yield a problem while `strakectl encryption allow-change` is in effect."""
+    if os.path.exists(f"{root}/state/tpm-change.json"):
+        message = "the TPM unlocks the encrypted volumes whatever the state of Secure Boot is"
+        hint = "reboot; if this stays, see why: journalctl -u strake-boot-chain"
+        yield Problem("encryption", message, hint, subject="allow-change")
+
+
 def notices(root: Path) -> Iterator[Problem]:
     """Yield a problem for each of the system's notices. The owner's own files are not problems."""
     for name, (kind, severity, hint) in NOTICES.items():

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import re
 import shutil
+import ssl
 import xml.etree.ElementTree as ET
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +16,7 @@ import pytest
 
 from services.lib import toml
 from services.lib.proc import run
+from services.lib.secureboot import signature_lists, testkit
 from services.lib.version import Version, load_version
 from tools.brand import load_brand
 from tools.formats import diskless, ovf, step, table
@@ -136,32 +140,50 @@ def test_only_the_metal_ami_allows_a_bios(tmp_path: Path, params: Any, mode: str
     assert f" --boot-mode {mode} " in (build.out / "register.sh").read_text()
 
 
-def test_boot_entry_contains_the_brand_name(tmp_path: Path) -> None:
-    text = make_job(tmp_path, "iso").template(
-        "entry.conf", diskless.quote_loader_value, cmdline="ro"
-    )
-    assert text.startswith(f"title {NAME}\nversion 324.0.1\n")
-    assert diskless.quote_loader_value('"x"') == '""x""'
-
-
-def test_iso_contains_the_files_for_installation(
+def test_iso_boots_the_live_uki_and_has_the_files_for_installation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    job, inside = make_job(tmp_path, "iso"), {}
-    uki = tmp_path / "uki"
-    uki.mkdir()
-    for name in ("strake.efi", "systemd-boot.efi", "bios.img", "eltorito.img"):
-        (uki / name).write_text(name)
-    monkeypatch.setitem(job.step.inputs, "uki", uki)
-    monkeypatch.setitem(job.step.inputs, "bios", uki)
+    job, inside, files = make_job(tmp_path, "iso"), {}, testkit.boot_files()
+    built = tmp_path / "built"
+    built.mkdir()
+    for name in ("bios.img", "eltorito.img"):
+        (built / name).write_text(name)
+    (built / "strake.efi").write_bytes(testkit.uki(files))
+    (built / "live.efi").write_bytes(testkit.program({".linux": bytes(600), ".initrd": b"initrd"}))
+    for name in ("uki", "bios", "live"):
+        monkeypatch.setitem(job.step.inputs, name, built)
     monkeypatch.setattr(diskless, "run", lambda *_, **_more: None)
     monkeypatch.setattr(diskless, "make_fat", lambda files, *_: inside.update(files))
     diskless.write_iso(job)
-    efi = tmp_path / "build/iso/EFI"
-    assert (efi / "Linux/strake_324.0.1.efi").read_text() == "strake.efi"
-    assert (efi / "BOOT/BOOTX64.EFI").read_text() == "systemd-boot.efi"
-    assert " strake.state=memory " in inside["loader/entries/system.conf"].read_text()
-    assert " strake.state=memory " in (efi.parent / "loader/bios.cfg").read_text()
+    iso = tmp_path / "build/iso"
+    assert (iso / "EFI/Linux/strake_324.0.1.efi").read_bytes() == testkit.uki(files)
+    assert inside["EFI/BOOT/BOOTX64.EFI"].read_bytes() == files.shim
+    assert inside["EFI/BOOT/grubx64.efi"].read_bytes() == files.loader
+    assert inside["secure-boot.cer"].read_bytes() == files.certificate
+    slot = "EFI/Linux/live.efi.extra.d/root.raw"
+    assert inside[slot] == job.image / "root.slot"
+    script = (iso / "loader/bios.cfg").read_text()
+    assert " strake.state=memory " in script
+    assert f" newc:root.slot:(esp)/{slot}\n" in script
+
+
+def test_every_form_of_the_certificate_has_the_certificate(tmp_path: Path) -> None:
+    build, files = make_step(tmp_path, format="certificate"), testkit.boot_files()
+    (build.inputs["image"] / "strake.efi").write_bytes(testkit.uki(files))
+    step.build(build)
+    forms = {path.name: path.read_bytes() for path in build.out.iterdir()}
+    azure = json.loads(forms["azure.json"])["uefiSettings"]["additionalSignatures"]["db"]
+    store = base64.b64decode(forms["ec2.txt"])
+    variables = zlib.decompress(store[22:-4], wbits=-15)
+    assert store.startswith(b"AMZNUEFI")
+    assert variables.count(forms["certificate.esl"]) == 3
+    assert {
+        forms["certificate.cer"],
+        ssl.PEM_cert_to_DER_cert(forms["certificate.pem"].decode()),
+        signature_lists.parse(forms["certificate.esl"]).certificates[0],
+        signature_lists.parse_signed(forms["db.auth"]).certificates[0],
+        base64.b64decode(azure[0]["value"][0]),
+    } == {files.certificate}
 
 
 def test_initrd_init_is_valid_shell(tmp_path: Path) -> None:

@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from services.config import commands
-from services.config.encryption import recovery, volumes
+from services.config.encryption import change, recovery, volumes
 from services.config.encryption.recovery import DataVolume
 from services.config.encryption.state import State
 from services.config.errors import ConfigError
 from services.lib.cli.exits import report_errors
 from services.lib.disk import luks
+from services.lib.secureboot import pcr7
 
 _BIND = "sudo strakectl encryption bind"
 _METHODS = {
@@ -62,6 +63,8 @@ def _parser() -> argparse.ArgumentParser:
         metavar="CERTIFICATE",
         help="also trust the releases that this Secure Boot certificate (PEM) signs",
     )
+    summary = "let the TPM accept a change of Secure Boot at the next boot, and bind again then"
+    commands.add_parser("allow-change", help=summary)
     summary = "unlock a data disk until the next boot, with its recovery key or its Tang servers"
     unlock = commands.add_parser("open", help=summary)
     unlock.add_argument("name", metavar="VOLUME", help="its name in /etc/crypttab, or its device")
@@ -88,11 +91,16 @@ def _dispatch(options: argparse.Namespace, state: State) -> None:
             volume.require_bindable()
             volume.bind(key := _recovery_key(volume, options.key_file))
             print(f"The {_METHODS[volume.method]} unlocks {volume.name} at every boot again.")
+            _keep_consent(state.root)
             _open(volume, key)
         case "bind":
             if options.key_file:
                 raise ConfigError("--key-file needs a volume", "STATE's recovery key is stored")
             _bind_state(state, [_public_key(path) for path in options.also])
+        case "allow-change":
+            with pcr7.locked(state.root):
+                text = change.describe(change.allow(state.root))
+            print(text or "No volume depends on the state of Secure Boot.")
         case "open":
             volume = recovery.find(options.name, state.root)
             if _uses_tang(volume) and not (options.ask or options.key_file):
@@ -122,7 +130,8 @@ def status_of(state: State) -> dict[str, object]:
         "unlocked_by": "recovery key" if state.key_was_typed else "tpm",
         "needs_binding": state.was_recovered,
         "recovery_key": bool(luks.tokens(device, luks.RECOVERY_TOKEN)),
-        "policy_keys": luks.policy_keys(device),
+        "policy_keys": list(dict.fromkeys(luks.policy_keys(device))),
+        "change_allowed": pcr7.read(state.root) is not None,
         "volumes": others,
     }
 
@@ -143,6 +152,7 @@ def _render_state(facts: dict[str, Any]) -> str:
     rows = [
         ("Unlocked by", "the TPM" if facts["unlocked_by"] == "tpm" else typed),
         *(("TPM binding", text) for text in bindings or ["none"]),
+        *[("Until reboot", "also without PCR 7, to allow a change")] * facts["change_allowed"],
         ("Recovery key", "enrolled" if facts["recovery_key"] else "none"),
     ]
     lines = (f"{name + ':':<14}{value}" for name, value in rows)
@@ -164,6 +174,7 @@ def _bind_state(state: State, other_keys: list[bytes]) -> None:
     try:
         state.bind(other_keys)
         print("STATE is bound to this TPM and to the present Secure Boot state.", flush=True)
+        _keep_consent(state.root)
     finally:
         for volume in recovery.listed(state.root):
             if volume.method == "tpm" and volume.unlocks_at_boot() is False:
@@ -176,6 +187,13 @@ def _bind_state(state: State, other_keys: list[bytes]) -> None:
                 )
             elif volume.state != "unlocked":
                 print(f"warning: {volume.name} is {volume.state}", file=sys.stderr)
+
+
+def _keep_consent(root: Path) -> None:
+    """A new binding has replaced the temporary ones, but the allowed change is still to come."""
+    if (consent := pcr7.read(root)) and consent.boot == pcr7.boot_id(root):
+        with pcr7.locked(root):
+            print(change.describe(change.allow(root)))
 
 
 def _uses_tang(volume: DataVolume) -> bool:

@@ -19,7 +19,8 @@ from services.config.encryption import cryptsetup
 from services.config.errors import ConfigError
 from services.config.esp import mounted_esp
 from services.lib import files
-from services.lib.disk import luks, pcr_policy, pe
+from services.lib.disk import luks, pcr_policy
+from services.lib.secureboot.esp import running_uki
 
 CRYPT_STATE = "/usr/lib/strake/crypt-state"
 _RECOVERED, _BOUND_SINCE = "/run/strake/recovered", "/run/strake/recovered-and-bound"
@@ -193,12 +194,9 @@ class State:
 
     def _policy_key(self, esp: Path) -> bytes:
         """Return the key that signed the TPM policy of the running release."""
-        running = self._path("/proc/cmdline").read_bytes()
-        for uki in sorted(esp.glob("EFI/Linux/*.efi")):
-            with suppress(ValueError, KeyError), uki.open("rb") as image:
-                is_running = pe.sections(image)[".cmdline"].read(image).strip(b"\0\n ") in running
-                if is_running and (key := pcr_policy.signing_key(uki)):
-                    return key
+        uki = running_uki(esp, self._path("/proc/cmdline").read_bytes())
+        if uki and (key := pcr_policy.signing_key(uki)):
+            return key
         raise ConfigError("this build has no signed TPM policy: use a release that was cut")
 
     @property

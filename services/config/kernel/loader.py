@@ -6,6 +6,7 @@ reboots only if a file has changed, so an add-on that the firmware refuses cause
 
 from __future__ import annotations
 
+import io
 import os
 from pathlib import Path
 
@@ -13,14 +14,17 @@ from services.config.desired import KernelArguments
 from services.config.errors import ConfigError
 from services.config.esp import mounted_esp
 from services.config.kernel import arguments
-from services.lib import files
+from services.lib import architectures, files
 from services.lib.disk import addon
+from services.lib.errors import StrakeError
+from services.lib.secureboot import pcr7, signed
+from services.lib.secureboot.esp import running_uki
+from services.lib.secureboot.firmware import Firmware
 
 _ADDONS = "loader/addons"
 _OWN = f"{_ADDONS}/zz-config.addon.efi"
 """Add-ons are applied in the order of their names, and this one must come last."""
 _FOR_GRUB = "loader/bios-arguments.env"
-_SECURE_BOOT = "sys/firmware/efi/efivars/SecureBoot-8be4df61-93ca-11d2-aa0d-00e098032b8c"
 
 
 def prepare(config: KernelArguments, cmdline: str, root: Path) -> bool:
@@ -68,9 +72,10 @@ def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> d
         config, supplied = KernelArguments((*supplied, *config.wanted), config.unwanted), []
     words = arguments.to_add(config, stored, [*arguments.fixed(cmdline), *supplied])
     contents = {f"{_ADDONS}/{name}": data for name, data in config.addons}
-    if _has_secure_boot(root):
+    if Firmware(root).state == "on":
         if unsigned := [word for word in config.wanted if word in words]:
             raise ConfigError(f"with Secure Boot, {' '.join(unsigned)} needs a signed add-on")
+        _require_consent(contents, cmdline, esp, root)
         return contents
     if len(" ".join(words)) > arguments.MAX_BYTES:
         raise ConfigError(f"with the earlier ones, they exceed {arguments.MAX_BYTES} bytes")
@@ -78,7 +83,7 @@ def _contents(config: KernelArguments, cmdline: str, esp: Path, root: Path) -> d
     block = f"# GRUB Environment Block\nadded={line}\n".encode().ljust(4096, b"#")
     return contents | {
         _FOR_GRUB: block if words else b"",
-        _OWN: addon.build(line) if words else b"",
+        _OWN: addon.build(line, architectures.running()) if words else b"",
     }
 
 
@@ -89,9 +94,22 @@ def _stored(esp: Path) -> list[str]:
         return []
 
 
-def _has_secure_boot(root: Path) -> bool:
-    variable = root / _SECURE_BOOT
-    return variable.exists() and variable.read_bytes().endswith(b"\1")
+def _require_consent(contents: dict[str, bytes], cmdline: str, esp: Path, root: Path) -> None:
+    """PCR 7 has each certificate that verifies an add-on, unless it has verified the UKI."""
+    before = {f"{_ADDONS}/{each.name}": each.read_bytes() for each in esp.glob(f"{_ADDONS}/*.efi")}
+    uki = running_uki(esp, cmdline.encode())
+    known = signed.certificates(io.BytesIO(uki.read_bytes() if uki else b""))
+
+    def measured(addons: dict[str, bytes]) -> list[tuple[bytes, ...]]:
+        signers = (signed.certificates(io.BytesIO(addons[name])) for name in sorted(addons))
+        return [each for each in dict.fromkeys(signers) if each and each != known]
+
+    if measured(before) != measured(before | contents):
+        pcr7.extend_consent(root)
+        try:
+            pcr7.require_consent(root, "an add-on with another key")
+        except StrakeError as error:  # Provisioning shows only messages.
+            raise ConfigError(f"{error.message}; {error.hint}") from error
 
 
 def _store(path: Path, data: bytes) -> bool:

@@ -5,26 +5,32 @@ from __future__ import annotations
 import io
 import struct
 
+from services.lib import architectures
+from services.lib.architectures import Architecture
 from services.lib.disk import pe
 
 _SECTOR, _PAGE = 0x200, 0x1000
 _PE_AT = 0x40
 _OPTIONAL = struct.Struct("<H2x5IQ2I6H4I2H4Q2I128x")
 """The optional header of PE32+, with 16 empty data directories."""
-_X86_64, _EXECUTABLE, _PE32_PLUS, _EFI_APPLICATION, _NX_COMPATIBLE = 0x8664, 0x22, 0x20B, 10, 0x100
+_EXECUTABLE, _PE32_PLUS, _EFI_APPLICATION, _NX_COMPATIBLE = 0x22, 0x20B, 10, 0x100
 _CODE, _DATA = 0x60000020, 0x40000040
-_RETURN_UNSUPPORTED = bytes.fromhex("48b80300000000000080c3")
-"""The entry point. An add-on is loaded but never started."""
+_MACHINES = {
+    architectures.X86_64: (0x8664, bytes.fromhex("48b80300000000000080c3")),
+    architectures.ARM64: (0xAA64, bytes.fromhex("600080d20000f0f2c0035fd6")),
+}
+"""The machine type, and an entry point that returns EFI_UNSUPPORTED. It is never started."""
 _SBAT = (
     b"sbat,1,SBAT Version,sbat,1,https://github.com/rhboot/shim/blob/main/SBAT.md\n"
     b"uki-addon,1,UKI Addon,addon,1,https://uapi-group.org/specifications/\n"
 )
 
 
-def build(arguments: str) -> bytes:
-    """Return an unsigned add-on for x86-64. `arguments` must fit one page."""
+def build(arguments: str, architecture: Architecture = architectures.DEFAULT) -> bytes:
+    """Return an unsigned add-on. `arguments` must fit one page."""
+    machine, code = _MACHINES[architecture]
     sections = (
-        (b".text", _RETURN_UNSUPPORTED, _CODE),
+        (b".text", code, _CODE),
         (b".cmdline", arguments.encode(), _DATA),
         (b".sbat", _SBAT, _DATA),
     )
@@ -40,7 +46,7 @@ def build(arguments: str) -> bytes:
         *((len(sections) + 1) * _PAGE, _SECTOR, 0, _EFI_APPLICATION, _NX_COMPATIBLE),
         *(*[0] * 5, 16),  # stack, heap, loader flags and the number of directories
     )
-    coff = struct.pack("<4s2H12x2H", b"PE", _X86_64, len(sections), len(optional), _EXECUTABLE)
+    coff = struct.pack("<4s2H12x2H", b"PE", machine, len(sections), len(optional), _EXECUTABLE)
     dos = b"MZ".ljust(_PE_AT - 4, b"\0") + struct.pack("<I", _PE_AT)
     return (dos + coff + optional + table).ljust(_SECTOR, b"\0") + body
 

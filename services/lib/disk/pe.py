@@ -10,6 +10,7 @@ BIOS_SECTION = ".bios"
 """The section with which the loader of a BIOS machine finds the kernel in a UKI."""
 
 _PE_AT = 0x3C
+_SYMBOL_BYTES, _MAX_NAME_BYTES = 18, 64
 _COFF = struct.Struct("<4sHHIIIHH")
 _SECTION = struct.Struct("<8sIIIIIIHHI")
 
@@ -38,14 +39,23 @@ def sections(image: BinaryIO) -> dict[str, Section]:
         image.seek(_PE_AT)
         (start,) = struct.unpack("<I", image.read(4))
         image.seek(start)
-        signature, _, count, _, _, _, optional, _ = _COFF.unpack(image.read(_COFF.size))
+        signature, _, count, _, symbols, entries, optional, _ = _COFF.unpack(image.read(_COFF.size))
         if signature != b"PE\0\0":
             raise ValueError("not a PE file")
         image.seek(optional, 1)
         table = list(_SECTION.iter_unpack(image.read(count * _SECTION.size)))
     except struct.error as error:
         raise ValueError("truncated") from error
+    strings = symbols + entries * _SYMBOL_BYTES
     return {
-        name.rstrip(b"\0").decode("latin-1"): Section(offset, min(size, stored), size)
+        _name(name.rstrip(b"\0"), image, strings): Section(offset, min(size, stored), size)
         for name, size, _, stored, offset, *_ in reversed(table)
     }
+
+
+def _name(field: bytes, image: BinaryIO, strings: int) -> str:
+    """A name of more than eight bytes, as the shim has some, is `/OFFSET` in the string table."""
+    if field[:1] == b"/" and field[1:].isdigit():
+        image.seek(strings + int(field[1:]))
+        field = image.read(_MAX_NAME_BYTES).partition(b"\0")[0]
+    return field.decode("latin-1")

@@ -6,12 +6,15 @@ from pathlib import Path
 
 from services.lib import architectures
 from services.lib.disk import pe
+from services.lib.secureboot.boot_files import Places
+from services.lib.secureboot.esp import Esp
 from services.lib.trust.layout import Offer
 from services.lib.variants import Variant
 from services.lib.version import Version
 from services.update.errors import UnsupportedError
 from services.update.install.architecture import require_built
 from services.update.install.encryption import require_unlockable
+from services.update.install.secure_boot import require_accepted
 from services.update.machine.disk import BootDisk
 
 
@@ -44,3 +47,6 @@ def require_bootable(machine: BootDisk, uki: Path, version: Version) -> None:
                     "use a newer release",
                 )
     require_unlockable(uki, version)
+    if firmware := machine.firmware:
+        esp = Esp(machine.esp, Places(architectures.running()))
+        require_accepted(firmware, esp, uki, machine.image(machine.running.partition), version)

@@ -13,6 +13,7 @@ from uuid import UUID
 from services.lib import files, flavors
 from services.lib.disk.live_gpt import PartitionTable
 from services.lib.release import booted_version
+from services.lib.secureboot.firmware import Firmware
 from services.lib.version import Version, VersionError, parse_version
 from services.update import delta
 from services.update.delta import uki
@@ -45,12 +46,14 @@ class DiskPaths:
         partition: maps a partition number to its block device.
         esp: the mount point of the EFI system partition.
         root: a mount of the running root file system without the mounts that cover parts of `/`.
+        firmware: the variables of the firmware that boots the disk, if it is this machine's.
     """
 
     disk: Path
     partition: Callable[[int], Path]
     esp: Path
     root: Path = ROOT
+    firmware: Firmware | None = None
 
 
 class BootDisk:
@@ -66,6 +69,7 @@ class BootDisk:
         self.version = version_of(command_line)
         self.flavor = flavors.of_command_line(command_line)
         self.has_bios = is_bios_boot(command_line)
+        self.esp, self.firmware = paths.esp, paths.firmware
         self.read_disk_state()
 
     @property
@@ -218,7 +222,7 @@ def this_machine(command_line: Path = Path("/proc/cmdline"), esp: Path = ESP) ->
     if disk is None or "dm-mod.create=" not in arguments:
         raise _no_slots()
     disk.require_mounted(esp)
-    return BootDisk(DiskPaths(disk.device, disk.partition, esp), arguments)
+    return BootDisk(DiskPaths(disk.device, disk.partition, esp, ROOT, Firmware()), arguments)
 
 
 def _no_slots() -> UnsupportedError:

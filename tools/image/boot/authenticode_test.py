@@ -1,11 +1,13 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import struct
 
 import pytest
 
-from tools.image.boot.authenticode import pe_digest, sign_pe
+from services.lib.secureboot import signed as signed_programs
+from tools.image.boot.authenticode import countersign_pe, pe_digest, sign_pe, signature_of
 from tools.image.errors import ImageError
 
 # A minimal certificate with only the fields that the signer parses: version, serial number 5,
@@ -53,6 +55,15 @@ def test_signing_is_reproducible_and_idempotent() -> None:
     once = sign_pe(pe(), CERTIFICATE, signer)
     assert sign_pe(pe(), CERTIFICATE, signer) == once
     assert sign_pe(once, CERTIFICATE, signer) == once
+
+
+def test_a_second_signature_keeps_the_first_and_the_digest() -> None:
+    other = CERTIFICATE[:-1] + b"y"
+    once = sign_pe(pe(b"x" * 5), CERTIFICATE, signer)
+    twice = countersign_pe(once, other, signer)
+    assert pe_digest(twice) == pe_digest(once)
+    assert signature_of(twice) == signature_of(once)
+    assert signed_programs.certificates(io.BytesIO(twice)) == (CERTIFICATE, other)
 
 
 def test_the_checksum() -> None:

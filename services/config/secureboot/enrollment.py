@@ -1,0 +1,164 @@
+"""Makes the firmware trust the brand's key. The firmware does so itself, during the next boot.
+
+In setup mode, systemd-boot enrolls the key lists. Otherwise the key becomes a machine owner key
+(MOK), which the owner confirms in the shim's MokManager.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import secrets
+import struct
+from dataclasses import dataclass
+from typing import Literal
+from uuid import UUID
+
+from services.config.errors import ConfigError
+from services.config.secureboot import updates
+from services.config.secureboot.host import Host
+from services.lib.secureboot import boot_files, signature_lists, signed
+from services.lib.secureboot.firmware import LOADER, SHIM, Firmware
+
+Method = Literal["mok", "key lists"]
+
+FIRMWARE_SETUP = "sudo systemctl reboot --firmware-setup"
+_ONE_SHOT, _KEYS_ENTRY = "LoaderEntryOneShot", "secure-boot-keys-"
+_WAIT_S = 120
+"""How long MokManager waits for the owner. It then drops the request, and the boot goes on."""
+_LETTERS = "cbdefghijklnrtuv"
+"""They are in the same place on most keyboard layouts."""
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What an enrollment does.
+
+    Attributes:
+        method: None if the key is trusted already.
+        lists: the set of key lists, for setup mode.
+        files: what to write to the ESP first.
+        changes_chain: whether the shim is added or taken out.
+    """
+
+    method: Method | None
+    certificate: bytes
+    lists: str
+    files: dict[str, bytes]
+    changes_chain: bool
+
+
+def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool = True) -> Plan:
+    """Choose the way to enroll a certificate, by default the brand's. Raises ConfigError."""
+    state, new, esp = host.firmware.state, host.files, host.esp
+    _require_possible(host, is_own=certificate is None, with_microsoft=with_microsoft)
+    certificate, had_shim = certificate or new.certificate, bool(esp.shim)
+    lists = boot_files.WITH_MICROSOFT if with_microsoft else boot_files.WITHOUT_MICROSOFT
+    shim = esp.shim or new.shim
+    method: Method | None = None
+    if state == "setup":
+        db = signature_lists.parse_signed(new.key_lists[boot_files.key_list(lists, "db")])
+        method, with_shim = "key lists", had_shim and signed.is_listed(io.BytesIO(shim), db)
+    elif any(signed.vouches(entry, certificate) for entry in host.firmware.db.certificates):
+        with_shim = had_shim and host.accepts(shim, by_shim=False)
+    elif host.accepts(shim, by_shim=False):
+        method, with_shim = (None if host.firmware.where(certificate) else "mok"), True
+    else:
+        raise ConfigError(
+            "the firmware trusts neither this key nor the shim",
+            "in the firmware's setup, allow Microsoft's third-party UEFI CA, or add"
+            f" {boot_files.CERTIFICATE} on the ESP to db, or enter setup mode",
+            command=FIRMWARE_SETUP,
+        )
+    files = new.keys if certificate == new.certificate else {}
+    if with_shim != had_shim:
+        if with_shim and (obstacle := updates.shim_obstacle(host, new.loader)):
+            raise ConfigError(f"cannot install the shim: {obstacle[0]}", obstacle[1])
+        files |= new.programs(esp.places, with_shim=with_shim)
+    elif state != "on" and new.certificate not in signed.certificates(io.BytesIO(esp.loader)):
+        programs = new.programs(esp.places, with_shim=with_shim)
+        files |= {path: data for path, data in programs.items() if data == new.loader}
+    return Plan(method, certificate, lists, files, with_shim != had_shim)
+
+
+def request(firmware: Firmware, chosen: Plan) -> str:
+    """Ask the firmware to enroll at the next boot. Return what the owner has to do then."""
+    try:
+        if chosen.method == "key lists":
+            entry = f"{_KEYS_ENTRY}{chosen.lists}\0"
+            firmware.write(_ONE_SHOT, LOADER, entry.encode("utf-16-le"))
+            return "At the next boot, the boot loader enrolls the keys, which turns Secure Boot on."
+        password = _request_owner_key(firmware, chosen.certificate)
+    except OSError as error:
+        raise ConfigError(f"the firmware does not store the request: {error.strerror}") from error
+    steps = [
+        f"Reboot, and press a key within {_WAIT_S // 60} minutes when the console offers"
+        " MOK management.",
+        'Choose "Enroll MOK", "Continue" and "Yes". "View key" shows the fingerprint\n'
+        f"   {fingerprint(chosen.certificate)}",
+        f'Type the one-time password {password} and choose "Reboot".',
+    ]
+    if firmware.state != "on":
+        steps.append("Before the system boots, turn Secure Boot on in the firmware's setup.")
+    return "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
+
+
+def pending(firmware: Firmware) -> Method | None:
+    """Return the enrollment that the next boot will begin."""
+    if firmware.read_text(_ONE_SHOT, LOADER).startswith(_KEYS_ENTRY):
+        return "key lists"
+    return "mok" if firmware.read("MokNew", SHIM) else None
+
+
+def cancel(firmware: Firmware) -> bool:
+    """Withdraw the pending requests. Return whether there was one."""
+    method = pending(firmware)
+    if method == "key lists":
+        firmware.write(_ONE_SHOT, LOADER, b"")
+    if firmware.read("MokNew", SHIM):
+        for name in ("MokAuth", "MokNew", "MokTimeout"):
+            firmware.write(name, SHIM, b"")
+    return method is not None
+
+
+def fingerprint(certificate: bytes) -> str:
+    """Return the SHA-1 fingerprint of a certificate, as MokManager shows it."""
+    return hashlib.sha1(certificate, usedforsecurity=False).digest().hex(" ").upper()
+
+
+def _require_possible(host: Host, *, is_own: bool, with_microsoft: bool) -> None:
+    state = host.firmware.state
+    if state == "unsupported":
+        raise ConfigError("this machine's firmware has no Secure Boot", "it needs to boot by UEFI")
+    if host.esp.chain == "other":
+        raise ConfigError(
+            f"{host.esp.places.first} on the ESP is not this system's boot loader",
+            f"add {boot_files.CERTIFICATE} with the tools of your own boot loader",
+        )
+    if not host.is_signed:
+        raise ConfigError("this build is not signed for Secure Boot", "use a release that was cut")
+    if state != "setup" and not with_microsoft:
+        raise ConfigError(
+            "only firmware in setup mode takes new key lists",
+            "delete the platform key in the firmware's setup",
+            command=FIRMWARE_SETUP,
+        )
+    if state == "setup" and not is_own:
+        raise ConfigError(
+            "firmware in setup mode takes only the brand's key lists",
+            "enroll those first",
+            command="sudo strakectl secure-boot enroll",
+        )
+
+
+def _request_owner_key(firmware: Firmware, certificate: bytes) -> str:
+    """Write the variables that MokManager reads. Return the password that it will ask for."""
+    earlier = signature_lists.parse(firmware.read("MokNew", SHIM)).certificates
+    keys = signature_lists.encode(dict.fromkeys((*earlier, certificate)), UUID(SHIM).bytes_le)
+    password = "".join(secrets.choice(_LETTERS) for _ in range(8))
+    # MokAuth must never be there without MokNew: that is a request to delete all keys.
+    firmware.write("MokAuth", SHIM, b"")
+    firmware.write("MokNew", SHIM, keys)
+    firmware.write("MokAuth", SHIM, hashlib.sha256(keys + password.encode("utf-16-le")).digest())
+    firmware.write("MokTimeout", SHIM, struct.pack("<i", _WAIT_S))
+    return password

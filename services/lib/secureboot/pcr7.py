@@ -1,0 +1,162 @@
+"""Finds the encrypted volumes that a change of the TPM's PCR 7 would lock.
+
+PCR 7 records the state of Secure Boot, the key databases, the shim's SBAT level, and each
+certificate that has verified a program of this boot. Nothing here predicts its value. Whatever may
+change it calls `require_consent` first. The owner consents with `strakectl encryption
+allow-change`, which adds key slots without PCR 7 until the next boot, and notes them in `RECORD`.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import struct
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from services.lib import files, locks, mounts
+from services.lib.disk import luks
+from services.lib.errors import StrakeError
+
+PCR: Final = 7
+STATE: Final = "STATE"
+RECORD: Final = "state/tpm-change.json"
+ALLOW: Final = "sudo strakectl encryption allow-change"
+
+
+class ConsentError(StrakeError):
+    """A change would lock an encrypted volume, and the owner has not allowed it."""
+
+
+class Binding(NamedTuple):
+    """What a key slot of the TPM depends on: PCR values, and the key of a signed policy."""
+
+    pcrs: tuple[int, ...]
+    policy_key: str = ""
+    """In the form of the LUKS2 token: PEM, encoded in base64."""
+
+    @classmethod
+    def of(cls, token: Mapping[str, Any]) -> Binding:
+        """Return the binding of a `systemd-tpm2` token."""
+        return cls(tuple(sorted(token.get("tpm2-pcrs", ()))), token.get("tpm2_pubkey", ""))
+
+    def with_pcr(self, has_it: bool) -> Binding:
+        """Return the same binding, with or without PCR 7."""
+        others = [each for each in self.pcrs if each != PCR]
+        return self._replace(pcrs=tuple(sorted(others + [PCR] * has_it)))
+
+
+class Consent(NamedTuple):
+    """The content of `RECORD`.
+
+    Attributes:
+        boot: the ID of the boot in which it was given. It ends in any other boot.
+        volumes: the temporary bindings of each volume. A volume has none if only its owner can
+            bind it again.
+    """
+
+    boot: str
+    volumes: dict[str, list[Binding]]
+
+
+def devices(root: Path) -> dict[str, Path]:
+    """Return the devices of the encrypted STATE and of the volumes in crypttab, by name."""
+    state = luks.state_partition(root / luks.ENCRYPTED_STATE.relative_to("/"))
+    found = {STATE: str(state)} if state else {}
+    crypttab = root / mounts.CRYPTTAB[1:]
+    if crypttab.exists():
+        rows = mounts.table(crypttab.read_text(errors="surrogateescape"))
+        found = {name: mounts.device_path(source) for name, source, *_ in rows} | found
+    return {name: root / device.lstrip("/") for name, device in found.items()}
+
+
+def at_risk(root: Path) -> list[str]:
+    """Return the volumes that need the present PCR 7, and for which the owner has not consented."""
+    consent = read(root)
+    accepted = {name for name, kept in consent.volumes.items() if not kept} if consent else set()
+    return [name for name, path in devices(root).items() if name not in accepted and _needs(path)]
+
+
+def require_consent(root: Path, change: str, *, command: str = ALLOW) -> None:
+    """Raise ConsentError if a change, which is described by a noun, would lock a volume."""
+    if names := at_risk(root):
+        raise ConsentError(
+            f"{change} changes what the TPM measures, so it would not unlock {', '.join(names)}",
+            "allow that for the next boot",
+            command=command,
+        )
+
+
+def boot_id(root: Path) -> str:
+    """Return the ID of this boot."""
+    return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
+
+
+def locked(root: Path) -> AbstractContextManager[int]:
+    """Hold the lock under which the boot chain, the record and its key slots change."""
+    return locks.held(root / "run/strake/boot-chain.lock", create=0o600)
+
+
+def read(root: Path) -> Consent | None:
+    """Return the owner's consent, if there is one. Raises StrakeError."""
+    try:
+        stored = json.loads((root / RECORD).read_bytes())
+        volumes = {
+            name: [Binding(tuple(each["pcrs"]), each["policy_key"]) for each in kept]
+            for name, kept in stored["volumes"].items()
+        }
+        return Consent(stored["boot"], volumes)
+    except FileNotFoundError:
+        return None
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        hint = "delete it, and bind STATE again"
+        command = "sudo strakectl encryption bind"
+        raise StrakeError(f"{root / RECORD} is damaged", hint, command=command) from error
+
+
+def write(root: Path, consent: Consent) -> None:
+    """Store a consent. One without volumes is deleted."""
+    path = root / RECORD
+    if consent.volumes:
+        volumes = {name: [b._asdict() for b in kept] for name, kept in consent.volumes.items()}
+        files.write(path, json.dumps({"boot": consent.boot, "volumes": volumes}).encode())
+    elif path.exists():
+        path.unlink()
+        files.sync_directory(path.parent)
+
+
+def extend_consent(root: Path) -> None:
+    """Make a consent from the last boot last until the next one, because it is used only now."""
+    if read(root):
+        with locked(root):
+            if consent := read(root):
+                write(root, consent._replace(boot=boot_id(root)))
+
+
+def _needs(device: Path) -> bool:
+    try:
+        bindings = [Binding.of(token) for token in luks.tokens(device, luks.TPM_TOKEN)]
+        networked = luks.tokens(device, "clevis")
+    except StrakeError:  # It is not attached, or is not LUKS2.
+        return False
+    if bindings:
+        return all(PCR in each.pcrs for each in bindings)
+    try:
+        masks = (mask for token in networked for mask in _masks(token["jwe"]["protected"]))
+        return any(mask >> PCR & 1 for mask in masks)
+    except (ValueError, LookupError, TypeError, struct.error):
+        return False
+
+
+def _masks(header: str) -> Iterator[int]:
+    """Yield the PCRs, as bit masks, of the TPM's shares in the header of a Clevis JWE."""
+    config = json.loads(base64.urlsafe_b64decode(header + "=="))["clevis"]
+    pin = config[config["pin"]]
+    for share in pin.get("jwe", ()):
+        yield from _masks(share.partition(".")[0])
+    if "credential" in pin:  # of systemd-creds, in which the mask follows the IV
+        credential = base64.b64decode(pin["credential"])
+        (iv,) = struct.unpack_from("<I", credential, 24)
+        yield struct.unpack_from("<Q", credential, 32 + iv + -iv % 8)[0]

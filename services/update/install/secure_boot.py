@@ -1,0 +1,54 @@
+"""Refuses a release that Secure Boot would not start, or after which the TPM would not unlock."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+from pathlib import Path
+
+from services.lib.secureboot import pcr7, sbat, signed
+from services.lib.secureboot.esp import Esp
+from services.lib.secureboot.firmware import Firmware
+from services.lib.version import Version
+from services.update.errors import UnsupportedError
+
+
+def require_accepted(
+    firmware: Firmware, esp: Esp, uki: Path, running: Path | None, version: Version
+) -> None:
+    """Check a release's UKI against the firmware, the shim on the ESP and the running UKI.
+
+    Raises:
+        UnsupportedError: it would not boot without an operator. The message gives the cause.
+    """
+    if firmware.state != "on":
+        return
+    refusal, signers = f"{version} cannot boot this machine: Secure Boot is on, and", _signers(uki)
+    is_new_key = running is None or signers != _signers(running)
+    with uki.open("rb") as image:
+        # The running release has booted, even if by a way that `accepts` does not know.
+        if is_new_key and not firmware.accepts(image, by_shim=firmware.has_shim):
+            if not signers:
+                hint = "use a release that was cut"
+                raise UnsupportedError(f"{refusal} that build is not signed", hint)
+            raise UnsupportedError(
+                f"{refusal} the key that signed that release is not enrolled",
+                "if its vendor has a new Secure Boot key, enroll that key",
+                command="sudo strakectl secure-boot enroll --certificate CERTIFICATE",
+            )
+        levels = [firmware.sbat_level]
+        with contextlib.suppress(ValueError):  # A shim may have been installed in this boot.
+            levels.append(sbat.level_of(io.BytesIO(esp.shim)))
+        for found in (each for level in levels for each in sbat.revoked(image, level)):
+            hint = "use a newer release"
+            raise UnsupportedError(f"{refusal} the shim has revoked that release: {found}", hint)
+    if is_new_key:
+        try:
+            pcr7.require_consent(firmware.root, f"the other Secure Boot key of {version}")
+        except pcr7.ConsentError as error:
+            raise UnsupportedError(error.message, error.advice, command=error.command) from error
+
+
+def _signers(uki: Path) -> tuple[bytes, ...]:
+    with uki.open("rb") as image:
+        return signed.certificates(image)
