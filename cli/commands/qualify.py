@@ -34,6 +34,7 @@ from qa.qualification.ledger import SignedLedger
 from qa.qualification.runner import Run
 from qa.qualification.signer import qualifier, secret_variables
 from release.artifacts import DEFAULT_BRAND
+from release.bucket import BucketError, path_at
 from release.git import WorkTree
 from release.keys import open_signer
 from release.keys.keyring import QUALIFIERS
@@ -226,11 +227,12 @@ def _qualify_release(
     if choice.list_only:
         _print(run, chosen, choice, str(version), channel)
         return
-    is_directory = not (is_url(location) or release.session.source.is_export)
-    if is_directory and os.access(location, os.W_OK):
-        ledger.publish_to(Store(Path(location)))
+    if store := _writable_store(release.session, location):
+        ledger.publish_to(store)
     elif additions:
-        raise QualifyError(f"cannot add results to {location}", "pass a writable directory")
+        raise QualifyError(
+            f"cannot add results to {location}", "pass a writable directory or bucket"
+        )
     if additions:
         _add(ledger, additions)
         chosen = ()
@@ -251,6 +253,18 @@ def _qualify_release(
     elif not ledger.unpublished and release.channel != channel:
         promote = f"./strake promote {version} {release.channel} {channel}"
         suggest(f"{version} has passed the checks of {channel}", command=promote, err=True)
+
+
+def _writable_store(session: Session, location: str) -> Store | None:
+    if is_url(location) or session.source.is_export:
+        return None
+    store = Store(path_at(location))
+    try:
+        store.probe()
+    except BucketError as error:
+        click.echo(f"warning: the results cannot be added: {error.message}", err=True)
+        return None
+    return store if store.is_bucket or os.access(location, os.W_OK) else None
 
 
 def _qualify_work_tree(

@@ -38,6 +38,7 @@ _PRIVATE_VARIABLES = (
     "STRAKE_REPOSITORY",
     "STRAKE_SUBJECT",
 )
+_CLOUD_PREFIXES = ("AWS_", "AZURE_", "GOOGLE_", "STRAKE_INSTANCE_IDENTITY")
 _PANTS_REPORTS = "dist/test/qualify"
 _GRACE_S = 30
 _TAIL_BYTES = 8192
@@ -125,6 +126,8 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
 def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict[str, str]:
     hidden = (*_PRIVATE_VARIABLES, *setting.secrets)
     env = {name: value for name, value in os.environ.items() if name not in hidden}
+    if not job.own:  # A brand's own check may need its cloud, but ours must not reach the bucket.
+        env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
     env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
     if job.own:
         env.pop("PYTHONPATH", None)
