@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -21,7 +22,6 @@ from cli.release_options import (
     repository_option,
     writable_store,
 )
-from release.bucket import BucketPath
 from release.repository import Repository, RepositoryError, Store, public, settings
 from release.repository import move as moves
 from release.repository.garbage import live_files
@@ -92,9 +92,11 @@ def configure(
         return old
 
     store = Store(repository_dir(repository, brand))
-    new = change(settings.load(store))
+    new, exists = change(settings.load(store)), store.exists()
+    if not exists:
+        click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
     due = []
-    if new.keep_releases and store.exists():
+    if new.keep_releases and exists:
         opened = open_repository(store.directory, keys, brand)
         state = opened.state()
         due = opened.to_prune(state, now(), new.keep_releases) if state else []
@@ -116,7 +118,7 @@ def configure(
         click.echo("nothing was changed", err=True)
     elif due:
         suggest("apply it now", command="./strake refresh", err=True)
-    elif public_url and new.public_url and store.exists():
+    elif public_url and new.public_url and exists:
         suggest("try the URL", command="./strake repository check", err=True)
 
 
@@ -145,8 +147,8 @@ def check(public_url: str | None, repository: Path | None, keys: Path | None, br
 
 
 @repository.command()
-@click.argument("destination", type=RepositoryPath(), metavar="BUCKET")
-@click.option("--public-url", metavar="URL", help="Where machines will read the bucket.")
+@click.argument("destination", type=RepositoryPath(), metavar="DESTINATION")
+@click.option("--public-url", metavar="URL", help="Where machines will read DESTINATION.")
 @repository_option
 @keys_option
 def move(
@@ -156,7 +158,9 @@ def move(
     keys: Path | None,
     brand: str,
 ) -> None:
-    """Copy the repository into BUCKET, an s3://, gs:// or az:// URL, and publish there from now on.
+    """Copy the repository to DESTINATION, to publish there from now on.
+
+    DESTINATION is an s3://, gs:// or az:// URL. To leave a bucket, it can be a directory.
 
     Everything is copied, also the archived packages, sources and statements. Nothing is signed
     again, and the source is not changed. If the command is interrupted, run it again: it skips
@@ -165,23 +169,22 @@ def move(
     \b
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
     """
-    if not isinstance(destination, BucketPath):
-        raise click.BadParameter("write it like s3://acme-os/releases", param_hint="BUCKET")
     url = Settings(public_url and public_url.rstrip("/")).public_url
     source, store = open_repository(repository, keys, brand), Store(destination)
-    with DelayedProgressBar("uploading") as bar:
+    with DelayedProgressBar("copying") as bar:
         moved = moves.move(source, destination, bar.set_total, bar.advance)
     if url:
         settings.change(store, lambda old: replace(old, public_url=url))
     click.echo(f"{destination} has {counted(moved.files, 'file')}, {moved.size / 1e6:,.0f} MB")
     click.echo(
-        f"{source.store.directory} is unchanged; from now on, publish only in the bucket: "
-        f"export STRAKE_REPOSITORY={destination}",
+        f"{source.store.directory} is unchanged; from now on, publish only in the copy: "
+        f"export STRAKE_REPOSITORY={shlex.quote(str(destination))}",
         err=True,
     )
     if not (url := settings.load(store).public_url):
         command = f"{_CONFIGURE} --repository {destination} --public-url URL"
-        suggest("warning: not checked as machines see it; set the URL", command=command, err=True)
+        if store.is_bucket:
+            log(f"warning: not checked as machines see it; set the URL: {command}")
         return
     try:
         _check(source, store, url)

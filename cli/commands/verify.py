@@ -8,6 +8,7 @@ import json
 import shutil
 import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 import click
@@ -26,7 +27,9 @@ from cli.release_options import (
 from cli.repository_reader import root_option
 from release.bucket import source_at
 from release.delta.sandboxed import verify_delta
-from release.verify import ApplyDelta, Rebuilders, ReleaseReport, Report, Selection
+from release.export.oci import filters
+from release.export.oci.contents import source_catalog
+from release.verify import ApplyDelta, Omission, Rebuilders, ReleaseReport, Report, Selection
 from release.verify import verify as verify_release
 from services.lib import trust
 from services.lib.plural import counted
@@ -83,7 +86,8 @@ def verify(
     """Verify the repository at LOCATION, a directory, a bucket or a URL, against a TUF root.
 
     LOCATION defaults to the brand's repository: dist/repository or dist/repository-BRAND. A
-    directory is verified offline. An OCI export, in a registry or a directory, works too.
+    directory is verified offline. An OCI export, in a registry or a directory, works too, and
+    may lack what its --since and --updates-only have left out.
 
     \b
     ./strake verify
@@ -136,7 +140,7 @@ def _verify(
             return verify_release(
                 session,
                 location,
-                selection,
+                replace(selection, omitted=_omitted(session, selection)),
                 scratch,
                 bar.set_total,
                 bar.advance,
@@ -153,6 +157,20 @@ def _verify(
     except trust.RollbackError as error:
         hint = "this may be a rollback attack; if you recreated the repository, pass --fresh"
         raise trust.RollbackError(error.message, hint) from error
+
+
+def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission]:
+    """Return what an export says that it has left out.
+
+    Its catalog is not signed, so it cannot excuse a file that an update of a machine needs.
+    """
+    catalog, found = source_catalog(session), {}
+    for name in (selection.channels or session.channel_names()) if catalog else ():
+        offers, used = session.channel(name).offers, filters.recorded(catalog, name)
+        kept = replace(used, even_current=False).offers(offers)
+        kinds = used.without_kinds and used.without_kinds & filters.installation_kinds()
+        found[name] = Omission(frozenset(e.version for e in offers if e not in kept), kinds)
+    return found
 
 
 def _cache(location: str) -> Path:

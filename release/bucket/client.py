@@ -151,6 +151,11 @@ class Bucket:
         """Yield the content of an object, or a range of it. Raises FileNotFoundError."""
         with self._request("read", key) as store:
             meta = store.head(key)
+        if (start, length) == (0, None) and meta["size"] <= PART_SIZE:
+            with self._request("read", key) as store:
+                whole = bytes(store.get(key).bytes())  # A small object may have changed since.
+            yield from filter(None, [whole])
+            return
         end = meta["size"] if length is None else min(meta["size"], start + length)
         for offset in range(start, end, PART_SIZE):
             with self._request("read", key) as store:

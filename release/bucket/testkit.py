@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from http import HTTPStatus
 from pathlib import Path
 
 from botocore.auth import S3SigV4Auth
@@ -17,7 +18,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from services.lib.http.client import Client
-from services.lib.http.errors import HttpError
+from services.lib.http.errors import HttpError, StatusError
 from tools.testing import conda, isolated, npm
 
 _SEAWEEDFS = "seaweedfs-4.18-hfc2019e_0"
@@ -29,7 +30,7 @@ _CLIENT = Client(proxies={})
 
 @dataclass(frozen=True, slots=True)
 class BucketServer:
-    """A running server with one empty bucket.
+    """A running server with one bucket.
 
     Attributes:
         url: the location of a repository in it.
@@ -44,8 +45,11 @@ class BucketServer:
 
 @contextmanager
 def s3_server(directory: Path) -> Iterator[BucketServer]:
-    """Run SeaweedFS with its files in `directory`. It is downloaded on first use."""
-    (data := directory / "s3-data").mkdir(parents=True)
+    """Run SeaweedFS with its files in `directory`. It is downloaded on first use.
+
+    If the directory is that of an earlier run, the bucket still has its objects.
+    """
+    (data := directory / "s3-data").mkdir(parents=True, exist_ok=True)
     publisher = {"accessKey": _KEY, "secretKey": _SECRET}
     identities = [
         {"name": "publisher", "credentials": [publisher], "actions": ["Admin"]},
@@ -108,6 +112,8 @@ def _once_ready(request: Callable[[], None], log: Path) -> None:
             request()
             return
         except HttpError as error:
+            if isinstance(error, StatusError) and error.status == HTTPStatus.CONFLICT:
+                return
             if time.monotonic() > deadline:
                 output = log.read_text(errors="replace")[-2000:]
                 raise TimeoutError(f"the server does not start:\n{output}") from error

@@ -14,7 +14,7 @@ Any static web server can serve the directory. It can also be in a bucket; see `
 - `statements`: folders of signed statements, outside the TUF metadata.
 - `garbage`: removes files that the metadata no longer references, which `unreferenced` records.
 - `settings`: the public URL, which `public` checks, and the setting that `retention` applies.
-- `move`: copies a repository into a bucket.
+- `move`: copies a repository into a bucket, or out of one.
 - `synthetic`: a large fake channel for tests and benchmarks.
 - `errors`: the exceptions of this package.
 """

@@ -428,6 +428,21 @@ def test_a_move_follows_its_source_until_someone_publishes_in_the_bucket(world, 
         world.cut(THREE)
 
 
+def test_a_repository_moves_out_of_a_bucket_and_back(world, local, tmp_path):
+    move(local, world.path)
+    world.cut(TWO)
+    move(world.publisher(), tmp_path / "out")
+    alpha, beta = (tmp_path / "out/targets").glob(f"*/{ONE}/*.erofs")
+    assert alpha.samefile(beta)
+    world.cut(THREE, outside := Repository(tmp_path / "out", world.keys))
+    with pytest.raises(RefusedError, match="someone has published"):
+        move(world.publisher(), tmp_path / "out")
+    move(outside, world.path)
+    assert world.verified() == [("alpha", ONE), ("alpha", TWO), ("alpha", THREE), ("beta", ONE)]
+    with pytest.raises(RefusedError, match="someone has published"):
+        move(local, world.path)
+
+
 def test_a_move_refuses_other_files_and_a_damaged_source(world, local):
     world.store.put("other/photo.jpg", b"")
     with pytest.raises(RefusedError, match="contains photo.jpg"):

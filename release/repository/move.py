@@ -1,20 +1,20 @@
-"""Copy a whole repository into a bucket. The source is not changed.
+"""Copy a whole repository into a bucket, or out of one. The source is not changed.
 
 The timestamp is written last, so clients see a whole repository or none. A run that is repeated
 skips what has arrived. It also carries over what the source has published since, as long as nobody
-has published in the bucket.
+has published in the destination. On the same condition, a repository can move back.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.bucket import BucketPath, contents
-from release.bucket.client import PART_SIZE, TRANSFERS, Stored, in_parallel
+from release.bucket.client import PART_SIZE, TRANSFERS, in_parallel
 from release.bucket.contents import Progress
 from release.bucket.headers import digest_in
 from release.repository import settings
@@ -25,16 +25,17 @@ from release.repository.publish import Repository
 from release.repository.state import State, is_root
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
+from services.lib.files import link
 
 _MARK = ".moved"
-"""Lists the digests of the timestamps that a move has written, or was about to write."""
+"""Lists the digests of the timestamps that a move has written here, or was about to write."""
 _HIDDEN_FOLDERS = (".packages", ".well-known")
 _TIMESTAMP = f"metadata/{TIMESTAMP}"
 
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """The files that are now in the bucket, and their size in bytes."""
+    """The files that are now in the destination, and their size in bytes."""
 
     files: int
     size: int
@@ -42,7 +43,7 @@ class Moved:
 
 def move(
     repository: Repository,
-    destination: BucketPath,
+    destination: Path,
     on_total: Callable[[int], None] = lambda _: None,
     progress: Progress = lambda _: None,
 ) -> Moved:
@@ -53,10 +54,9 @@ def move(
         DamagedError: the source lacks a signed file, or one differs from its digest.
         ConflictError: someone published in either place meanwhile.
     """
-    source, bucket = repository.store, destination.bucket
-    if source.is_bucket and (
-        destination.is_relative_to(source.directory) or source.directory.is_relative_to(destination)
-    ):
+    source, target = repository.store, Store(destination)
+    places = sorted(f"{each.resolve()}/" for each in (source.directory, destination))
+    if places[1].startswith(places[0]):
         raise RefusedError(f"{destination} and {source.directory} overlap", "choose another path")
     # A directory stays locked against publishers. A bucket needs only the right to read.
     with nullcontext() if source.is_bucket else source.transaction():
@@ -64,33 +64,21 @@ def move(
         if timestamp is None or state is None:
             raise RepositoryError(f"no repository in {source.directory}")
         files = _files(source, state)
-        before = _claim(destination, timestamp)
         on_total(sum(files.values()))
-        numbered = [name for name in files if name.startswith("metadata/")]
-        roots = sorted(
-            (name for name in numbered if is_root(name.removeprefix("metadata/"))),
-            key=lambda name: (len(name), name),
-        )
-        # The metadata comes first, so that publishers refuse the unfinished copy.
-        in_parallel(
-            lambda name: _create(source, destination, name, progress), set(numbered) - set(roots)
-        )
-        rest = {name: size for name, size in files.items() if not name.startswith("metadata/")}
-        _copy_all(source, destination, rest, progress)
-        _require(destination, live_files(state), set(files))
-        if source.read(TIMESTAMP) != timestamp:
-            raise ConflictError(f"{source.directory} has changed", "run the command again")
-        for name in roots:
-            _create(source, destination, name, progress)
-        keep = settings.load(source).keep_releases
-        if keep and before is None:
-            settings.change(
-                Store(destination),
-                lambda old: replace(old, keep_releases=old.keep_releases or keep),
-            )
-        expected = before.revision if before else None
-        if not bucket.swap((destination / _TIMESTAMP).key, timestamp, expected):
-            raise _published_there(destination)
+        if isinstance(destination, BucketPath):
+            before = destination.bucket.get((destination / _TIMESTAMP).key)
+            _claim(source, target, before.data if before else None, timestamp)
+            _upload(source, destination, files, timestamp, progress)
+            expected = before.revision if before else None
+            if not destination.bucket.swap((destination / _TIMESTAMP).key, timestamp, expected):
+                raise _published_there(destination)
+        else:
+            _refuse_foreign(target)
+            with target.transaction():
+                _claim(source, target, target.read(TIMESTAMP), timestamp)
+                _download(source, target, files, progress)
+                _require_unchanged(source, timestamp)
+                target.replace(destination / _TIMESTAMP, timestamp)
     return Moved(len(files) + 1, sum(files.values()) + len(timestamp))
 
 
@@ -112,23 +100,77 @@ def _files(source: Store, state: State) -> dict[str, int]:
     return found
 
 
-def _claim(destination: BucketPath, timestamp: bytes) -> Stored | None:
-    """Check that the destination is free or ours, mark it, and return its timestamp."""
-    bucket, mark = destination.bucket, destination / _MARK
-    before, marked = bucket.get((destination / _TIMESTAMP).key), bucket.get(mark.key)
-    ours = [*(marked.data.split() if marked else ()), _digest(timestamp)]
-    if before and (
-        _digest(before.data) not in ours
-        or timestamp_version(before.data) > timestamp_version(timestamp)
+def _refuse_foreign(target: Store) -> None:
+    if other := target.foreign_entry():
+        message = f"{target.directory} is not empty: it contains {other}"
+        raise RefusedError(message, "choose a new path")
+
+
+def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes) -> None:
+    """Check that the source has all that the destination has published, and mark that."""
+    marks = [*_marks(target), _digest(timestamp)]
+    if before is None:
+        if (target.metadata / CREATING).is_file():
+            raise _published_there(target.directory)
+        _refuse_foreign(target)
+    elif _digest(before) not in (*marks, *_marks(source)) or (
+        before != timestamp and timestamp_version(before) >= timestamp_version(timestamp)
     ):
-        raise _published_there(destination)
-    if (destination / "metadata" / CREATING).is_file() and not before:
-        raise _published_there(destination)
-    if not (before or marked) and (other := Store(destination).foreign_entry()):
-        raise RefusedError(f"{destination} is not empty: it contains {other}", "choose a new path")
-    bucket.probe((destination / "metadata").key)
-    bucket.put(mark.key, b"\n".join(dict.fromkeys(ours)))
-    return before
+        raise _published_there(target.directory)
+    target.probe()
+    target.replace(target.directory / _MARK, b"\n".join(dict.fromkeys(marks)))
+    if before is None and (keep := settings.load(source).keep_releases):
+        settings.change(target, lambda old: replace(old, keep_releases=old.keep_releases or keep))
+
+
+def _marks(store: Store) -> list[bytes]:
+    path = store.directory / _MARK
+    return path.read_bytes().split() if path.is_file() else []
+
+
+def _require_unchanged(source: Store, timestamp: bytes) -> None:
+    if source.read(TIMESTAMP) != timestamp:
+        raise ConflictError(f"{source.directory} has changed", "run the command again")
+
+
+def _upload(
+    source: Store,
+    destination: BucketPath,
+    files: dict[str, int],
+    timestamp: bytes,
+    progress: Progress,
+) -> None:
+    """Upload the metadata first, so that publishers refuse the unfinished copy, but roots last."""
+    numbered = {name for name in files if name.startswith("metadata/")}
+    roots = {name for name in numbered if is_root(name.removeprefix("metadata/"))}
+    in_parallel(lambda name: _create(source, destination, name, progress), numbered - roots)
+    _copy_all(source, destination, {n: s for n, s in files.items() if n not in numbered}, progress)
+    listed = Store(destination).sizes(destination)
+    if missing := sorted(files.keys() - roots - listed.keys()):
+        raise DamagedError(f"{destination / missing[0]} has not arrived", "run the command again")
+    _require_unchanged(source, timestamp)
+    for name in sorted(roots, key=lambda name: (len(name), name)):
+        _create(source, destination, name, progress)
+
+
+def _download(source: Store, target: Store, files: dict[str, int], progress: Progress) -> None:
+    """Write the files into a directory. Those with the same digest in their name are linked."""
+    first: dict[str, Path] = {}
+    for name in sorted(files, key=lambda name: (not name.startswith("metadata/"), name)):
+        origin, path = source.directory / name, target.directory / name
+        sha256 = digest_in(path.name)
+        if not (path.is_file() and _is_copy(path, origin, sha256)):
+            target.make_directory(path.parent)
+            if not (sha256 in first and link(first[sha256 or ""], path)):
+                contents.download(origin, path, sha256)
+                target.set_permissions(path)
+        first |= {sha256: path} if sha256 else {}
+        progress(files[name])
+
+
+def _is_copy(path: Path, origin: Path, sha256: str | None) -> bool:
+    own = contents.sha256_of(path)
+    return own == sha256 if sha256 else contents.is_intact(origin, own, path.stat().st_size)
 
 
 def _create(source: Store, destination: BucketPath, name: str, progress: Progress) -> None:
@@ -161,13 +203,6 @@ def _copy_all(
     for names in (set(unique.values()), files.keys() - unique.values()):
         in_parallel(copy, sorted(name for name in names if files[name] <= PART_SIZE))
         in_parallel(copy, sorted(name for name in names if files[name] > PART_SIZE), TRANSFERS)
-
-
-def _require(destination: Path, live: Iterable[str], copied: set[str]) -> None:
-    """Check that the bucket lists every signed file."""
-    listed = Store(destination).sizes(destination).keys()
-    if missing := sorted(copied.intersection(live) - listed):
-        raise DamagedError(f"{destination / missing[0]} has not arrived", "run the command again")
 
 
 def _published_there(destination: Path) -> RefusedError:
