@@ -26,6 +26,7 @@ from release.advisories.statements import Draft, with_first_times
 from release.audit.model import LINUX
 from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
 from release.repository.edit import Edit
+from release.repository.publish import retried
 from release.repository.supplements import Change, File
 from services.lib.trust import MetadataError, vulnerabilities
 from services.lib.trust.layout import (
@@ -57,6 +58,7 @@ class Outcome:
     changed: bool
 
 
+@retried
 def publish(
     repository: Repository,
     brand: Brand,
@@ -159,9 +161,17 @@ def _refuse_older(listing: File, old: TargetFile) -> None:
 
 
 def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
-    """A release never changes, so if most of its vulnerabilities vanish, a feed is incomplete.
+    if problem := shrinkage(draft, old):
+        raise RefusedError(
+            f"{problem}; nothing was published", f"check that the feeds are complete, or {_FORCE}"
+        )
 
-    The kernel is counted apart, because it has its own feed.
+
+def shrinkage(draft: Draft, old: Assessment | None) -> str:
+    """Describe how a draft shows its feeds to be incomplete, or return an empty string.
+
+    A release never changes, so most of its published vulnerabilities cannot vanish. The kernel is
+    counted apart, because it has its own feed.
     """
     for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
         before = {
@@ -171,11 +181,11 @@ def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
         }
         vanished = sum(not draft.assessment.mentions(name) for name in before)
         if vanished >= _MIN_VANISHED and 2 * vanished > len(before):
-            raise RefusedError(
+            return (
                 f"{draft.version} has {len(before)} published vulnerabilities in {where}, and these"
-                f" feeds do not mention {vanished} of them; nothing was published",
-                f"check that the feeds are complete, or {_FORCE}",
+                f" feeds do not mention {vanished} of them"
             )
+    return ""
 
 
 def _first_times(store: Store, state: State) -> dict[str, str]:
