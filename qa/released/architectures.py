@@ -22,6 +22,7 @@ from services.lib import flavors, proc, variants
 from services.lib.trust.file_names import MANIFEST
 from services.lib.variants import Variant
 from services.lib.version import Version
+from services.update.delta import uki
 from services.update.delta.hashtree import VerityParams
 from services.update.testkit import SmallRelease, small_release
 from tools.brand import load_brand
@@ -50,10 +51,10 @@ def publish(directory: Path, versions: Sequence[Version] = (OLD, NEW)) -> Reposi
     brand = replace(brand, flavors=(flavors.METAL,), architectures=(variants.ARM64.name,))
 
     def delta(old: Payload, _: Payload, path: Path) -> str:
-        """Write a delta that claims to fit the default variant, and so tempts every x86 machine."""
+        """Write a delta that an agent downloads and rejects, so that it reads the slot too."""
         path.write_bytes(b"not a delta")
-        line = system(directory, old.version, variants.DEFAULT).command_line
-        return VerityParams.from_command_line(line).root_hash
+        with old.uki.open("rb") as image:
+            return VerityParams.from_command_line(uki.command_line(image)).root_hash
 
     for version in versions:
         (folder := directory / str(version)).mkdir()
@@ -82,7 +83,7 @@ def check(commit: str, work: Path) -> str:
     found = json.loads(proc.run(argv, cwd=old, env={**os.environ, "PYTHONPATH": str(old)}).stdout)
     foreign = [name for name in found["read"] if "arm64" in name or "arm-" in name]
     expect(not foreign, f"the agent read {', '.join(foreign)}")
-    expect(any(name.endswith(".difference") for name in found["read"]), "no read was recorded")
+    expect(any(name.endswith(".difference") for name in found["read"]), "no delta was read")
     for setting, outcome in found["booted"].items():
         flavor = (setting or flavors.DEFAULT) if found["has_flavors"] else flavors.DEFAULT
         if flavor in flavors.ALL:

@@ -5,6 +5,7 @@ import pytest
 from qa.released.architectures import NEW, OLD, publish, system
 from release.testkit import NOW
 from services.lib import architectures, flavors, trust, variants
+from services.lib.trust.layout import delta_name
 from services.update.errors import UnsupportedError
 from services.update.extensions.fetch import Fetcher
 from services.update.install import attempt
@@ -30,6 +31,7 @@ def become(monkeypatch, variant):
 
 def update(work, tmp_path, variant, flavor=""):
     disk = SmallMachine(tmp_path / "machine", system(tmp_path, OLD, variant))
+    (disk.root / "usr").mkdir(parents=True, exist_ok=True)  # With it, the agent tries a delta.
     source = trust.Source.at(str(work / "repository"))
     request = UpdateRequest(Settings(flavor=flavor), State(), lambda *_: None, "alpha")
     repository = attempt.Repository(source, work / "root.json", tmp_path / "work", NOW)
@@ -40,7 +42,11 @@ def update(work, tmp_path, variant, flavor=""):
 @pytest.mark.parametrize("variant", variants.ALL, ids=str)
 def test_each_machine_installs_its_own_variant(work, tmp_path, monkeypatch, variant):
     become(monkeypatch, variant)
+    fetch, fetched = trust.Session.stream, []
+    monkeypatch.setattr(trust.Session, "stream", lambda s, t: fetched.append(t.path) or fetch(s, t))
     disk = update(work, tmp_path, variant)
+    deltas = [path.rpartition("/")[2] for path in fetched if "difference" in path]
+    assert deltas == [delta_name(OLD, variant.name)]
     (staged,) = disk.esp.rglob(f"*{NEW}*")
     assert staged.name == f"strake_{NEW}+3.efi"
     assert staged.read_bytes() == system(tmp_path, NEW, variant).kernel
