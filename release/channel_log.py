@@ -8,9 +8,10 @@ from dataclasses import dataclass
 
 from release.errors import ReleaseError
 from release.manifest import Kind, Manifest, parse_manifest
+from release.repository.retention import pruned_names
 from services.lib.trust import Offer, Session, Target
 from services.lib.trust.file_names import MANIFEST
-from services.lib.trust.layout import target_path
+from services.lib.trust.layout import release_role, target_path
 from services.lib.version import Version
 
 
@@ -49,6 +50,12 @@ def artifact(session: Session, entry: Entry, kind: str) -> Target:
     return listed_target(session, entry.channel, entry.version, entry.manifest.by_kind(kind).name)
 
 
+def is_pruned(session: Session, entry: Entry, kind: str) -> bool:
+    """Return whether retention has removed an artifact of a release."""
+    names = pruned_names(session.role(release_role(entry.channel, entry.version)))
+    return entry.manifest.by_kind(kind).name in names
+
+
 def _entry(session: Session, channel: str, offer: Offer) -> Entry:
     target = listed_target(session, channel, offer.version, MANIFEST)
     manifest = parse_manifest(session.read(target), target.path)
@@ -65,6 +72,8 @@ def listed_target(session: Session, channel: str, version: Version, name: str) -
     """Return the target of a file of a release. Raises TrustError, ReleaseError."""
     path = target_path(channel, version, name)
     target = session.find(path)
+    if target is None and name in pruned_names(session.role(release_role(channel, version))):
+        raise ReleaseError(f"retention has removed {path}", "choose a newer release")
     if target is None:
         raise ReleaseError(
             f"the metadata does not list {path}", "check the repository", command="./strake verify"

@@ -304,7 +304,8 @@ def refresh(
     who withholds updates (a freeze attack).
 
     Also publishes new root and targets metadata from the key directory once it is fully signed, and
-    removes files that have been unreferenced for --keep-days, such as withdrawn releases.
+    removes files that have been unreferenced for --keep-days, such as withdrawn releases. If
+    the repository has a retention setting, the images of old releases become unreferenced.
 
     \b
     ./strake refresh
@@ -339,6 +340,8 @@ def refresh(
                 f"warning: the advisories of {name} are {(now() - as_of).days} days old",
                 command=f"./strake advise {name}",
             )
+    for name in sorted({each.channel for each in repo.to_prune(state, now())}):
+        click.echo(f"warning: {name} has old releases to prune; that needs its key")
     collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
     if collected.removed:
         click.echo(

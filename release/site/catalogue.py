@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -64,6 +64,7 @@ class Entry:
         rebuilds: a sentence about independent rebuilds, or empty.
         qualification: what the release has passed, if anything is known.
         sources: the URL of the page with its source code, or empty.
+        is_pruned: retention has removed files, which `files` then lacks.
     """
 
     channel: str
@@ -75,11 +76,18 @@ class Entry:
     qualification: Record | None = None
     advisories: tuple[Advisory, ...] = ()
     sources: str = ""
+    is_pruned: bool = False
 
     @property
     def version(self) -> Version:
         """The release's version."""
         return self.offer.version
+
+    def without(self, pruned: Collection[str]) -> Entry:
+        """Return the entry without the files that retention has removed."""
+        files = tuple(each for each in self.files if each.name not in pruned)
+        problems = tuple(each for each in self.problems if each[0] not in pruned)
+        return replace(self, files=files, problems=problems, is_pruned=bool(pruned))
 
     def problem(self, name: str) -> str:
         """Describe the problems of a file. Return an empty string if none are known."""

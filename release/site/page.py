@@ -153,6 +153,8 @@ def _download_section(site: Site, entry: Entry, to_root: str) -> Iterator[str]:
         notes.append(f'<a href="{to_root}{where}">Changes since {old.version}</a>')
     since = f"{escape(entry.channel)}, {_day(entry.offer.since)}"
     yield f'<p class="soft">{" · ".join([since, *notes])}</p>'
+    if entry.is_pruned:
+        yield "<p>The images of this old release were removed. Please use a newer release.</p>"
     if entry.rebuilds:
         yield f"<p>{escape(entry.rebuilds)}</p>"
     yield from _qualification(entry)

@@ -15,6 +15,7 @@ from release.keys import is_test_key
 from release.qualification.published import in_directory
 from release.repository import supplements
 from release.repository.documents import location
+from release.repository.retention import pruned_names
 from release.repository.state import State
 from release.repository.store import Store
 from release.site import security_txt
@@ -147,7 +148,7 @@ def _entries(store: Store, state: State, name: str, listed: Supplements) -> Iter
             if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom))
         )
         record = in_directory(store, state, name, entry.offer)
-        yield replace(entry, deltas=found, qualification=record)
+        yield replace(entry.without(pruned_names(role)), deltas=found, qualification=record)
 
 
 def _pairs(releases: Mapping[str, tuple[Entry, ...]]) -> Iterator[tuple[str, tuple[Entry, Entry]]]:
