@@ -57,6 +57,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.console,
         try_machine.encryption,
         try_machine.metal,
+        try_machine.arm64,
         try_builds.product_images,
         try_builds.modules,
         try_builds.remote,

@@ -9,6 +9,7 @@ import click
 from cli.commands.boot import firmware_option
 from cli.commands.try_setup import scenario
 from cli.paths import CallerPath
+from qa.scenarios.arm64 import parts as on_arm64
 from qa.scenarios.compatibility import manuals as manual_steps
 from qa.scenarios.console import administration
 from qa.scenarios.storage import encryption as encrypted_state
@@ -101,6 +102,26 @@ def encryption(
     """
     with scenario({IMAGE: image}) as context:
         encrypted_state.run(context, parts or PARTS, seed, cpus, keep)
+
+
+@click.command()
+@click.argument("parts", nargs=-1, type=click.Choice(on_arm64.PARTS))
+@click.option("--image", type=_BUILT, help="Use this build of os/image:arm64.")
+def arm64(parts: tuple[str, ...], image: Path | None) -> None:
+    """Use the arm64 image on emulated machines. By default, all parts run.
+
+    \b
+    provisioning  a Butane config with a user, a unit and an encrypted disk
+    container     a container that SELinux confines
+    extension     a system extension from the release
+    update        an update by a delta, and a rollback
+    installer     an installation from the ISO
+    cluster       etcd and fleet, together with two x86-64 machines
+
+    The first four parts share a machine. The exit status is 1 if any check fails.
+    """
+    with scenario({"os/image:arm64": image}) as context:
+        on_arm64.run(context, parts or on_arm64.PARTS)
 
 
 @click.command()

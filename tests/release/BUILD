@@ -117,6 +117,20 @@ python_tests(
 )
 
 python_tests(
+    name="arm64",
+    sources=["arm64_test.py"],
+    tags=["e2e"],
+    runtime_package_dependencies=[
+        f"os/image:arm64-{name}"
+        for name in (
+            *("cockpit", "docker", "kubernetes", "toolbox"),
+            *("ec2", "iso", "qcow2"),
+            *("parts-sbom", "sbom", "tree"),
+        )
+    ],
+)
+
+python_tests(
     name="debsecan",
     sources=["debsecan_test.py"],
     tags=["slow"],

@@ -22,7 +22,8 @@ from cryptography.hazmat.primitives import serialization
 from qa.scenarios.releases.extension import with_level
 from qa.subject import IMAGE, Subject
 from release.keys.rsa import open_rsa
-from services.lib import flavors
+from services.lib import architectures, flavors, variants
+from services.lib.architectures import Architecture
 from services.lib.disk import pcr_policy, pe, verity
 from services.lib.version import Version, parse_version
 from tools.image.boot import authenticode
@@ -46,6 +47,12 @@ class BootableRelease:
     extensions: Mapping[str, Path] = field(default_factory=dict)
     flavor: str = flavors.DEFAULT
     brand_id: str = "strake"
+    architecture: Architecture = architectures.DEFAULT
+
+    @property
+    def variant(self) -> variants.Variant:
+        """Its flavor and architecture."""
+        return variants.of(self.architecture, self.flavor)
 
     @property
     def partition(self) -> UUID:
@@ -67,6 +74,7 @@ class BootableRelease:
             extensions=extensions or {},
             flavor=flavors.of_command_line(uki_info.get("cmdline", "")),
             brand_id=uki_info["name"].rpartition("_")[0],
+            architecture=architectures.named(uki_info.get("architecture", "x86-64")),
         )
 
     @classmethod
@@ -111,7 +119,7 @@ class BootableRelease:
                 extensions[name] = directory / f"{version}-{name}.raw"
                 with_level(image, extensions[name], self.version.build, version.build)
         files = (version, slot, uki, tree.root_hash, tree.salt, self.erofs_bytes)
-        return BootableRelease(*files, extensions, self.flavor, self.brand_id)
+        return BootableRelease(*files, extensions, self.flavor, self.brand_id, self.architecture)
 
     def signed(self) -> BootableRelease:
         """Return the release with its UKI signed for Secure Boot again, with the test key."""

@@ -14,7 +14,7 @@ from release.keys import KeyDirectory
 from release.manifest import Kind, Manifest, Policy, Release, describe_file, load_manifest
 from release.repository import Repository, add
 from release.repository.deltas import DeltaGenerator, Payload
-from services.lib import flavors
+from services.lib import variants
 from services.lib.files import link_or_copy
 from services.lib.trust.file_names import MANIFEST
 
@@ -34,7 +34,7 @@ def publish(
     """Publish the releases' slots, UKIs and extensions, and deltas, in `directory`/repository.
 
     A later call with the same directory adds releases to that repository. `now` is the time of
-    signing. A release of another flavor gets empty files as its default flavor. `loaders` are the
+    signing. A release of another variant gets empty files as its default one. `loaders` are the
     boot loaders for UEFI and for a BIOS, which an installer downloads after a network boot.
 
     Raises:
@@ -47,17 +47,18 @@ def publish(
         folder.mkdir()
         name = f"{release.brand_id}_{release.version}"
         artifacts = []
-        for flavor in dict.fromkeys((flavors.DEFAULT, release.flavor)):
-            slot, kernel = (
-                folder / f"{flavors.suffixed(name, flavor)}.{x}" for x in ("root", "efi")
-            )
-            shutil.copyfile(release.slot if flavor == release.flavor else os.devnull, slot)
-            kernel.write_bytes(release.uki if flavor == release.flavor else b"")
+        own = release.variant
+        for variant in dict.fromkeys((variants.DEFAULT, own)):
+            slot, kernel = (folder / f"{variant.suffixed(name)}.{x}" for x in ("root", "efi"))
+            shutil.copyfile(release.slot if variant == own else os.devnull, slot)
+            kernel.write_bytes(release.uki if variant == own else b"")
             for path, kind in ((slot, Kind.SLOT), (kernel, Kind.UKI)):
-                artifacts.append(describe_file(path, flavors.qualified(kind, flavor)))
+                artifacts.append(describe_file(path, variant.kind(kind)))
         for extension, image in release.extensions.items():
-            copy = shutil.copyfile(image, folder / f"{name}-{extension}.raw")
-            artifacts.append(describe_file(copy, Kind.SYSEXT))
+            copy = shutil.copyfile(
+                image, folder / f"{own.base.suffixed(f'{name}-{extension}')}.raw"
+            )
+            artifacts.append(describe_file(copy, own.base.kind(Kind.SYSEXT)))
         for (suffix, loader_kind), loader in zip(_LOADERS, loaders or (), strict=False):
             copy = shutil.copyfile(loader, folder / f"{name}{suffix}")
             artifacts.append(describe_file(copy, loader_kind))
