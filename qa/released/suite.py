@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from qa.released import (
+    architectures,
     cluster_data,
     etcd_v2_data,
     lab_data,
@@ -72,7 +73,9 @@ def lab_checks(samples: Path, new_lab: Callable[[], AbstractContextManager[Lab]]
 def agent_checks(samples: Path) -> list[Check]:
     """Return the checks that update a released agent on a simulated disk, which takes minutes."""
     found = _find(samples, "3e2dd32/oci-export.tar.xz")
-    return [(sample, partial(old_agent.check, sample)) for sample in found]
+    exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
+    commits = architectures.COMMITS
+    return exports + [(samples / each, partial(architectures.check, each)) for each in commits]
 
 
 def machine_checks(samples: Path, target: machines.UpdateTarget) -> list[Check]:

@@ -218,6 +218,7 @@ class FakeTree:
             ],
             "packages": {"packages": {"bash": _package(version)}},
             "kernel-facts": {"symbols": {"NFS_FS": "y"}},
+            "kernel-config": b"# CONFIG_BT is not set\nCONFIG_NFS_FS=m\n",
             "symbols": {"usr/lib/libc.so.6": ["puts"]},
             "sbom-spdx": spdx,
             "sbom-cyclonedx": {"components": [{"name": "bash"}, {"name": "linux"}]},

@@ -268,8 +268,9 @@ def test_content_checksums_do_not_depend_on_withdrawals(publisher, tmp_path):
 def test_each_architecture_has_refs_of_its_own(publisher, tmp_path):
     publisher.publish(THREE, arm64=ONE)
     found = publisher.export(tmp_path / "ostree")
-    versions = {ref: [each.version for each in commits] for ref, commits in found.items()}
-    assert versions == {"alpha": [str(THREE), str(TWO), str(ONE)], "arm64/alpha": [str(THREE)]}
+    assert [ref for ref, commits in found.items() if commits] == ["alpha", "arm64/alpha"]
+    assert [each.version for each in found["alpha"]] == [str(THREE), str(TWO), str(ONE)]
+    assert [each.version for each in found["arm64/alpha"]] == [str(THREE)]
     assert found["arm64/alpha"][0].content == found["alpha"][2].content
     again = publisher.export(tmp_path / "ostree")
     assert not any(each.new for commits in again.values() for each in commits)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from services.lib import flavors, image_policy
+from services.lib import architectures, flavors, image_policy
 from services.lib.errors import StrakeError
 from services.lib.systemd import systemctl
 from services.lib.version import Version, parse_version
@@ -176,6 +176,7 @@ def as_json(snapshot: Snapshot, now: datetime.datetime) -> dict[str, object]:
     return {
         "version": snapshot.version,
         "flavor": snapshot.flavor,
+        "architecture": architectures.running().name,
         "support_end": snapshot.support_end.isoformat() if snapshot.support_end else None,
         "channel": snapshot.settings.effective_channel(state),
         "server": _server(snapshot)[0] or None,
