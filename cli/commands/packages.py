@@ -16,7 +16,7 @@ from cli.download_bar import download_bar
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, assembled_product
 from cli.release_options import brand_dir
-from release.brand.packages import load_brand_lock, lock_is_stale
+from release.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
 from tools.debian.lock import NATIVE
@@ -149,7 +149,8 @@ def sync(directory: Path, as_json: bool) -> None:
     with download_bar("sync") as (_, progress):
         done = commands.sync(repo_root(), store_dir(), directory, progress)
         for brand in _brands_with_packages():
-            done += sync_packages(load_brand_lock(brand).packages, directory, store_dir(), progress)
+            for own in (load_brand_lock(brand, each) for each in debian_architectures(brand)):
+                done += sync_packages(own.packages, directory, store_dir(), progress)
     if as_json:
         click.echo(json.dumps(dataclasses.asdict(done), indent=2))
         return

@@ -2,7 +2,7 @@
 
 `os/packages` is copied to a temporary directory, extended with a package set named `brand`, and
 resolved as usual. The brand's lock holds only the packages that this set adds. The packages of the
-base image keep their locked versions.
+base image keep their locked versions. Each further architecture has a lock in a subdirectory.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from pathlib import Path
 
 from release import settings
 from release.errors import ReleaseError
-from services.lib import textfile, toml
+from services.lib import architectures, textfile, toml
 from services.lib.debian_version import compare
 from tools.brand import Brand
 from tools.debian import commands, fetch, wanted
 from tools.debian import lock as locks
 from tools.debian.deb import Deb
 from tools.debian.errors import LockError, ResolveError
-from tools.debian.lock import Lock
+from tools.debian.lock import NATIVE, Lock
 
 SET = "brand"
 FILE = "packages.lock"
@@ -46,38 +46,60 @@ class BrandPackagesError(ReleaseError):
 
 
 def lock_packages(root: Path, store: Path, brand: Brand, note: Callable[[str], None]) -> Lock:
-    """Resolve the brand's packages, write its lock file, update its BUILD file, return the lock.
+    """Resolve the brand's packages, and write its locks and BUILD file. Return the x86-64 lock.
 
     Raises:
         BrandPackagesError: the packages cannot be resolved, or depend on newer packages than the
             image has.
         DebianError: a download from the mirror failed.
     """
-    if not brand.packages:
-        (brand.directory / FILE).unlink(missing_ok=True)
-        _update_build_file(brand)
-        return _EMPTY_LOCK
-    base_lock, resolved = locks.load(commands.lock_path(root)), _resolve(root, store, brand, note)
+    names = debian_architectures(brand) if brand.packages else ()
+    found = {name: _lock(root, store, brand, name, note) for name in names}
+    for name in locks.ARCHITECTURES:
+        path = lock_path(brand, name)
+        if name in found:
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(locks.dump(found[name]), "utf-8")
+        else:
+            path.unlink(missing_ok=True)
+    _update_build_file(brand)
+    return found.get(NATIVE, _EMPTY_LOCK)
+
+
+def debian_architectures(brand: Brand) -> tuple[str, ...]:
+    """Return Debian's names of all architectures of a brand."""
+    return (NATIVE, *(architectures.named(name).debian for name in brand.architectures))
+
+
+def lock_path(brand: Brand, architecture: str = NATIVE) -> Path:
+    """Return the path of a brand's lock for an architecture. The file need not exist."""
+    return locks.for_architecture(brand.directory / FILE, architecture)
+
+
+def _lock(
+    root: Path, store: Path, brand: Brand, architecture: str, note: Callable[[str], None]
+) -> Lock:
+    base_lock = locks.load(commands.lock_path(root, architecture))
+    resolved = _resolve(root, store, brand, note, architecture)
     own = brand_lock(base_lock, resolved)
     controls = (Deb(path).control() for path in fetch.ensure(own.packages, store).values())
     check_dependencies(controls, base_lock, resolved)
-    before = load_brand_lock(brand)
-    if replace(own, suites=before.suites) == before:
-        own = before  # only the mirror's date has changed
-    (brand.directory / FILE).write_text(locks.dump(own), "utf-8")
-    _update_build_file(brand)
-    return own
+    before = load_brand_lock(brand, architecture)
+    # Keep the old lock if only the mirror's date has changed.
+    return before if replace(own, suites=before.suites) == before else own
 
 
-def load_brand_lock(brand: Brand) -> Lock:
+def load_brand_lock(brand: Brand, architecture: str = NATIVE) -> Lock:
     """Return a brand's lock, or an empty lock if the file is missing or invalid."""
     try:
-        return locks.load(brand.directory / FILE)
+        return locks.load(lock_path(brand, architecture))
     except LockError:
         return _EMPTY_LOCK
 
 
-def _resolve(root: Path, store: Path, brand: Brand, note: Callable[[str], None]) -> Lock:
+def _resolve(
+    root: Path, store: Path, brand: Brand, note: Callable[[str], None], architecture: str = NATIVE
+) -> Lock:
     with tempfile.TemporaryDirectory(prefix="strake-brand-") as name:
         scratch = Path(name)
         shutil.copytree(
@@ -86,12 +108,13 @@ def _resolve(root: Path, store: Path, brand: Brand, note: Callable[[str], None])
         packages_toml = commands.package_list_path(scratch)
         packages_toml.write_text(textfile.read(packages_toml) + package_set_toml(brand), "utf-8")
         try:
-            return commands.lock(scratch, store, note).lock
+            return commands.lock(scratch, store, note, architecture=architecture).lock
         except ResolveError as error:
             if not error.message.startswith(f"set {SET}"):
                 raise
+            where = "" if architecture == NATIVE else f" for {architecture}"
             raise BrandPackagesError(
-                error.message.replace(f"set {SET}", f"the packages of {brand.name}", 1),
+                error.message.replace(f"set {SET}", f"the packages of {brand.name}{where}", 1),
                 f"edit packages in the [add] table of {brand.directory / 'brand.toml'}",
             ) from error
 
@@ -119,15 +142,15 @@ def lock_is_stale(root: Path, brand: Brand) -> bool:
     Raises:
         LockError: the lock or packages.toml cannot be read.
     """
-    path = brand.directory / FILE
-    if not path.is_file() or not brand.packages:
+    paths = [lock_path(brand, name) for name in debian_architectures(brand)]
+    if not all(map(Path.is_file, paths)) or not brand.packages:
         return True
     with tempfile.TemporaryDirectory(prefix="strake-brand-") as name:
         packages_toml = Path(name) / "packages.toml"
         base = textfile.read(commands.package_list_path(root))
         packages_toml.write_text(base + package_set_toml(brand), "utf-8")
         (own,) = (each for each in wanted.load(packages_toml).sets if each.name == SET)
-    return locks.load(path).wanted.get(SET) != own.digest
+    return any(locks.load(path).wanted.get(SET) != own.digest for path in paths)
 
 
 def package_set_toml(brand: Brand) -> str:
@@ -135,6 +158,7 @@ def package_set_toml(brand: Brand) -> str:
     rows = "".join(f"{toml.quote(name)} = {toml.quote(brand.name)}\n" for name in brand.packages)
     return (
         f'\n[sets.{SET}]\nabout = {toml.quote(brand.name)}\non = "image"\n'
+        f"architectures = {json.dumps(debian_architectures(brand))}\n"
         f'groups = ["scripts"]\n\n[sets.{SET}.packages]\n{rows}'
     )
 

@@ -19,18 +19,27 @@ from tools.debian import commands, hold, origins, source_lock, sources, wanted
 from tools.debian import lock as locks
 from tools.debian.catalogue import Catalogue
 from tools.debian.deb822 import Stanza
-from tools.debian.lock import Lock, LockedPackage
+from tools.debian.lock import NATIVE, Lock, LockedPackage
 
 _BASE_HINT = "these packages belong to the base, so update the base"
+_OPTIONAL_SETS = archive.TEST_SETS | {"crossbuild", "dkms"}
+"""The sets that the archive may lack, because only tests or some brands use them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Relocked:
-    """A lock before and after the update. `path` is its file."""
+    """A lock before and after the update.
+
+    Attributes:
+        path: its file.
+        is_used: whether a brand is built from it. If not, its packages are not downloaded.
+    """
 
     path: Path
     before: Lock
     after: Lock
+    architecture: str = NATIVE
+    is_used: bool = True
 
     @property
     def is_changed(self) -> bool:
@@ -61,7 +70,7 @@ def plan(
     """Resolve the new locks, without writing them.
 
     Args:
-        brands: the brands that have packages of their own.
+        brands: the brands whose locks and architectures count.
         only: the source or binary names to update. If there are none, everything is updated.
         frozen_base: whether only the brands' packages may change, as in a product.
 
@@ -69,60 +78,113 @@ def plan(
         BumpError: a name is unknown, or the mirror is older than the lock.
         DebianError: the packages cannot be resolved, or one that is to be kept is unavailable.
     """
-    path = commands.lock_path(root)
-    base, own = locks.load(path), [brand_packages.load_brand_lock(brand) for brand in brands]
-    groups = [base.packages, *((*base.subset("image"), *each.packages) for each in own)]
-    if frozen_base:
-        groups = groups[1:]
-    named, required = _select(only, groups, catalogue, base, frozen_base=frozen_base)
+    scopes = [
+        scope
+        for name in commands.architectures_of(commands.package_list_path(root))
+        if (scope := _Scope.of(root, brands, name, catalogue)).is_used or not frozen_base
+    ]
+    names = _with_sources(only, scopes)
+    changed: list[Relocked] = []
+    required: dict[str, str] = {}
+    for scope in scopes:
+        named, more = _select(names, scope, frozen_base=frozen_base)
+        required = (more if scope.is_used else {}) | required
+        # What had to move on this architecture moves on the next too.
+        shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
+        names |= _with_sources(shipped.intersection(more), [scope])
+        changed += _relock(root, scope, {*named, *more} if only else None, frozen_base=frozen_base)
+    for each in changed:
+        _refuse_downgrades(each)
+    return Plan(tuple(changed), required)
+
+
+@dataclass(frozen=True)
+class _Scope:
+    """The locks of one architecture: that of the base, and those of the brands with packages."""
+
+    architecture: str
+    is_used: bool
+    base: Lock
+    own: Sequence[tuple[Brand, Lock]]
+    origin: Catalogue
+
+    @classmethod
+    def of(cls, root: Path, brands: Sequence[Brand], name: str, catalogue: Catalogue) -> _Scope:
+        users = [each for each in brands if name in brand_packages.debian_architectures(each)]
+        own = [(e, brand_packages.load_brand_lock(e, name)) for e in users if e.packages]
+        base = locks.load(commands.lock_path(root, name))
+        return cls(name, name == NATIVE or bool(users), base, own, catalogue)
+
+    @property
+    def catalogue(self) -> Catalogue:
+        return self.origin.for_architecture(self.architecture)
+
+    @functools.cached_property
+    def states(self) -> list[dict[str, Stanza]]:
+        """The control fields of the base's packages, and then of each brand's image."""
+        images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
+        return [_controls(group, self.catalogue) for group in (self.base.packages, *images)]
+
+
+def _relock(
+    root: Path, scope: _Scope, free: Collection[str] | None, *, frozen_base: bool
+) -> list[Relocked]:
+    """Return the locks that change if the packages in `free`, or else all, are updated."""
+    base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
 
     def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
-        return [p for p in packages if only and p.name not in named and p.name not in required]
+        return [p for p in packages if free is not None and p.name not in free]
 
     new = base
     if not frozen_base:
-        listed = wanted.load(commands.package_list_path(root))
+        listed = wanted.load(commands.package_list_path(root), architecture)
         new = commands.resolve_lock(listed, catalogue, held(base.packages)).with_set_dates(base)
-    found = [Relocked(path, base, new)]
+    found = [
+        Relocked(commands.lock_path(root, architecture), base, new, architecture, scope.is_used)
+    ]
     new = new if found[0].is_changed else base
-    for brand, before in zip(brands, own, strict=True):
+    for brand, before in scope.own:
         kept = {each.name: each for each in (*held(before.packages), *new.subset("image"))}
-        resolved = commands.resolve_lock(_package_list(root, brand), catalogue, kept.values())
+        listed = _package_list(root, brand, architecture)
+        resolved = commands.resolve_lock(listed, catalogue, kept.values())
         after = brand_packages.brand_lock(new, resolved)
-        found.append(Relocked(brand.directory / brand_packages.FILE, before, after))
-    changed = tuple(each for each in found if each.is_changed)
-    for each in changed:
-        _refuse_downgrades(each)
-    return Plan(changed, required)
+        path = brand_packages.lock_path(brand, architecture)
+        found.append(Relocked(path, before, after, architecture))
+    return [each for each in found if each.is_changed]
 
 
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
+    catalogue = catalogue.for_architecture(relocked.architecture)
+    relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)
 
 
+def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
+    """Add the source of each binary package, which has the same name on all architectures.
+
+    Raises:
+        BumpError: no architecture has a package or source of one of the names.
+    """
+    states = [state for scope in scopes for state in scope.states] if names else []
+    for name in names:
+        if all(hold.selected(name, state, lambda _: None) is None for state in states):
+            raise _unknown(name, states)
+    return {*names, *(origins.source(s[name]).name for s in states for name in names if name in s)}
+
+
 def _select(
-    only: Collection[str],
-    groups: Sequence[Sequence[LockedPackage]],
-    catalogue: Catalogue,
-    base: Lock,
-    *,
-    frozen_base: bool,
+    only: Collection[str], scope: _Scope, *, frozen_base: bool
 ) -> tuple[set[str], dict[str, str]]:
     """Return the binary packages that the names mean, and the others that must move with them."""
     if not only:
         return set(), {}
-    newest = functools.cache(catalogue.newest)
-    states = [_controls(group, catalogue) for group in groups]
-    everything = [_controls(base.packages, catalogue), *states] if frozen_base else states
-    named: set[str] = set()
-    for name in only:
-        matches = [hold.selected(name, state, newest) for state in everything]
-        if all(each is None for each in matches):
-            raise _unknown(name, everything)
-        named = named.union(*filter(None, matches))
-    required = {} if frozen_base else _lost_test_tools(base, named, catalogue)
+    base, newest = scope.base, functools.cache(scope.catalogue.newest)
+    states = scope.states[1:] if frozen_base else scope.states
+    matches = (hold.selected(name, state, newest) for name in only for state in scope.states)
+    named = {name for found in matches for name in found or ()}
+    required = {} if frozen_base else _lost_extras(scope, named)
     while more := {
         name: reason
         for state in states
@@ -141,10 +203,17 @@ def _select(
     return named, required
 
 
-def _lost_test_tools(base: Lock, named: Collection[str], catalogue: Catalogue) -> dict[str, str]:
-    """Return the tools for tests that cannot be kept. They should not stand in the way of a fix."""
-    tools = [each for each in base.packages if archive.TEST_SETS.issuperset(each.sets)]
-    lost = set(tools) - catalogue.available_controls(tools).keys()
+def _lost_extras(scope: _Scope, named: Collection[str]) -> dict[str, str]:
+    """Return the packages that cannot be kept, and that no release is built from.
+
+    They should not stand in the way of a fix.
+    """
+    extras = [
+        each
+        for each in scope.base.packages
+        if not scope.is_used or _OPTIONAL_SETS.issuperset(each.sets)
+    ]
+    lost = set(extras) - scope.catalogue.available_controls(extras).keys()
     return {each.name: "the locked version is gone" for each in lost if each.name not in named}
 
 
@@ -173,13 +242,13 @@ def _unknown(name: str, states: Iterable[Mapping[str, Stanza]]) -> BumpError:
     )
 
 
-def _package_list(root: Path, brand: Brand) -> wanted.PackageList:
+def _package_list(root: Path, brand: Brand, architecture: str) -> wanted.PackageList:
     """Return the brand's set, and the image that it extends."""
     with tempfile.TemporaryDirectory(prefix="strake-brand-") as name:
         path = Path(name, "packages.toml")
         text = textfile.read(commands.package_list_path(root))
         path.write_text(text + brand_packages.package_set_toml(brand), "utf-8")
-        listed = wanted.load(path)
+        listed = wanted.load(path, architecture)
     names = ("image", brand_packages.SET)
     return replace(listed, sets=tuple(each for each in listed.sets if each.name in names))
 

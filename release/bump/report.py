@@ -17,7 +17,7 @@ from tools.debian import closure, origins, sources
 from tools.debian.catalogue import Catalogue
 from tools.debian.deb import Deb
 from tools.debian.errors import PackageError
-from tools.debian.lock import LockedPackage
+from tools.debian.lock import NATIVE, LockedPackage
 from tools.debian.store import blob_path
 
 _KERNEL_SETS = frozenset({"kbuild", "source"})
@@ -29,6 +29,7 @@ class PackageChange:
     """A package that was updated, added or removed. The field names are JSON keys.
 
     Attributes:
+        name: it ends in `:arm64` if x86-64 does not have the same change.
         before, after: its versions, or "" where it is absent.
         shipped: whether releases contain it. Other packages only build or test them.
         new_in: the sets that did not have it before.
@@ -117,13 +118,14 @@ class Report:
 def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
     """Download the changed packages and compare them with the old ones. Raises DebianError."""
     found: dict[tuple[str, str, str], PackageChange] = {}
-    for relocked in plan.locks:
+    for relocked in (each for each in plan.locks if each.is_used):
+        own = catalogue.for_architecture(relocked.architecture)
         old = {each.name: each for each in relocked.before.packages}
         new = {each.name: each for each in relocked.after.packages}
         pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
         pairs = [(was, now) for was, now in pairs if _differ(was, now)]
-        paths = _download(pairs, catalogue)
-        controls = catalogue.controls(new.values())
+        paths = _download(pairs, own)
+        controls = own.controls(new.values())
         for was, now in pairs:
             if now is None:
                 assert was is not None
@@ -131,7 +133,11 @@ def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
                 change = PackageChange(was.name, "", was.version, "", was.sets, shipped)
             else:
                 change = _compare(was, now, paths, controls, plan.required.get(now.name, ""))
-            found.setdefault((change.name, change.before, change.after), change)
+            key = change.name, change.before, change.after
+            if relocked.architecture != NATIVE and key not in found:
+                change = replace(change, name=f"{change.name}:{relocked.architecture}")
+                key = change.name, change.before, change.after
+            found.setdefault(key, change)
     return tuple(found[key] for key in sorted(found))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import textwrap
 import tomllib
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from release.bump.errors import BumpError
@@ -18,14 +18,19 @@ from tools.debian.lock import Lock, LockedPackage
 FILE = Path("os/rootfs/maintainer-scripts.toml")
 
 _SETS = frozenset({"docker", "image", "kubernetes", "metal"})
-_KERNEL = re.compile(r"linux-image-\d.*")
-"""The kernel's package, whose name changes with its version. Its entry is `linux-image-amd64`."""
+_KERNEL = re.compile(r"linux-image-(\d.*|arm64)")
+"""The kernel's packages, whose names vary. Their entry is `linux-image-amd64`."""
 
 
 def updated(
-    text: str, lock: Lock, changed: Collection[str], has_scripts: Callable[[LockedPackage], bool]
+    text: str,
+    locks: Sequence[Lock],
+    changed: Collection[str],
+    has_scripts: Callable[[LockedPackage], bool],
 ) -> str:
-    """Return the file's text for `lock`, in which the packages named in `changed` differ.
+    """Return the file's text for `locks`, in which the packages named in `changed` differ.
+
+    Of a package that several architectures have, the one in the first lock is looked at.
 
     Raises:
         BumpError: the file is invalid, or a package has scripts and no entry that covers them.
@@ -36,6 +41,7 @@ def updated(
         raise BumpError(f"{FILE}: {error}", "correct the file") from error
     packages = {
         each.name: each
+        for lock in reversed(locks)
         for each in lock.packages
         if _SETS.intersection(each.sets) and not _KERNEL.fullmatch(each.name)
     }

@@ -20,7 +20,7 @@ from services.lib import files, locks, textfile
 from services.lib.errors import StrakeError
 from services.lib.proc import run
 from tools.brand import Brand, load_brand
-from tools.debian import commands, fetch
+from tools.debian import commands, fetch, lock
 from tools.debian.catalogue import Catalogue
 from tools.debian.deb import Deb
 from tools.debian.lock import LockedPackage
@@ -139,7 +139,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     catalogue = effects.catalogue(clone.root)
     plan = relock.plan(
         clone.root,
-        [brand for brand in brands if brand.packages],
+        brands,
         request.only,
         catalogue,
         frozen_base=request.frozen_base,
@@ -147,24 +147,27 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
     if not plan.locks:
         return Report()
     changes = report.changes(plan, catalogue)
-    warnings = [line for each in plan.locks for line in relock.write(each, catalogue).lines()]
+    gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
+    warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
     found = effects.complete(Report(changes, tuple(warnings)))
     effects.show(found)
-    for each in plan.locks:
-        if each.path == commands.lock_path(clone.root) and (clone.root / reviews.FILE).exists():
-            _update_reviews(clone.root / reviews.FILE, each, found, catalogue)
+    is_base_changed = any(
+        e.path == commands.lock_path(clone.root, e.architecture) for e in plan.locks
+    )
+    if is_base_changed and (clone.root / reviews.FILE).exists():
+        _update_reviews(clone.root, found, catalogue)
     return found
 
 
-def _update_reviews(
-    path: Path, relocked: relock.Relocked, found: Report, catalogue: Catalogue
-) -> None:
+def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
     def has_scripts(package: LockedPackage) -> bool:
         paths = fetch.ensure([package], catalogue.store, choice=catalogue.downloads)
         return bool(Deb(paths[package.name]).scripts())
 
-    before, changed = textfile.read(path), {each.name for each in found.changes}
-    if (after := reviews.updated(before, relocked.after, changed, has_scripts)) != before:
+    path, names = root / reviews.FILE, commands.architectures_of(commands.package_list_path(root))
+    locked = [lock.load(commands.lock_path(root, name)) for name in names]
+    before, changed = textfile.read(path), {each.name.partition(":")[0] for each in found.changes}
+    if (after := reviews.updated(before, locked, changed, has_scripts)) != before:
         settings.rewrite(path, after)
 
 
@@ -187,6 +190,7 @@ def _commit(
         body = replace(found, changes=short).text()[:_MESSAGE_BYTES] + "\n\nThis list is shortened."
     try:
         for path in paths:
+            (tree.root / path).parent.mkdir(parents=True, exist_ok=True)
             files.write(tree.root / path, (clone.root / path).read_bytes())
         tree.commit(f"{found.subject()}\n\n{body}", *paths)
     except BaseException:

@@ -52,6 +52,25 @@ linux-image-amd64 = "depmod runs"
 """
 
 
+_FOR_ARM64 = """
+[sets.metal.amd64.packages]
+linux-image-amd64 = ""
+[sets.metal.arm64.packages]
+linux-image-arm64 = ""
+"""
+
+
+def fill_arm64(archive: Archive, n: int) -> None:
+    """Add the image's packages and a kernel for arm64 to an archive that `fill` has filled."""
+    for fields in list(archive.stanzas):
+        named = {key.lower().replace("-", "_"): text for key, text in fields.items()}
+        kept = {key: named[key] for key in ("source", "depends") if key in named}
+        if not named["package"].startswith("linux-"):
+            archive.add(named["package"], (), named["version"], None, architecture="arm64", **kept)
+    archive.add("linux-image-arm64", (), str(n), architecture="arm64", source="linux-signed-arm64")
+    archive.add_source("linux-signed-arm64", str(n))
+
+
 def fill(archive: Archive, n: int) -> Archive:
     """Add the packages and sources of the first (1) or the second (2) archive."""
     v, new = str(n), n > 1
@@ -100,9 +119,9 @@ class World:
         """Open the mirror's indices."""
         return commands.open_catalogue(root, self.tree.store, env=self.env, now=testkit.NOW)
 
-    def versions(self, root: Path | None = None) -> dict[str, str]:
+    def versions(self, root: Path | None = None, architecture: str = lock.NATIVE) -> dict[str, str]:
         """Return the locked versions of the tree, or of a clone."""
-        locked = lock.load(commands.lock_path(root or self.tree.root))
+        locked = lock.load(commands.lock_path(root or self.tree.root, architecture))
         return {each.name: each.version for each in locked.packages}
 
     def snapshot(self) -> Mapping[str, object]:
@@ -127,20 +146,33 @@ class World:
         return bump(request, SideEffects(self.catalogue, record, self.tree.messages.append))
 
 
-def make_world(directory: Path, key: Key) -> World:
+def make_world(directory: Path, key: Key, *, arm64: bool = False) -> World:
     """Create the archives, and a tree that is locked against the older one. It needs apt."""
     tree = make_tree(directory / "tree")
     old = fill(Archive(directory / "old", date=testkit.NOW - timedelta(days=3)), 1)
     new = fill(Archive(directory / "new"), 2)
-    for archive in (old, new):
+    listed = _PACKAGE_LIST
+    if arm64:
+        both = 'architectures = ["amd64", "arm64"]\n'
+        listed = listed.replace('linux-image-amd64 = ""\n', "") + _FOR_ARM64
+        listed = listed.replace("[sets.image.p", f"[sets.image]\n{both}[sets.image.p")
+        listed = listed.replace("[sets.metal]\n", f"[sets.metal]\n{both}")
+    for n, archive in enumerate((old, new), 1):
+        if arm64:
+            fill_arm64(archive, n)
         archive.publish(key)
-    tree.write("os/packages/packages.toml", _PACKAGE_LIST)
+    tree.write("os/packages/packages.toml", listed)
     tree.write("os/packages/keys/test.asc", key.public.read_text())
     tree.write(str(reviews.FILE), _REVIEWS)
     world = World(tree, key, old, new, old)
-    done = commands.lock(tree.root, tree.store, env=world.env, now=testkit.NOW)
-    source_lock.update(tree.root / "os/packages", done.lock.packages, done.catalogue)
-    done.catalogue.fetch_available(done.lock.packages)
+    for name in commands.architectures_of(commands.package_list_path(tree.root)):
+        done = commands.lock(
+            tree.root, tree.store, env=world.env, now=testkit.NOW, architecture=name
+        )
+        directory = commands.lock_path(tree.root, name).parent
+        source_lock.update(directory, done.lock.packages, done.catalogue)
+        if name == lock.NATIVE:
+            done.catalogue.fetch_available(done.lock.packages)
     tree.git("add", "-A")
     tree.git("commit", "-q", "-m", "Lock")
     world.mirror = new

@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from release.artifacts import BRANDS
+from release.brand.packages import debian_architectures
 from release.bucket import BucketPath, contents
 from release.bucket.client import TRANSFERS, in_parallel
 from release.bucket.contents import DigestError
@@ -38,13 +39,13 @@ _LOCKS = (
     "3rdparty/debian/bookworm.lock",
     "3rdparty/debian/bullseye.lock",
 )
-TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm"})
+TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm", "vm-arm64"})
 """The package sets that no build of a release uses, and that the archive may therefore lack."""
 
 
 def locked_at(tree: WorkTree, commit: str, brand: str) -> list[LockedPackage]:
     """Return the packages in a commit's locks. Raises GitError and LockError."""
-    paths = (path for path in _lock_paths(brand) if tree.has_path(commit, path))
+    paths = (path for path in _lock_paths(brand, lock.ARCHITECTURES) if tree.has_path(commit, path))
     return [
         each for path in paths for each in lock.parse(tree.read(commit, path), str(path)).packages
     ]
@@ -67,7 +68,7 @@ def save(
     Raises:
         StoreError: the archive cannot be written.
     """
-    paths = (root / path for path in _lock_paths(brand.directory.name))
+    paths = (root / path for path in _lock_paths(brand.directory.name, debian_architectures(brand)))
     locks = {path: lock.load(path).packages for path in paths if path.exists()}
     packages = {each.sha256: each for listed in locks.values() for each in listed}
     unused = set(TEST_SETS)
@@ -75,11 +76,15 @@ def save(
         unused.add("metal")
     if not brand.images and not (brand.directory / "Containerfile").exists():
         unused.add("buildkit")
+    if not brand.architectures:
+        unused.add("crossbuild")
     needed = [
         each
         for path, listed in locks.items()
         for each in listed
-        if path.name == "packages.lock" and not unused.issuperset(each.sets)
+        # Another architecture needs all of its sets, even if x86-64 has no metal flavor.
+        if path.name == "packages.lock"
+        and (path.parent.name in brand.architectures or not unused.issuperset(each.sets))
     ]
 
     def target(package: LockedPackage) -> Path:
@@ -171,8 +176,10 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
         return sum(pool.map(take, distinct))
 
 
-def _lock_paths(brand: str) -> list[Path]:
-    return [*map(Path, _LOCKS), BRANDS / brand / "packages.lock"]
+def _lock_paths(brand: str, architectures: Iterable[str]) -> list[Path]:
+    base, own = Path(_LOCKS[0]), BRANDS / brand / "packages.lock"
+    by_name = (lock.for_architecture(path, name) for name in architectures for path in (base, own))
+    return list(dict.fromkeys([*map(Path, _LOCKS), *by_name]))
 
 
 def _path(repository: Path, package: LockedPackage) -> Path:

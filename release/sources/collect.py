@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from release.brand.packages import CONTAINERFILE
+from release.brand.packages import CONTAINERFILE, debian_architectures, lock_path
 from services.lib import flavors
 from services.lib.plural import counted
 from tools.brand import Brand
@@ -63,7 +63,12 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
         DebianError: a mirror is unreachable, a lock is invalid, or the pool cannot be written.
     """
     catalogue = functools.cache(network.catalogue)
-    wanted, gaps = _locked(root, brand, catalogue)
+    wanted: dict[Source, tuple[SourceFile, ...]] = {}
+    gaps: list[Gap] = []
+    for architecture in debian_architectures(brand):
+        found, unknown = _locked(root, brand, architecture, catalogue)
+        wanted |= {source: wanted.get(source) or files for source, files in found.items()}
+        gaps += unknown
     size = sum(file.size for file in {file for files in wanted.values() for file in files})
     network.note(f"getting {counted(len(wanted), 'source package')}, {size / 1e6:,.0f} MB")
     absent = _download(wanted, pool, network)
@@ -95,19 +100,20 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
 
 
 def _locked(
-    root: Path, brand: Brand, catalogue: Callable[[], Catalogue]
+    root: Path, brand: Brand, architecture: str, catalogue: Callable[[], Catalogue]
 ) -> tuple[dict[Source, tuple[SourceFile, ...]], list[Gap]]:
-    """Return the sources in the release's locks. A missing or outdated lock is resolved now."""
-    sets = sources.SHIPPED_SETS - (set() if flavors.METAL in brand.flavors else {"metal"})
+    """Return the sources in an architecture's locks. A missing or outdated lock is resolved now."""
+    has_metal = flavors.METAL in brand.flavors or architecture != lock.NATIVE
+    sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
     gaps = []
-    for path in (commands.lock_path(root), brand.directory / "packages.lock"):
+    for path in (commands.lock_path(root, architecture), lock_path(brand, architecture)):
         if not path.exists():
             continue
         packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
         if locked.packages != sources.fingerprint(packages):
             shipped = [each for each in packages if sets & sources.shipped_sets(each)]
-            controls = catalogue().available_controls(shipped)
+            controls = catalogue().for_architecture(architecture).available_controls(shipped)
             locked = source_lock.resolve(controls, locked, catalogue())
             reason = "the binary package is gone, so its sources are unknown"
             gaps += [Gap(f"{p.name} {p.version}", "", reason) for p in shipped if p not in controls]

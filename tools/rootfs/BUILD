@@ -1,3 +1,6 @@
 python_sources()
 
-python_tests(name="tests", dependencies=["os/image:data", "os/packages:lock", "os/rootfs:data"])
+python_tests(
+    name="tests",
+    dependencies=["os/image:data", "os/packages/arm64:lock", "os/packages:lock", "os/rootfs:data"],
+)

@@ -11,11 +11,12 @@ REVIEWS = "os/rootfs/maintainer-scripts.toml"
 
 
 def test_every_package_is_reviewed_once():
-    lock = json.loads(Path("os/packages/packages.lock").read_text())
+    paths = ("os/packages/packages.lock", "os/packages/arm64/packages.lock")
+    rows = [row for path in paths for row in json.loads(Path(path).read_text())["packages"]]
     shipped = {"image", "metal", "docker", "kubernetes"}
-    packages = {row["name"] for row in lock["packages"] if shipped & set(row["sets"])}
-    # The name of the kernel's package changes with its version.
-    packages = {re.sub(r"^linux-image-\d.*", "linux-image-amd64", name) for name in packages}
+    packages = {row["name"] for row in rows if shipped & set(row["sets"])}
+    # The name of the kernel's package changes with its version and architecture.
+    packages = {re.sub(r"^linux-image-.*", "linux-image-amd64", name) for name in packages}
     reviewed = [
         name for names in tomllib.loads(Path(REVIEWS).read_text()).values() for name in names
     ]
