@@ -10,15 +10,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from uuid import UUID
 
-from services.lib.disk import gpt
+from services.lib.disk import gpt, partition_types
 from services.update.extensions.host import SYSEXT, ExtensionHost, Kind, assignments
 
 _PREFIX = "extension-release."
 _FALSE = frozenset({b"0", b"no", b"n", b"false", b"f", b"off"})
 _CAP_SYS_ADMIN = 21
 _PARTITIONS = {
-    UUID("8484680c-9521-48c6-9c11-b0720656f69e"): "usr",
-    UUID("4f68bce3-e8cd-4db1-96e7-fbcaf984b709"): "",
+    **dict.fromkeys(partition_types.USR.values(), "usr"),
+    **dict.fromkeys(partition_types.ROOT.values(), ""),
     UUID("0fc63daf-8483-4772-8e79-3d69d8477de4"): "",
 }
 """The partition types of /usr, root and generic data (UAPI.2), and where each is mounted."""
