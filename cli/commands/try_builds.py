@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from pathlib import Path
 
 import click
 
@@ -11,6 +12,7 @@ from cli import remote as remote_options
 from cli.commands.build import artifacts, product_target, run_build
 from cli.commands.try_setup import scenario
 from cli.completers import complete_targets
+from cli.paths import CallerPath
 from cli.progress import Durations, Progress
 from qa.scenarios.builds import modules as kernel_modules
 from qa.scenarios.builds import product_images as product
@@ -42,6 +44,26 @@ def modules() -> None:
     """
     with scenario() as context:
         kernel_modules.run(context)
+
+
+@click.command()
+@click.option(
+    "--directory",
+    type=CallerPath(file_okay=False),
+    help="Keep all files here. Another run goes on with the step that failed.",
+)
+def hotfix(directory: Path | None) -> None:
+    """Take a CVE from a feed to a hotfix in a bucket, and to a machine that demands a rebuilder.
+
+    A new brand keeps its keys in a mock of Vault, and its releases in an S3 server on this host. It
+    cuts a stable release, a newer alpha and a qualified hotfix. The machine must wait until a
+    rebuilder has reproduced the hotfix, and the unfixed beta must not reach stable. The exit status
+    is 1 if any step fails.
+    """
+    from qa.scenarios.hotfix.scenario import run
+
+    with scenario() as context:
+        run(context, directory)
 
 
 @click.command()

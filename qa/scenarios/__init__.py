@@ -10,6 +10,7 @@ A scenario is a function that takes a `Context`, and raises an error if the prod
     storage        encrypted disks, and the metal flavor with RAID and network storage
     console        the web console in Chromium
     builds         container builds, products and remote workers
+    hotfix         a CVE's way from a feed, through a hotfix and a bucket, to a machine
     compatibility  the manuals of CoreOS and its successors, and the data of released versions
 
 They build on `releases`, which derives, publishes and serves releases, and on `mocks`.
