@@ -7,6 +7,7 @@ environment to this process, which runs the command.
 
 from __future__ import annotations
 
+import datetime
 import json
 import os
 import shutil
@@ -124,7 +125,7 @@ def make_project(tmp_path, monkeypatch):
     monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
 
     def bump(request, effects):
-        tree.write("updated", f"{request.only}\n")
+        tree.write("updated", tree.git("rev-parse", "HEAD"))
         tree.git("add", "updated")
         tree.git("commit", "-q", "-m", f"Update {', '.join(request.only) or 'everything'}")
         return Result(mock.Mock(Report, changes=()), tree.git("rev-parse", "HEAD"))
@@ -163,7 +164,7 @@ def make_project(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("platform", ["github", "gitlab"])
-def test_the_jobs_release_in_order(platform, make_project):
+def test_the_jobs_release_in_order(platform, make_project, monkeypatch):
     project = make_project(platform, service=True)
     tree, run = project.tree, project.run
     assert run("test") == set()
@@ -197,7 +198,8 @@ def test_the_jobs_release_in_order(platform, make_project):
         branch = json.loads(ok("hotfix", "stable", "--for", channel, "--json").stdout)["branch"]
         tree.git("push", "-q", "origin", branch)
         run("bump", branch, only="openssl")
-        waiver = {"waive": "all", "why": REASON} if channel == "lts2027" else {}
+        waiver = {"waive": "all", "why": REASON, "allow_regressions": "true"}
+        waiver = waiver if channel == "lts2027" else {}
         signed = run("cut", branch, channel=channel, **waiver)
         assert signed - {"qualifiers-1"} == cutting | {f"{channel}-1"}
         fixed = project.current(channel)
@@ -207,11 +209,16 @@ def test_the_jobs_release_in_order(platform, make_project):
     assert json.dumps(REASON) in json.dumps(fixed["qualification"])
 
     assert run("refresh", scheduled=True) == {"online-1"}
-    assert run("renew", scheduled=True) == {"online-1"}
     run("refresh", branch, fails="only on the default branch")
     tree.git("push", "-q", "origin", "main:refs/heads/feature")
     run("cut", "feature", channel="alpha", fails="only on the default branch and")
     ok("verify")
+
+    later = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=70)
+    monkeypatch.setattr("cli.commands.channels.now", lambda: later)
+    assert run("refresh", scheduled=True) == {"online-1"}
+    channels = {f"{name}-1" for name in ("alpha", "beta", "stable", "lts2027")}
+    assert run("renew", scheduled=True) == channels | {"online-1"}
 
 
 def test_key_files_come_from_secrets_and_are_removed(make_project):

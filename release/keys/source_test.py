@@ -218,11 +218,13 @@ def _in_own_process(script: Path, uri: str, pin: str) -> str:
 def test_an_rsa_key_on_a_token(token: str, tmp_path: Path) -> None:
     script = tmp_path / "sign.py"
     script.write_text(
-        "import pathlib, sys\n"
+        "import hashlib, pathlib, sys\n"
         "from release.keys import KeysError, open_rsa\n"
         "uri, pin = sys.argv[1:]\n"
         "try:\n"
-        "    print(open_rsa(uri, pathlib.Path('/'), lambda what: pin)(b'payload').hex())\n"
+        "    sign = open_rsa(uri, pathlib.Path('/'), lambda what: pin)\n"
+        "    assert sign(b'payload') == sign.sign_sha256(hashlib.sha256(b'payload').digest())\n"
+        "    print(sign(b'payload').hex())\n"
         "except KeysError as error:\n"
         "    sys.exit(error.render())\n"
     )

@@ -55,7 +55,8 @@ def _triggers(pipeline: Pipeline) -> dict[str, object]:
         inputs["channel"] = {"description": "The channel that the release is for.", **choice}
     for each in pipeline.inputs:
         kind = "boolean" if each.is_flag else "string"
-        inputs[each.name] = {"description": each.description, "type": kind}
+        required = {"required": True} if each.is_required else {}
+        inputs[each.name] = {"description": each.description, "type": kind, **required}
     schedule = {"schedule": [{"cron": pipeline.cron}]} if pipeline.cron else {}
     return {**schedule, "workflow_dispatch": {"inputs": inputs} if inputs else {}}
 

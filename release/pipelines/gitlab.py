@@ -57,7 +57,7 @@ def _inputs(pipelines: Sequence[Pipeline]) -> dict[str, object]:
     for each in (each for pipeline in pipelines for each in pipeline.inputs):
         # A flag is a string too, because the value of a variable must be one.
         values = {"options": ["false", "true"], "default": "false"} if each.is_flag else {}
-        inputs[each.name] = {"description": each.description, "default": "", **values}
+        inputs.setdefault(each.name, {"description": each.description, "default": "", **values})
     return inputs
 
 

@@ -5,6 +5,7 @@ import os
 import threading
 from pathlib import Path
 
+import botocore.session
 import pytest
 
 from release.keys.service.testkit import MockVault
@@ -22,6 +23,10 @@ def env(monkeypatch):
         "AWS_ROLE_ARN": "arn:aws:iam::111122223333:role/acme-refresh",
         "AWS_REGION": "us-east-1",
         "AWS_ACCESS_KEY_ID": "dummy",
+        "AWS_ENDPOINT_URL": "http://127.0.0.1:9",
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "AWS_CONFIG_FILE": os.devnull,
+        "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
         "AZURE_CLIENT_ID": "dummy",
         "AZURE_TENANT_ID": "dummy",
         "GOOGLE_WORKLOAD_IDENTITY_PROVIDER": PROVIDER,
@@ -68,6 +73,10 @@ def test_gitlab_passes_the_token_in_a_variable(env):
     with logged_in():
         assert Path(env["AWS_WEB_IDENTITY_TOKEN_FILE"]).read_text() == "given"
         assert "STRAKE_AWS_ID_TOKEN" not in env
+        # botocore only chooses the method here. It would ask for credentials on their first use.
+        assert (
+            botocore.session.Session().get_credentials().method == "assume-role-with-web-identity"
+        )
 
 
 @pytest.mark.parametrize(

@@ -75,6 +75,7 @@ class Input:
     name: str
     description: str
     is_flag: bool = False
+    is_required: bool = False
 
     @property
     def variable(self) -> str:
@@ -128,6 +129,7 @@ class Pipeline:
 
 TEST = "test"
 _VERSION = Input("version", "The release. To qualify the newest one, leave it empty.")
+_PROMOTED = Input("version", "The release.", is_required=True)
 _ONLY = Input("only", "Update only these packages, separated by commas.")
 _ADMISSION = (
     Input("rollout", "The percentage of machines that are offered the release."),
@@ -176,7 +178,7 @@ def make_plan(settings: Settings, keys: BrandKeys) -> tuple[Pipeline, ...]:
         Pipeline("bump", (maker.bump(),), (_ONLY,), "17 5 * * *"),
         Pipeline("cut", tuple(map(maker.cut, channels)), _ADMISSION),
         Pipeline("qualify", tuple(map(maker.qualify, gated)), (_VERSION,), "17 1 * * *"),
-        Pipeline("promote", tuple(map(maker.promote, channels[1:])), (_VERSION, *_ADMISSION)),
+        Pipeline("promote", tuple(map(maker.promote, channels[1:])), (_PROMOTED, *_ADMISSION)),
         Pipeline("refresh", (maker.refresh(),), cron="47 */6 * * *"),
         Pipeline("renew", tuple(map(maker.refresh, channels)), cron="17 3 * * *"),
     )
