@@ -13,6 +13,7 @@ IMAGE_SERVICES = (
     "services/config/group_config",
     "services/config/disks",
     "services/config/encryption",
+    "services/config/secureboot",
     "services/containers/cli",
     "services/containers/rkt",
     "services/etcd/ctl",
@@ -62,6 +63,19 @@ IMAGE_OUTPUTS = (
     "slot.json",
     "strake.efi",
     "uki.json",
+)
+
+LIVE_OUTPUTS = ("live.efi", "uki.json")
+
+CERTIFICATE_OUTPUTS = (
+    "certificate.cer",
+    "certificate.pem",
+    "certificate.esl",
+    "PK.auth",
+    "KEK.auth",
+    "db.auth",
+    "ec2.txt",
+    "azure.json",
 )
 
 SBOM_INPUTS = ("3rdparty/python:locks", "os/packages:notices.json")
@@ -121,7 +135,7 @@ def kernel_step():
 
 
 def image_formats(image, uki, slot, tree, brand, version="release:version"):
-    """Define the target `initrd` and one target per format. The arguments are target addresses."""
+    """Define the targets `initrd` and `live`, and one per format. The arguments are addresses."""
     data = ["os/image/formats:formats.toml", "os/image/formats:templates"]
     strake_step(  # noqa: F821
         name="initrd",
@@ -129,6 +143,13 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         tools="os/packages:mkimage",
         dependencies=[tree, slot, "os/image/formats:templates"],
         outputs=["root.cpio.zst"],
+    )
+    strake_step(  # noqa: F821
+        name="live",
+        program="tools.formats.live_step",
+        tools="os/packages:mkimage",
+        dependencies=[tree, slot, uki, brand, version, "os/image/formats:templates"],
+        outputs=list(LIVE_OUTPUTS),
     )
     for name, outputs, tools, extra_inputs in (
         ("qcow2", ["disk.qcow2"], "formats", []),
@@ -140,7 +161,8 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         ("gz", ["disk.raw.gz"], "formats", []),
         ("vagrant", ["vagrant.box"], "mkimage", []),
         ("pxe", ["vmlinuz", "root.cpio.zst", "boot.ipxe"], "formats", [":initrd"]),
-        ("iso", ["system.iso"], "formats", [":initrd", uki, "os/image:bios"]),
+        ("iso", ["system.iso"], "formats", [":live", uki, "os/image:bios"]),
+        ("certificate", list(CERTIFICATE_OUTPUTS), "formats", []),
     ):
         strake_step(  # noqa: F821
             name=name,
@@ -187,7 +209,8 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
 
 def sbom_debs(debs):
     """Return the package sets of a system's SBOM. Of two with one package, the later one counts."""
-    return ["os/packages:mkimage-debs", "os/packages:grub", *debs, "os/packages:source"]
+    loaders = ["os/packages:grub", "os/packages:shim"]
+    return ["os/packages:mkimage-debs", *loaders, *debs, "os/packages:source"]
 
 
 def sbom_files(names):
@@ -387,7 +410,7 @@ def metal_steps(
     bios, boot_debs, sbom = ["os/image:bios"], [], "papers"
     if architecture:
         disk, own["architecture"], locked = architecture, architecture, f"{locked}/{architecture}"
-        bios, boot_debs, sbom = [], [f"{locked}:efi"], "sbom"
+        bios, boot_debs, sbom = [], [f"{locked}:efi", f"{locked}:shim"], "sbom"
     debs = [*debs, f"{locked}:metal"]
 
     def step(name, program, dependencies, outputs, tools="mkimage", debs=(), **params):
@@ -438,7 +461,7 @@ def metal_steps(
         "tools.image.uki_step",
         [slot, kernel, *release, "os/image:cmdline.toml", "os/metal:arguments.toml"],
         ["strake.efi", "systemd-boot.efi", "uki.json"],
-        debs=boot_debs,
+        debs=boot_debs or ["os/packages:shim"],
     )
     step(
         "",
@@ -469,11 +492,13 @@ def metal_steps(
         [tree, slot, kernel, templates],
         ["root.cpio.zst"],
     )
+    live = [tree, slot, uki, *release, templates]
+    step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
     inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
     initrd = f":{disk}-initrd"
     for name, more, outputs in (
         ("ec2", [], ["register.sh"]),
-        ("iso", [initrd, uki, *bios], ["system.iso"]),
+        ("iso", [f":{disk}-live", uki, *bios], ["system.iso"]),
         ("qcow2", [], ["disk.qcow2"])
         if architecture
         else ("pxe", [initrd], ["vmlinuz", "root.cpio.zst", "boot.ipxe"]),
@@ -569,6 +594,7 @@ def disk_steps(
         name="uki",
         program="tools.image.uki_step",
         tools="os/packages:mkimage",
+        debs=["os/packages:shim"],
         dependencies=[":slot", kernel, brand, "release:version", "os/image:cmdline.toml"],
         outputs=["strake.efi", "systemd-boot.efi", "uki.json"],
     )

@@ -310,7 +310,7 @@ def _sign_for_secure_boot(
     signer = request.boot_signing() if new_version else None
     built = artifact_set(request.root, brand, version)
     effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
-    roles = [variant.role("uki") for variant in brand.variants]
+    roles = [variant.role(each) for variant in brand.variants for each in ("uki", "live")]
 
     def build_unsigned() -> tuple[bytes, ...]:
         effects.build(tuple(built.addresses[role] for role in roles))

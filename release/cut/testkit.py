@@ -145,6 +145,9 @@ class FakeTree:
         for variant in self.brand.variants:
             tree, uki = variant.role("tree"), variant.role("uki")
             write_tar(built.output(tree, "root.tar", self.root), self.image)
+            live = built.output(variant.role("live"), "uki.json", self.root)
+            live.parent.mkdir(parents=True, exist_ok=True)
+            live.write_bytes(_json({"unsigned": {}}))
             facts = built.output(uki, "uki.json", self.root)
             facts.parent.mkdir(parents=True, exist_ok=True)
             facts.write_bytes(

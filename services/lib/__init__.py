@@ -10,9 +10,9 @@ The layers, from top to bottom:
     omaha, zincati, reboot_windows     the update protocols, and the times for reboots
     identity, pki, ca_store            a machine's place in a cluster; certificates; trusted CAs
     etcdctl_hint, image_policy         units that need etcdctl's v2 API; podman's signature policy
+    secureboot                         the firmware's keys, the shim, and what the TPM depends on
     mounts, label_table, release       configured disks; SELinux types by path; the running version
     systemd, podman                    systemctl, D-Bus, unit files and the machine ID; podman
-    secureboot                         the firmware's keys, the shim, and what the TPM depends on
     disk                               GUID partition tables, dm-verity, LUKS and PE files
     cli, web, colours, metrics         flags, help, tables, durations; the style sheet; Prometheus
     problems                           how a service adds to the machine's list of problems

@@ -6,6 +6,7 @@ FORMATS = [
     f"os/image/formats:{name}"
     for name in (
         "azure",
+        "certificate",
         "gz",
         "ec2",
         "gce",
@@ -45,6 +46,7 @@ python_tests(
     runtime_package_dependencies=[
         *FORMATS,
         "os/image/formats:initrd",
+        "os/image/formats:live",
         "os/image:bios",
         "os/image:strake",
         "os/image:uki",

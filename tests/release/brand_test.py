@@ -63,13 +63,15 @@ class Steps:
         self._epoch = packages.epoch
         self._tools = directory / "mkimage.json"
         self._tools.write_text(lock.dump_packages(packages.subset("mkimage")))
+        self._shim = directory / "shim.json"
+        self._shim.write_text(lock.dump_packages(packages.subset("shim")))
 
     def run(self, name: str, program: str, inputs: Mapping[str, Path]) -> Path:
         out = self._directory / name
         spec: dict[str, Any] = {
             "name": f"os/brands/acme:{name}",
             "program": program,
-            "packages": {"tools": str(self._tools)},
+            "packages": {"tools": str(self._tools), "debs": [str(self._shim)] * (name == "uki")},
             "inputs": {key: str(path) for key, path in inputs.items()},
             "params": {},
             "epoch": self._epoch,

@@ -80,6 +80,7 @@ def test_format_is_reproducible(name: str, formats: Formats, varied_environment:
             "bios": built("os.image", "bios"),
             "uki": built("os.image", "uki"),
             "initrd": built("os.image.formats", "initrd"),
+            "live": built("os.image.formats", "live"),
         }
     out = varied_environment / "out"
     spec: dict[str, Any] = {
