@@ -292,6 +292,9 @@ def test_every_suggested_command_runs(
         if command.startswith("./strake hotfix stable"):
             promote = with_caller_options("./strake promote 324.0.0 alpha stable", options)
             assert call(*shlex.split(promote)[1:], "--waive=all", "--why=x").exit_code == 0
+    if command == "./strake repository check":
+        monkeypatch.setattr("release.repository.public.check", lambda *_: 0)
+        command += " --public-url http://127.0.0.1:1"
     if command.startswith(("./strake base", "./strake new")):
         assert call("new", str(tmp_path / "other")).exception is None
         monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "other"))

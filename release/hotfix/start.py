@@ -177,6 +177,12 @@ def _check_tools(
             f"{old} cannot cut for {channel}",
             f"promote {version} into {channel}, or start the line from a newer release",
         )
+    if request.repository.store.is_bucket:  # They would take its URL for a new directory.
+        raise HotfixError(
+            f"{old} cannot publish in a bucket",
+            "copy the repository to a directory, make the hotfix there, and move it back",
+            command="./strake repository move DIR",
+        )
     if keyring.gates(channel) and not tools.has_gate and not request.without_gate:
         raise HotfixError(
             f"{old} cannot qualify a release, which {channel} requires",
