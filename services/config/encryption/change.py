@@ -44,7 +44,7 @@ def finish(root: Path) -> list[str]:
         StrakeError: a volume cannot be bound. It keeps its temporary slot.
     """
     consent, devices, bound = pcr7.read(root), pcr7.devices(root), []
-    if consent is None or consent.boot == pcr7.boot_id(root):
+    if consent is None or consent.boot == pcr7.boot_id(root) or pcr7.is_transient(root):
         return []
     for name, bindings in list(consent.volumes.items()):
         if (device := devices.get(name)) and bindings and not device.exists():

@@ -20,6 +20,7 @@ from services.config.errors import ConfigError
 from services.config.esp import mounted_esp
 from services.lib import files
 from services.lib.disk import luks, pcr_policy
+from services.lib.secureboot import pcr7
 from services.lib.secureboot.esp import running_uki
 
 CRYPT_STATE = "/usr/lib/strake/crypt-state"
@@ -142,6 +143,11 @@ class State:
         """
         device = self._device
         self._require_measured_boot()
+        if pcr7.is_transient(self.root):
+            raise ConfigError(
+                "MokManager has run in this boot, so the TPM will measure the next one differently",
+                "reboot first; if that boot asks for the recovery key, bind STATE then",
+            )
         with mounted_esp(self.root) as esp:
             keys = dict.fromkeys((self._policy_key(esp), *other_keys))
         self.reveal_recovery_key()

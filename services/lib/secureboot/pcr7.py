@@ -16,9 +16,10 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from services.lib import files, locks, mounts
+from services.lib import architectures, files, locks, mounts
 from services.lib.disk import luks
 from services.lib.errors import StrakeError
+from services.lib.secureboot.firmware import Firmware
 
 PCR: Final = 7
 STATE: Final = "STATE"
@@ -87,6 +88,17 @@ def require_consent(root: Path, change: str, *, command: str = ALLOW) -> None:
             "allow that for the next boot",
             command=command,
         )
+
+
+def is_transient(root: Path) -> bool:
+    """Return whether PCR 7 has a value that the next boot will not have.
+
+    That is so if the shim has started MokManager, because it verifies that with Debian's key.
+    """
+    log = root / "sys/kernel/security/tpm0/binary_bios_measurements"
+    if Firmware(root).state != "on" or not log.exists():
+        return False
+    return f"mm{architectures.running().uefi}.efi".encode("utf-16-le") in log.read_bytes().lower()
 
 
 def boot_id(root: Path) -> str:
