@@ -15,6 +15,8 @@ from tools.vm.uefivars import add_variables, enrol_keys
 _CODE = "usr/share/OVMF/OVMF_CODE_4M.fd"
 _SECURE_CODE = "usr/share/OVMF/OVMF_CODE_4M.secboot.fd"
 _VARIABLES = "usr/share/OVMF/OVMF_VARS_4M.fd"
+_FACTORY_VARIABLES = "usr/share/OVMF/OVMF_VARS_4M.ms.fd"
+_STORE = ".fd"
 _BETWEEN_CERTIFICATES = re.compile(r"(?<=-----)\s+(?=-----BEGIN)")
 
 
@@ -22,18 +24,39 @@ def uefi(programs: Programs, directory: Path, certificate: Path | None = None) -
     """Write a pre-initialised UEFI variable store to `directory` and return the firmware files.
 
     If `certificate` (X.509, PEM or DER) is given, Secure Boot is enabled and only binaries signed
-    with its key can boot. A PEM file may have several certificates.
+    with its key can boot. A PEM file may have several certificates. In its place, it may be a
+    variable store from `factory_keys` or `setup_mode`, which the machine then uses and changes.
 
     Raises:
         VmError: the tools tree has no firmware, or the certificate is invalid.
     """
-    flash = add_variables(programs.file(_VARIABLES).read_bytes(), *first_boot_variables())
+    if certificate is not None and certificate.suffix == _STORE:
+        return Uefi(programs.file(_SECURE_CODE), certificate, secure=True)
+    flash = _without_keys(programs)
     if certificate is not None:
         flash = enrol_keys(flash, *read_certificates(certificate))
     variables = directory / "variables.fd"
     variables.write_bytes(flash)
     code = programs.file(_CODE if certificate is None else _SECURE_CODE)
     return Uefi(code, variables, secure=certificate is not None)
+
+
+def factory_keys(programs: Programs, store: Path) -> Path:
+    """Write a variable store as PCs are shipped: Secure Boot is on, with Microsoft's keys."""
+    store = store.with_suffix(_STORE)
+    store.write_bytes(programs.file(_FACTORY_VARIABLES).read_bytes())
+    return store
+
+
+def setup_mode(programs: Programs, store: Path) -> Path:
+    """Write a variable store without keys, in which Secure Boot can be set up."""
+    store = store.with_suffix(_STORE)
+    store.write_bytes(_without_keys(programs))
+    return store
+
+
+def _without_keys(programs: Programs) -> bytes:
+    return add_variables(programs.file(_VARIABLES).read_bytes(), *first_boot_variables())
 
 
 def read_certificates(certificate: Path) -> list[bytes]:
