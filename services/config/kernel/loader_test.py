@@ -4,6 +4,7 @@ from services.config.desired import KernelArguments
 from services.config.errors import ConfigError
 from services.config.kernel import loader
 from services.lib.disk import addon
+from services.lib.secureboot import pcr7, testkit
 
 SIGNED = "root=/dev/dm-0 quiet"
 VARIABLE = "sys/firmware/efi/efivars/SecureBoot-8be4df61-93ca-11d2-aa0d-00e098032b8c"
@@ -60,3 +61,33 @@ def test_grub_gets_the_arguments_of_a_supplied_addon(tmp_path):
     assert loader.prepare(SUPPLIED, SIGNED, tmp_path)
     block = (tmp_path / "boot/loader/bios-arguments.env").read_bytes()
     assert block.split(b"\n")[:2] == [b"# GRUB Environment Block", b"added=strake.added nosmt"]
+
+
+@pytest.mark.parametrize(
+    ("stored", "new", "is_refused"),
+    [
+        (None, "owner", True),
+        ("owner", "owner", False),
+        ("owner", "brand", True),
+        (None, "brand", False),
+    ],
+)
+def test_an_addon_that_changes_pcr_7_waits_for_the_owner(tmp_path, stored, new, is_refused):
+    def signed(arguments, key):
+        return testkit.program({".cmdline": arguments}, [testkit.certificate(key)])
+
+    testkit.boot(tmp_path, "on")
+    device, path = testkit.encrypt(tmp_path), tmp_path / "boot/loader/addons/my.addon.efi"
+    write(tmp_path / "boot/EFI/Linux/os_1.0.0.efi", testkit.uki(None, SIGNED))
+    if stored:
+        write(path, signed(b"old", stored))
+    config = KernelArguments(addons=(("my.addon.efi", signed(b"nosmt", new)),))
+    if is_refused:
+        with pytest.raises(ConfigError, match=r"not unlock STATE.*encryption allow-change"):
+            loader.prepare(config, SIGNED, tmp_path)
+        assert "nosmt" not in reboot(tmp_path)
+        testkit.write_tokens(device, {"1": {"type": "systemd-tpm2", "keyslots": ["1"]}})
+        pcr7.write(tmp_path, pcr7.Consent("the last boot", {"STATE": [pcr7.Binding(())]}))
+    assert loader.prepare(config, SIGNED, tmp_path)
+    assert "nosmt" in reboot(tmp_path)
+    assert not is_refused or pcr7.read(tmp_path).boot == pcr7.boot_id(tmp_path)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import datetime
+import json
 import struct
 from collections.abc import Iterable, Mapping
 from functools import cache
@@ -13,6 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from services.lib import der
+from services.lib.disk import testkit as disk_testkit
 from services.lib.secureboot import boot_files as carried
 from services.lib.secureboot import firmware, signature_lists
 
@@ -114,6 +117,30 @@ def boot(
     keys = [] if owner_keys is None else [certificate("debian"), *owner_keys]
     found.write("MokListRT", firmware.SHIM, key_database(keys))
     return found
+
+
+def write_tokens(device: Path, tokens: Mapping[str, object]) -> None:
+    """Write a LUKS2 header whose tokens are named after their key slots."""
+    text = json.dumps({"tokens": tokens, "keyslots": dict.fromkeys(tokens, "")}).encode()
+    device.parent.mkdir(parents=True, exist_ok=True)
+    device.write_bytes(disk_testkit.luks_header()[:4096] + text)
+
+
+def encrypt(root: Path) -> Path:
+    """Give the machine under `root` a STATE that is bound to PCR 7, and return its device."""
+    key = base64.b64encode(disk_testkit.policy_key(1)).decode()
+    token = {"type": "systemd-tpm2", "keyslots": ["1"], "tpm2-pcrs": [7]}
+    write_tokens(root / "dev/vda5", {"1": token | {"tpm2_pubkey": key, "tpm2_pubkey_pcrs": [11]}})
+    write(root, {"run/strake/encrypted": b"/dev/vda5", "state/recovery-key": b"key"})
+    write(root, {"proc/sys/kernel/random/boot_id": b"first"})
+    return root / "dev/vda5"
+
+
+def write(root: Path, contents: Mapping[str, bytes]) -> None:
+    """Write files below a directory."""
+    for name, data in contents.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_bytes(data)
 
 
 def _signature(signer: bytes) -> bytes:
