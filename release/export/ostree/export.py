@@ -79,8 +79,15 @@ def export(
         wanted |= {r: [] for r in before if r not in wanted and r.partition("/")[2] in channels}
         roots = {each.manifest: each.root for commits in before.values() for each in commits}
         after = dict(before)
-        for ref, builds in wanted.items():
-            _check_same_releases(before.get(ref, []), builds, directory)
+        for ref, offered in wanted.items():
+            _check_same_releases(before.get(ref, []), offered, directory)
+            exported, builds = {each.manifest for each in before.get(ref, [])}, []
+            for build in offered:
+                slot = build.variant.kind("slot")
+                if build.key in exported or not channel_log.is_pruned(session, build.entry, slot):
+                    builds.append(build)
+                else:
+                    report(f"left out {build.version} of {ref}: retention has removed its image")
             commits = kept_commits(before.get(ref, []), [each.version for each in builds])
             done = {commit.version for commit in commits}
             for build in (each for each in builds if each.version not in done):
