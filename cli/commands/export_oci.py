@@ -125,7 +125,7 @@ def oci(
     for name, versions in summary.releases.items():
         older = f" and {len(versions) - 1} older" if len(versions) > 1 else ""
         options = f" ({text})" if (text := str(summary.filters[name])) else ""
-        click.echo(f"{name:<8}{versions[0] if versions else 'no release'}{older}{options}")
+        click.echo(f"{name:<7} {versions[0] if versions else 'no release'}{older}{options}")
     click.echo(
         f"copied {len(summary.copied)} of {len(summary.blobs)} blobs to {target}"
         f" ({_bytes(summary.copied) / 1e6:.1f} of {_bytes(summary.blobs) / 1e6:.1f} MB)"

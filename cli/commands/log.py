@@ -72,7 +72,7 @@ def log(
 
 
 def _one_line(entry: channel_log.Entry) -> str:
-    return f"{entry.channel:<8}{entry.version!s:<12}{entry.since:%Y-%m-%d}  {entry.title}"
+    return f"{entry.channel:<7} {entry.version!s:<12}{entry.since:%Y-%m-%d}  {entry.title}"
 
 
 def _paragraphs(entry: channel_log.Entry) -> Iterator[str]:

@@ -184,7 +184,7 @@ def _print(report: Report, with_files: bool) -> None:
         count = len(release.files)
         state = "broken" if release.problems else "verified"
         click.echo(
-            f"{release.channel:<8}{release.version!s:<12}{count:>4} files {_size(size)}  {state}"
+            f"{release.channel:<7} {release.version!s:<12}{count:>4} files {_size(size)}  {state}"
             f"{_reproduction_summary(release)}"
         )
         if release.pruned:
