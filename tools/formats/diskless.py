@@ -11,7 +11,7 @@ import shlex
 import unicodedata
 from pathlib import Path
 
-from services.lib import flavors
+from services.lib import variants
 from services.lib.disk import pe
 from services.lib.files import sha256
 from services.lib.proc import run
@@ -67,7 +67,7 @@ def live_cmdline(signed: str) -> str:
 
 
 def write_iso(job: Job) -> None:
-    """Write an ISO 9660 image whose ESP holds the live UKI and the slot, for UEFI and a BIOS."""
+    """Write an ISO 9660 image whose ESP holds the live UKI and the slot. x86-64 gets GRUB too."""
     root = job.step.build / "iso"
     root.mkdir()
     esp, live = root / "esp.img", job.step.inputs["live"] / "live.efi"
@@ -77,18 +77,26 @@ def write_iso(job: Job) -> None:
         _LIVE_UKI: live,
         _LIVE_SLOT: job.image / "root.slot",
     }
-    grub = job.step.inputs["bios"]
+    grub = job.step.inputs.get("bios")
     # coreos-install needs the release's UKI, in addition to the root slot in memory.
     kernel = f"EFI/Linux/{job.brand.id}_{job.version}.efi"
     for path, source in {
         kernel: job.step.inputs["uki"] / "strake.efi",
         boot_files.CERTIFICATE: files[boot_files.CERTIFICATE],
-        "loader/bios.img": grub / "bios.img",
-        "loader/eltorito.img": grub / "eltorito.img",
+        **(
+            {f"loader/{name}": grub / name for name in ("bios.img", "eltorito.img")} if grub else {}
+        ),
     }.items():
         (root / path).parent.mkdir(parents=True, exist_ok=True)
         copy(source, root / path)
-    (root / "loader/bios.cfg").write_text(_grub_script(live, esp.name, job))
+    for_bios: list[str | Path] = []
+    if grub:
+        (root / "loader/bios.cfg").write_text(_grub_script(live, esp.name, job))
+        for_bios = [
+            "-b", "loader/eltorito.img", "-no-emul-boot", "-boot-load-size", "4",
+            "-boot-info-table", "--grub2-boot-info", "--grub2-mbr", grub / "hybrid.img",
+            "-eltorito-alt-boot",
+        ]  # fmt: skip
     make_fat(files, esp, f"{job.brand.id} {job.version}", job.step.epoch)
     env = {"SOURCE_DATE_EPOCH": str(job.step.epoch)}
     volume = f"{job.brand.id}_{job.version}".upper().replace(".", "_").replace("-", "_")[:32]
@@ -102,9 +110,7 @@ def write_iso(job: Job) -> None:
             "--set_all_file_dates", f"={job.step.epoch}",
             "-o", job.target(),
             "-V", volume,
-            "-b", "loader/eltorito.img", "-no-emul-boot", "-boot-load-size", "4",
-            "-boot-info-table", "--grub2-boot-info", "--grub2-mbr", grub / "hybrid.img",
-            "-eltorito-alt-boot",
+            *for_bios,
             "-e", esp.name,
             "-no-emul-boot",
             # The El Torito size field is too small for the real size. Firmware reads a value
@@ -150,10 +156,11 @@ def write_ec2(job: Job) -> None:
     """Write a shell script that registers the raw disk image as an AMI."""
     disk = job.image / "disk.raw.zst"
     # With `uefi`, EC2 refuses the Xen types, for which only the metal flavor has drivers.
-    has_xen = flavor.of(job.step) == flavors.METAL
+    has_xen = flavor.variant(job.step) == variants.METAL
     script = job.template(
         "register-ec2.sh",
         shlex.quote,
+        architecture=flavor.architecture(job.step).ec2,
         boot_mode="uefi-preferred" if has_xen else "uefi",
         compressed_sha256=sha256(disk),
         script=job.published_name(),

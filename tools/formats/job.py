@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
 
-from services.lib import flavors
 from services.lib.proc import run
 from services.lib.version import Version
 from tools.brand import Brand
@@ -46,7 +45,7 @@ class Job:
     @property
     def flavored_version(self) -> str:
         """The version as file names have it, such as `324.0.0-metal`."""
-        return flavors.suffixed(str(self.version), flavor.of(self.step))
+        return flavor.variant(self.step).suffixed(str(self.version))
 
     @property
     def names(self) -> TemplateValues:
@@ -69,7 +68,11 @@ class Job:
     def published_name(self, output: str | None = None) -> str:
         """Return the name under which an output file is published."""
         pattern = self.spec.files[output or self.spec.main]
-        return self.names.render(pattern, self.spec.name, version=self.flavored_version)
+        variant = flavor.variant(self.step)
+        version = self.flavored_version if variant.is_x86 else str(self.version)
+        return variant.file_name(
+            self.names.render(pattern, self.spec.name, version=version), version
+        )
 
     def template(self, file: str, quote: Callable[[str], str], /, **values: str) -> str:
         """Render a template. `quote` escapes each value for the template's language."""

@@ -70,6 +70,7 @@ class MockAws:
             "version": "324.0.1",
             "flavored_version": "324.0.1",
             "script": "register.sh",
+            "architecture": "x86_64",
             "boot_mode": "uefi",
             "description": 'L\'Atelier "x" $HOME \\ `id` 324.0.1',
             "compressed_sha256": hashlib.sha256(self.disk.read_bytes()).hexdigest(),

@@ -1,7 +1,7 @@
 """Build step that assembles the bootable disk image from the UKI and the root slot.
 
 Inputs: `uki`, `slot` and `bios` (the outputs of those steps), `kernel`, `layout.toml`,
-`loader.conf` and `startup.nsh`. Parameter: `flavor`.
+`loader.conf` and `startup.nsh`. Parameters: `flavor` and `architecture`. Only x86-64 has `bios`.
 
 Outputs: disk.raw.zst, image.json (partitions and digests), and copies of root.slot, slot.json,
 strake.efi, uki.json, bzImage and the kernel's initrd, if it has one.
@@ -15,7 +15,9 @@ import json
 import os
 from pathlib import Path
 
-from services.lib.disk import gpt
+from services.lib import architectures
+from services.lib.architectures import Architecture
+from services.lib.disk import gpt, partition_types
 from services.lib.files import sha256
 from services.lib.secureboot import boot_files
 from tools.image import flavor
@@ -54,10 +56,11 @@ def build(step: guest.Step) -> None:
     disk_layout = layout.load(step.inputs["layout.toml"])
     uki = json.loads((step.inputs["uki"] / "uki.json").read_text())
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
-    table = partition_table(disk_layout, slot["partition_uuid"])
+    table = partition_table(disk_layout, slot["partition_uuid"], flavor.architecture(step))
     disk = step.build / "disk.raw"
     guest.progress(f"partition a disk of {table.sectors * gpt.SECTOR >> 20} MiB")
-    write_table(table, disk, (step.inputs["bios"] / "bios.img").read_bytes())
+    grub = step.inputs.get("bios")
+    write_table(table, disk, (grub / "bios.img").read_bytes() if grub else b"")
     for spec, partition in zip(disk_layout.partitions, table.partitions, strict=True):
         target = Target(disk, partition, disk_layout.seed, step.epoch)
         if spec.content == "esp":
@@ -73,10 +76,14 @@ def build(step: guest.Step) -> None:
     if (initrd := step.inputs["kernel"] / "initrd").exists():
         copy(initrd, step.out / "initrd")
     metadata = describe(step.out, disk, table, uki, slot)
+    if "architecture" in uki:
+        metadata["architecture"] = uki["architecture"]
     (step.out / "image.json").write_text(json.dumps(metadata, indent=1, sort_keys=True) + "\n")
 
 
-def partition_table(disk_layout: layout.Layout, root_uuid: str) -> gpt.Table:
+def partition_table(
+    disk_layout: layout.Layout, root_uuid: str, architecture: Architecture = architectures.DEFAULT
+) -> gpt.Table:
     """Lay out the partitions consecutively, aligned to 1 MiB.
 
     The root partition gets `root_uuid`, which is derived from the dm-verity root hash.
@@ -89,7 +96,9 @@ def partition_table(disk_layout: layout.Layout, root_uuid: str) -> gpt.Table:
             uuid = type(uuid)(root_uuid)
         attributes = _ATTRIBUTES.get(spec.content, 0)
         end = at + sectors - 1
-        parts.append(gpt.Partition(spec.type, uuid, at, end, spec.label, attributes))
+        is_slot = spec.type in partition_types.ROOT.values()
+        kind = partition_types.ROOT[architecture] if is_slot else spec.type
+        parts.append(gpt.Partition(kind, uuid, at, end, spec.label, attributes))
         at += sectors
     return gpt.Table(
         derive.uuid(disk_layout.seed, "disk"), at + _ALIGN, tuple(parts), bios.END_SECTOR
@@ -108,16 +117,21 @@ def write_table(table: gpt.Table, disk: Path, bios_loader: bytes = b"") -> None:
 
 def esp_files(step: guest.Step, name: str) -> dict[str, Path]:
     """Return the source of each file on the ESP. The UKI's name has a boot counter (UAPI.1)."""
-    attempts = step.build / "bios.env"
-    attempts.write_bytes(bios.environment_block({}))
-    return {
+    script, default = step.build / "startup.nsh", architectures.DEFAULT.uefi.upper()
+    own = flavor.architecture(step).uefi.upper()
+    text = step.inputs["startup.nsh"].read_bytes()
+    script.write_bytes(text.replace(f"BOOT{default}.".encode(), f"BOOT{own}.".encode()))
+    files = {
         **boot_programs(step),
         f"EFI/Linux/{name}+{BOOT_TRIES}.efi": step.inputs["uki"] / "strake.efi",
-        "loader/bios.env": attempts,
-        "loader/bios.img": step.inputs["bios"] / "bios.img",
         "loader/loader.conf": step.inputs["loader.conf"],
-        "startup.nsh": step.inputs["startup.nsh"],
+        "startup.nsh": script,
     }
+    if "bios" in step.inputs:
+        attempts = step.build / "bios.env"
+        attempts.write_bytes(bios.environment_block({}))
+        files |= {"loader/bios.env": attempts, "loader/bios.img": step.inputs["bios"] / "bios.img"}
+    return files
 
 
 def boot_programs(step: guest.Step, *, always_shim: bool = False) -> dict[str, Path]:

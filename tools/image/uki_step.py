@@ -2,7 +2,7 @@
 
 Inputs: `kernel` (a directory with bzImage), `slot` (the outputs of slot_step), `cmdline.toml`,
 `brand` and `version`. With the parameter `flavor`, `kernel` also has an initrd, and
-`arguments.toml` has further kernel arguments. Debs: the set `shim`.
+`arguments.toml` has further kernel arguments. Debs: the set `shim`, and `efi` for arm64.
 
 Outputs: strake.efi, systemd-boot.efi (also signed) and uki.json. The UKI carries the shim, the boot
 loader and the key lists for the ESP; see `services.lib.secureboot.boot_files`.
@@ -43,25 +43,33 @@ def build(step: guest.Step) -> None:
     step = flavor.with_plain_inputs(step)
     brand, version = load_for_image(step.inputs["brand"], step.inputs["version"])
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
+    architecture, is_x86 = flavor.architecture(step), flavor.variant(step).is_x86
     arguments = tuple(
         argument
         for name in ("cmdline.toml", "arguments.toml")
         if name in step.inputs
-        for argument in cmdline.parse(textfile.read(step.inputs[name]), name)
+        for argument in cmdline.parse(textfile.read(step.inputs[name]), name, architecture)
     )
     line = cmdline.fill(arguments, slot, str(version), brand.hostname)
     kernel = step.inputs["kernel"] / "bzImage"
-    release = kernel_release(kernel.read_bytes())
+    if is_x86:
+        release = kernel_release(kernel.read_bytes())
+    else:
+        release = json.loads(kernel.with_name("kernel.json").read_text())["version"]
     unsigned = step.build / "plain.efi"
     guest.progress(f"assemble the UKI of {brand.pretty_name(version)}, Linux {release}")
-    architecture, signing = flavor.architecture(step), loaders.Signing.of(brand)
+    signing = loaders.Signing.of(brand)
     files = loaders.collect(step.debs, architecture, brand, signing)
-    stub = _stub_with_room(loaders.stub(step.debs, architecture), step.build)
+    stub = step.build / "plain.stub"
+    stub.write_bytes(loaders.stub(step.debs, architecture))
+    if is_x86:
+        stub = _stub_with_room(stub, step.build)
     texts, packed = (line, loader_release(brand, version), release), files.pack()
 
     def build_uki(sections: Mapping[str, bytes]) -> None:
         ukify(stub, kernel, *texts, unsigned, {boot_files.SECTION: packed, **sections})
-        unsigned.write_bytes(bios.with_map(unsigned.read_bytes(), line))
+        if is_x86:
+            unsigned.write_bytes(bios.with_map(unsigned.read_bytes(), line))
 
     key, missing = authenticode.public_key(signing.certificate), signing.missing
     if (policy := add_policy(build_uki, unsigned, key, signing.signer)) is not None:
@@ -83,6 +91,8 @@ def build(step: guest.Step) -> None:
         "sha256": {name: hashlib.sha256(data).hexdigest() for name, data in signed.items()},
         "authenticode": {n: authenticode.pe_digest(d).hex() for n, d in signed.items()},
     }
+    if not is_x86:
+        metadata["architecture"] = architecture.name
     if missing:
         guest.progress("not signed: Secure Boot rejects this build; the next cut asks for the key")
         metadata["unsigned"] = missing
@@ -145,10 +155,9 @@ def ukify(
     )
 
 
-def _stub_with_room(original: bytes, scratch: Path) -> Path:
+def _stub_with_room(plain: Path, scratch: Path) -> Path:
     """Return the stub with the section for the BIOS map, which must come before the kernel."""
-    plain, room, sbat, stub = (scratch / name for name in ("plain", "room", "sbat", "stub.efi"))
-    plain.write_bytes(original)
+    room, sbat, stub = (scratch / name for name in ("room", "sbat", "stub.efi"))
     room.write_bytes(bytes(bios.SECTION_BYTES))
     with plain.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
         sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))

@@ -5,29 +5,33 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from services.lib import toml
+from services.lib import architectures, toml
+from services.lib.architectures import Architecture
 from services.lib.disk.verity import BLOCK
 from tools.image.errors import DataError
 
 MAX_BYTES = 2047
-"""The limit of x86 kernels: COMMAND_LINE_SIZE minus the terminating NUL."""
+"""The limit of x86 and arm64 kernels: COMMAND_LINE_SIZE minus the terminating NUL."""
 
 _SECTORS_PER_BLOCK = BLOCK // 512
+_ARCHITECTURE = toml.StringFormat("|".join(architectures.NAMES), " or ".join(architectures.NAMES))
 _UNFILLED = re.compile(r"[{}]")
 
 
-def parse(text: str, name: str) -> tuple[str, ...]:
-    """Return the argument templates. `name` identifies the file in error messages.
+def parse(
+    text: str, name: str, architecture: Architecture = architectures.DEFAULT
+) -> tuple[str, ...]:
+    """Return an architecture's argument templates. `name` identifies the file in error messages.
 
     Raises:
-        DataError: the TOML is invalid, or an entry's keys are not exactly `text` and `reason`.
+        DataError: the TOML is invalid, or an entry lacks `text` or `reason`.
     """
     with toml.parse(text, name, DataError) as top:
         rows = [
-            row.fields("text", "reason")
+            (row.fields("text", "reason"), row.string("architecture", _ARCHITECTURE, ""))
             for row in top.table_array("argument", "text", required=True)
         ]
-    return tuple(row["text"] for row in rows)
+    return tuple(row["text"] for row, only in rows if only in ("", architecture.name))
 
 
 def fill(

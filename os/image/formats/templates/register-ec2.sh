@@ -125,7 +125,7 @@ done
 
 log "register $snapshot"
 retry ec2 register-image --name "$name" --description "$description" \
-    --architecture x86_64 --virtualization-type hvm --boot-mode @boot_mode@ \
+    --architecture @architecture@ --virtualization-type hvm --boot-mode @boot_mode@ \
     --ena-support --imds-support v2.0 --root-device-name /dev/xvda \
     --block-device-mappings "DeviceName=/dev/xvda,Ebs={SnapshotId=$snapshot,VolumeType=gp3,DeleteOnTermination=true}" \
     --query ImageId || die "cannot register the image: $reason"
