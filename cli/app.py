@@ -98,3 +98,8 @@ def strake(context: click.Context) -> None:
     be deleted at any time.
     """
     check_options(context)
+    if os.environ.get("STRAKE_CLOUD_LOGIN"):
+        # Imported lazily: only the jobs of a release pipeline need it.
+        from release.pipelines.login import logged_in
+
+        context.with_resource(logged_in())

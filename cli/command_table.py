@@ -52,6 +52,8 @@ COMMANDS: Mapping[str, Entry] = MappingProxyType(
                 ("withdraw", "channels", "Withdraw a release from its channels."),
                 ("advise", "advise", "Publish VEX documents and advisories; run this daily."),
                 ("refresh", "channels", "Re-sign metadata that expires soon; run this daily."),
+                ("monitor", "monitor", "Tell from outside if a repository is about to expire."),
+                ("ci", "ci", "Generate release pipelines for GitHub or GitLab."),
                 ("keys", "keys", "Manage the keys that sign releases."),
                 ("package", "package", "Build Python packages of the services."),
                 ("repository", "repository", "Configure a repository, or move it to a bucket."),

@@ -24,9 +24,9 @@ from tools.vm.programs import Programs
 
 _WITH_ROOT = (
     "commands.brand",
-    "key_services",
     "commands.build",
     "commands.channels",
+    "commands.ci",
     "commands.cut",
     "commands.diff",
     "commands.hotfix",
@@ -34,6 +34,7 @@ _WITH_ROOT = (
     "commands.qualify",
     "commands.reproduce_release",
     "completers",
+    "key_services",
     "paths",
     "release_options",
 )

@@ -18,6 +18,15 @@ python_tests(
         ("cut_test.py", "product_test.py", "promote_test.py", "qualify_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        # actionlint and GitLab's schema come from the store.
+        "ci_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
+        },
+        "ci_jobs_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+            "tags": ["slow"],
+        },
         "keys_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },

@@ -11,7 +11,7 @@ Reading the files takes nearly all the time, so they are read in parallel. Rebui
 counted. Statements by untrusted keys, which anyone can submit, are only reported.
 
 `metadata` checks the server's copies of the metadata, `deltas` optionally applies each delta, and
-`report` defines the result.
+`report` defines the result. `expiry` tells how long the metadata stays valid.
 """
 
 from release.verify.check import Omission, Rebuilders, Selection, verify
