@@ -56,6 +56,7 @@ def _usual_check(name: str) -> table.Check:
         try_machine.manuals,
         try_machine.console,
         try_machine.encryption,
+        try_machine.secure_boot_life,
         try_machine.metal,
         try_machine.arm64,
         try_builds.product_images,

@@ -12,6 +12,7 @@ from cli.paths import CallerPath
 from qa.scenarios.arm64 import parts as on_arm64
 from qa.scenarios.compatibility import manuals as manual_steps
 from qa.scenarios.console import administration
+from qa.scenarios.secure_boot import parts as secure_boot_parts
 from qa.scenarios.storage import encryption as encrypted_state
 from qa.scenarios.storage import metal as metal_flavor
 from qa.scenarios.storage.encryption import PARTS
@@ -102,6 +103,32 @@ def encryption(
     """
     with scenario({IMAGE: image}) as context:
         encrypted_state.run(context, parts or PARTS, seed, cpus, keep)
+
+
+@click.command("secure-boot")
+@click.argument("parts", nargs=-1, type=click.Choice(secure_boot_parts.PARTS))
+@click.option("--image", type=_BUILT, help="Use this build of os/image:strake.")
+@click.option("--iso", type=_BUILT, help="Use this build of os/image/formats:iso.")
+@click.option(
+    "--keep",
+    type=CallerPath(file_okay=False),
+    help="Keep the disks and console logs in this directory. new-key continues with them.",
+)
+def secure_boot_life(
+    parts: tuple[str, ...], image: Path | None, iso: Path | None, keep: Path | None
+) -> None:
+    """Turn Secure Boot on, and update an encrypted machine with it. By default, all parts run.
+
+    \b
+    shim         with Microsoft's keys: the ISO, MokManager, installation, update and rollback
+    new-key      a UKI that another key has signed is refused, until that key is enrolled
+    setup-mode   systemd-boot enrolls the key lists, on a machine that is encrypted already
+    boot-files   a new loader, a new shim and an add-on, with the key in db
+
+    The first two parts share a disk. The exit status is 1 if any check fails.
+    """
+    with scenario({IMAGE: image, secure_boot_parts.ISO: iso}) as context:
+        secure_boot_parts.run(context, parts or secure_boot_parts.PARTS, keep)
 
 
 @click.command()

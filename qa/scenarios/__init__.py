@@ -8,6 +8,7 @@ A scenario is a function that takes a `Context`, and raises an error if the prod
     clusters       etcd and fleet: faults, single writers, rolling updates, secure clusters
     containers     gear, rkt, SELinux and Kubernetes
     storage        encrypted disks, and the metal flavor with RAID and network storage
+    secure_boot    the shim, key enrollment, and updates of the boot chain
     console        the web console in Chromium
     builds         container builds, products and remote workers
     hotfix         a CVE's way from a feed, through a hotfix and a bucket, to a machine
