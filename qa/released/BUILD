@@ -9,11 +9,14 @@ python_sources(
             ],
         },
         "old_agent.py": {"dependencies": [":old-agent"]},
+        "old_publisher.py": {"dependencies": [":old-publisher"]},
     },
 )
 
 resource(name="architectures", source="architectures.py.in")
 
 resource(name="old-agent", source="old_agent.py.in")
+
+resources(name="old-publisher", sources=["old_publisher_*.py.in"])
 
 python_tests(name="tests")

@@ -16,6 +16,7 @@ from qa.released import (
     lab_data,
     machines,
     old_agent,
+    old_publisher,
     release_data,
     update_server_data,
 )
@@ -74,6 +75,7 @@ def agent_checks(samples: Path) -> list[Check]:
     """Return the checks that update a released agent on a simulated disk, which takes minutes."""
     found = _find(samples, "3e2dd32/oci-export.tar.xz")
     exports: list[Check] = [(sample, partial(old_agent.check, sample)) for sample in found]
+    exports += [(sample, partial(old_publisher.check, sample)) for sample in found]
     commits = architectures.COMMITS
     return exports + [(samples / each, partial(architectures.check, each)) for each in commits]
 
