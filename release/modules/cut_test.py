@@ -1,0 +1,91 @@
+"""Cuts of a brand with a kernel module, with a fake build."""
+
+import hashlib
+import json
+from dataclasses import replace
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from release.brand import find_inconsistencies
+from release.cut import CutError, cut
+from release.cut.secureboot import load_certificate
+from release.cut.testkit import assert_nothing_published, make_tree
+from release.errors import ReleaseError
+from services.lib.errors import StrakeError
+from tools.image.boot import signatures
+from tools.modules.testkit import brand_with
+
+BRAND = "os/brands/strake"
+TARGET = f"{BRAND}:modules"
+
+
+@pytest.fixture
+def tree(tmp_path):
+    tree = make_tree(tmp_path / "tree")
+    brand_with(tree.root / BRAND, '[[kernel_module]]\nname = "fan"\n')
+    tree.write(f"{BRAND}/modules/fan/Kbuild", "obj-m := fan.o\n")
+    tree.write(f"{BRAND}/BUILD", 'brand_image(flavors=["metal"], modules=True)\n')
+    tree.take_own_key()
+    return tree
+
+
+def stored_signature(tree, module):
+    der = load_certificate(tree.brand.keys.secure_boot_certificate).public_bytes(Encoding.DER)
+    name = signatures.signature_id(hashlib.sha256(module).digest(), der)
+    return signatures.load(tree.brand.directory).get(name)
+
+
+def compiling(tree, compile_module):
+    def build(targets):
+        if TARGET not in targets:
+            assert stored_signature(tree, compile_module()), "the slot has an unsigned module"
+            return tree.build(targets)
+        module = compile_module()
+        missing = {"fan.ko": hashlib.sha256(module).hexdigest()}
+        facts = {"unsigned": {} if stored_signature(tree, module) else missing}
+        return tree.write("dist/os.brands.strake/modules/modules.json", json.dumps(facts))
+
+    return replace(tree.effects(), build=build)
+
+
+def test_the_module_is_signed_before_the_uki_and_in_the_same_commit(tree):
+    cut(tree.request(), compiling(tree, lambda: b"fan"))
+    public = load_certificate(tree.brand.keys.secure_boot_certificate).public_key()
+    public.verify(stored_signature(tree, b"fan"), b"fan", PKCS1v15(), SHA256())
+    assert tree.git("status", "--porcelain") == ""
+    assert tree.git("log", "--format=%s", "--", f"*/{signatures.SIGNATURES_FILE}").count("\n") == 0
+
+
+def test_a_module_that_does_not_build_is_not_cut(tree):
+    def fail():
+        raise StrakeError("fan does not build")
+
+    with pytest.raises(StrakeError, match="fan does not build"):
+        cut(tree.request(), compiling(tree, fail))
+    assert_nothing_published(tree)
+
+
+def test_a_module_that_changes_with_each_build_is_not_cut(tree):
+    with pytest.raises(ReleaseError, match="not reproducible"):
+        cut(tree.request(), compiling(tree, [b"one", b"two"].pop))
+    assert_nothing_published(tree)
+    assert tree.git("status", "--porcelain") == ""
+
+
+def test_a_module_that_the_build_would_omit_is_not_cut(tree):
+    tree.write(f"{BRAND}/BUILD", 'brand_image(flavors=["metal"])  # modules=True\n')
+    tree.git("commit", "-qam", "Forget the module")
+    with pytest.raises(CutError, match="disagree about kernel modules"):
+        cut(tree.request(), tree.effects())
+
+
+def test_sources_and_tables_must_match(tree):
+    assert find_inconsistencies(tree.root, tree.brand) == []
+    (tree.root / BRAND / "modules/fan").rename(tree.root / BRAND / "modules/fans")
+    assert find_inconsistencies(tree.root, tree.brand) == [
+        "the kernel module fan is listed, but there is no modules/fan",
+        "modules/fans exists, but brand.toml has no [[kernel_module]] for it",
+    ]
