@@ -8,9 +8,8 @@ import hmac
 import json
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from http import HTTPStatus
 from pathlib import Path
 
 from botocore.auth import S3SigV4Auth
@@ -63,13 +62,18 @@ def s3_server(directory: Path) -> Iterator[BucketServer]:
     with isolated.server(argv, 8333, {"HOME": str(data)}, data / "log") as port:
         endpoint = f"http://127.0.0.1:{port}"
 
-        def put(path: str) -> None:
-            request = AWSRequest("PUT", f"{endpoint}/{path}", data=b"")
+        def send(method: str, path: str) -> None:
+            request = AWSRequest(method, f"{endpoint}/{path}", data=b"")
             S3SigV4Auth(Credentials(_KEY, _SECRET), "s3", "us-east-1").add_auth(request)
             headers = dict(request.headers.items())
-            _CLIENT.read(f"{endpoint}/{path}", 1 << 20, method="PUT", headers=headers, body=b"")
+            _CLIENT.read(f"{endpoint}/{path}", 1 << 20, method=method, headers=headers, body=b"")
 
-        _once_ready(lambda: put("releases"), data / "log")
+        def create() -> None:
+            with suppress(StatusError):  # While it starts, it claims that any bucket exists.
+                send("PUT", "releases")
+            send("GET", "releases?list-type=2&max-keys=1")
+
+        _once_ready(create, data / "log")
         env = {"AWS_ACCESS_KEY_ID": _KEY, "AWS_SECRET_ACCESS_KEY": _SECRET}
         env |= {"AWS_ENDPOINT_URL_S3": endpoint, "AWS_REGION": "us-east-1"}
         yield BucketServer("s3://releases/os", f"{endpoint}/releases/os", env)
@@ -112,8 +116,6 @@ def _once_ready(request: Callable[[], None], log: Path) -> None:
             request()
             return
         except HttpError as error:
-            if isinstance(error, StatusError) and error.status == HTTPStatus.CONFLICT:
-                return
             if time.monotonic() > deadline:
                 output = log.read_text(errors="replace")[-2000:]
                 raise TimeoutError(f"the server does not start:\n{output}") from error
