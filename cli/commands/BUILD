@@ -30,6 +30,9 @@ python_tests(
         "keys_test.py": {
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
+        "repository_test.py": {
+            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+        },
         "advise_test.py": {
             "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],
         },

@@ -7,10 +7,12 @@ import pytest
 from click.testing import CliRunner
 
 from cli.commands.advise import advise
+from cli.commands.audit import audit
 from cli.commands.channels import refresh
 from cli.release_options import now
 from release.audit import settings
 from release.audit import testkit as kit
+from release.audit.model import AuditError
 from release.audit.settings import Decision
 from release.manifest import Policy, Release
 from release.repository import RepositoryError, add
@@ -76,3 +78,29 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     assert line.startswith("17 1 * * * ")  # not at the time of `refresh`, which needs the same lock
     with pytest.raises(RepositoryError, match="no release in beta"):
         run("alpha", "beta")
+
+
+def test_an_audit_refuses_the_shrunken_feed_that_advise_refuses(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    repository = make_repository(tmp_path, now())
+    sbom = kit.cyclonedx([kit.control("libssl", "3.0-1", "openssl")])
+    files = {".root": ("slot", b"s"), ".efi": ("uki", b"u"), ".cdx.json": ("sbom-cyclonedx", sbom)}
+    folder = kit.write_release(tmp_path / "release", files, str(ONE))
+    add(repository, Release(ONE, folder), "alpha", Policy(), now())
+
+    def run(command, count, *words):
+        (directory := tmp_path / f"feeds-{count}").mkdir(exist_ok=True)
+        rows = [("openssl", f"CVE-2026-100{n}", {"fixed_version": "3.0-2"}) for n in range(count)]
+        records = [kit.cna_record("CVE-2026-2000", ["net/x25/a.c"])]
+        feeds = kit.write_feeds(directory, kit.tracker(*rows), records)
+        options = ["--repository", str(repository.store.directory)]
+        options += ["--keys", str(repository.keys.path)]
+        options += ["--debian-feed", feeds.debian, "--kernel-feed", feeds.kernel]
+        return CliRunner().invoke(command, ["alpha", *words, *options])
+
+    assert run(advise, 5).exit_code == 0
+    assert run(audit, 4, "--fail-on", "never").exit_code == 0
+    refused = run(audit, 1, "--fail-on", "never").exception
+    assert isinstance(refused, AuditError)
+    assert "do not mention 4 of them" in refused.message
+    assert "do not mention 4" in run(audit, 1, "--force").stderr

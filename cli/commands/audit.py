@@ -7,9 +7,9 @@ import json
 import os
 import re
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
@@ -23,15 +23,18 @@ from cli.paths import resolve_from_caller
 from cli.release_options import brand_dir, complete_versions, keys_option, now, pinned_root
 from cli.repository_reader import history_session, location_option, root_option
 from release import versions
+from release.advisories import statements
+from release.advisories.publish import shrinkage
 from release.artifacts import artifact_set
 from release.audit import assess, contents, fields, output, settings
-from release.audit.model import AuditError, Contents, Severity
+from release.audit.model import AuditError, Contents, Report, Severity
 from release.audit.settings import FailOn, Threshold
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from release.repository import RepositoryError
 from services.lib import flavors, variants
-from services.lib.trust import Session
-from services.lib.trust.layout import CHANNELS
+from services.lib.trust import Session, TrustError, vulnerabilities
+from services.lib.trust.layout import CHANNELS, VULNERABILITIES
+from services.lib.trust.vulnerabilities import Assessment
 from services.lib.version import LINE_NAME, Version, parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root
@@ -47,6 +50,7 @@ class _Subject:
     title: str
     channels: tuple[str, ...]
     flavors: tuple[Contents, ...]
+    advised: Mapping[str, Assessment] = field(default_factory=dict)
 
 
 def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
@@ -83,6 +87,7 @@ def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -
     type=click.Choice(settings.SEVERITIES),
     help="The lowest severity that fails. Unrated findings always count.  [default: low]",
 )
+@click.option("--force", is_flag=True, help="Go on even if the feeds seem to be incomplete.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @feed_options
 @location_option
@@ -96,6 +101,7 @@ def audit(
     everything: bool,
     fail_on: str | None,
     severity: str | None,
+    force: bool,
     as_json: bool,
     feed_flags: FeedFlags,
     repository: str | None,
@@ -115,7 +121,7 @@ def audit(
     ./strake audit 360.2.0 --cve CVE-2025-31133
 
     Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
-    unreadable or stale.
+    unreadable, stale, or lacks most of the vulnerabilities that were published for a release.
     """
     if gc.isenabled():  # It would walk the millions of objects of feeds and SBOMs again and again.
         gc.disable()
@@ -132,6 +138,7 @@ def audit(
     for subject in subjects or [_work_tree(brand, only)]:
         for each in subject.flavors:
             report = assess.assess(each, feeds, config.decisions, time.date())
+            _check_complete(report, subject.advised.get(report.flavor), force=force)
             if ids:
                 report = replace(report, findings=tuple(f for f in report.findings if f.id in ids))
             audits.append(output.Audit(subject.title, subject.channels, report))
@@ -208,10 +215,35 @@ def _subjects(
             channel, version = _locate(session(), name)
             if version not in found:
                 published = contents.of_published(session(), channel, version, only)
-                found[version] = _subject(str(version), published, only)
+                found[version] = replace(
+                    _subject(str(version), published, only),
+                    advised=_advised(session(), channel, version),
+                )
             if name == channel:
                 found[version] = replace(found[version], channels=(*found[version].channels, name))
     return list(found.values())
+
+
+def _advised(session: Session, channel: str, version: Version) -> dict[str, Assessment]:
+    """Return what `advise` has published about each variant of a release."""
+    found = {}
+    try:
+        listed = session.supplement(channel, VULNERABILITIES)
+        for variant in variants.ALL:
+            if target := listed.get(vulnerabilities.file_name(version, variant.name)):
+                found[variant.name] = vulnerabilities.decode(session.read(target), target.path)
+    except TrustError as error:
+        click.echo(f"warning: the feeds are not compared with the advisories: {error}", err=True)
+    return found
+
+
+def _check_complete(report: Report, advised: Assessment | None, *, force: bool) -> None:
+    """Refuse the feeds that `advise` would refuse: they would make the audit pass wrongly."""
+    if not (advised and (problem := shrinkage(statements.drafts([report], now())[0], advised))):
+        return
+    if not force:
+        raise AuditError(problem, "check that the feeds are complete, or pass --force")
+    click.echo(f"warning: {problem}", err=True)
 
 
 def _subject(title: str, found: tuple[Contents, ...], only: Sequence[str]) -> _Subject:

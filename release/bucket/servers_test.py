@@ -22,6 +22,8 @@ from release.verify import Selection, verify
 from services.lib import trust
 from services.lib.http.client import Client
 
+pytestmark = pytest.mark.time_limit(1800)  # The first test of Azurite installs it.
+
 SERVERS = {"s3": s3_server, "azure": azure_server}
 
 
