@@ -17,6 +17,8 @@ from pathlib import Path
 
 from tools.sandbox import enter
 
+_TMP = Path("/tmp")
+
 
 @contextmanager
 def server(
@@ -63,6 +65,23 @@ def _accept(listener: socket.socket, port: int) -> None:
         threading.Thread(target=_relay, args=(listener.accept()[0], port), daemon=True).start()
 
 
+def _make_tmp_private(*needed: str) -> None:
+    """Mount an empty /tmp, with only the folders that hold `needed`.
+
+    SeaweedFS has sockets with fixed names there, through which two servers would mix their data.
+    """
+    enter.check(enter.libc.unshare(enter.CLONE_NEWNS), "unshare")
+    enter.mount("none", "/", None, enter.MS_REC | enter.MS_PRIVATE)
+    paths = (Path(form(each)) for each in needed for form in (os.path.abspath, os.path.realpath))
+    folders = {Path(*each.parts[:3]) for each in paths if _TMP in each.parents}
+    opened = {folder: os.open(folder, os.O_PATH) for folder in folders}
+    enter.mount("tmpfs", str(_TMP), "tmpfs", 0)
+    for folder, descriptor in opened.items():
+        folder.mkdir()
+        enter.mount(f"/proc/self/fd/{descriptor}", str(folder), None, enter.MS_BIND | enter.MS_REC)
+        os.close(descriptor)
+
+
 def _main(descriptor: str, port: str, *argv: str) -> None:
     uid, gid = os.geteuid(), os.getegid()
     if enter.libc.unshare(enter.CLONE_NEWNET):
@@ -71,6 +90,7 @@ def _main(descriptor: str, port: str, *argv: str) -> None:
         for name, text in maps.items():
             Path("/proc/self", name).write_text(text)
     enter.loopback_up()
+    _make_tmp_private(os.getcwd(), argv[0], sys.base_prefix)
     listener = socket.socket(fileno=int(descriptor))
     threading.Thread(target=_accept, args=(listener, int(port)), daemon=True).start()
     with subprocess.Popen(argv, stdin=subprocess.DEVNULL) as process:
