@@ -54,7 +54,7 @@ def test_boot_sets_memory_and_network_access(
         raise Exit(0)
 
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    monkeypatch.setattr(boot, "vm_programs", lambda: Programs(tmp_path))
+    monkeypatch.setattr(boot, "vm_programs", lambda *_: Programs(tmp_path))
     for name in ("boot_check", "_run_interactive"):
         monkeypatch.setattr(boot, name, start)
     result = CliRunner().invoke(strake, ["boot", "--image", str(tmp_path), *words])
@@ -76,7 +76,7 @@ def test_a_name_in_use_fails_before_the_build(
 def test_ssh_waits_for_a_booting_machine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """The forwarded port accepts connections at once, but never sends an SSH banner."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setattr(boot, "vm_programs", lambda: None)
+    monkeypatch.setattr(boot, "vm_programs", lambda *_: None)
     monkeypatch.setattr(boot, "_SSH_TIMEOUT_S", 0)
     vms = tmp_path / "strake" / "vm"
     with socket.create_server(("127.0.0.1", 0)) as server, claim(vms, "mine") as directory:

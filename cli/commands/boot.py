@@ -163,7 +163,7 @@ def boot(
     if architecture == architectures.ARM64:
         check_arm64(options)
     directory = image or image_dir(run_build(image_target(brand, flavor, architecture)).artifacts)
-    programs = vm_programs() if architecture == architectures.DEFAULT else _emulator(architecture)
+    programs = vm_programs(architecture)
     with contextlib.ExitStack() as stack:
         if cloud:
             cloud_data = Instance(user_data=config.read_bytes() if config else b"")
@@ -205,15 +205,10 @@ def fw_cfg_args(config: Path) -> tuple[str, ...]:
     return ("-fw_cfg", f"name=opt/org.strake/config,file={file}")
 
 
-def vm_programs() -> Programs:
+def vm_programs(guest: Architecture = architectures.DEFAULT) -> Programs:
     """Return QEMU and the other VM programs from the locked tools tree."""
     with spinner("preparing QEMU and its tools"):
-        return Programs(materialised())
-
-
-def _emulator(architecture: Architecture) -> Programs:
-    with spinner(f"preparing QEMU for {architecture}"):
-        return Programs(materialised(architecture))
+        return Programs(materialised(guest))
 
 
 def image_dir(artifacts: tuple[Path, ...]) -> Path:

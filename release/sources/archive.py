@@ -78,6 +78,8 @@ def save(
         unused.add("buildkit")
     if not brand.architectures:
         unused.add("crossbuild")
+    if not brand.kernel_modules:
+        unused.add("dkms")
     needed = [
         each
         for path, listed in locks.items()
