@@ -174,12 +174,14 @@ def image_formats(image, uki, slot, tree, brand, version="release:version"):
         )
 
 
-def release_sbom(tree, kernel, brand, debs, version="release:version", *, images=(), extensions=()):
+def release_sbom(
+    tree, kernel, brand, debs, version="release:version", *, images=(), extensions=(), drivers=()
+):
     """Define the targets that describe a release.
 
     `papers` has the system's SBOMs, the package list with changelogs, library symbols, and the
     SBOMs of the carried container `images`. `parts-sbom` has the SBOMs of the toolbox and of the
-    system extensions, including the brand's own `extensions`.
+    system extensions, including the brand's own `extensions`, with the kernel modules of `drivers`.
     """
     strake_step(  # noqa: F821
         name="papers",
@@ -200,7 +202,7 @@ def release_sbom(tree, kernel, brand, debs, version="release:version", *, images
             version,
             "os/packages:lock",
             "os/packages:notices.json",
-            *([":extensions"] if extensions else []),
+            *([":extensions", *drivers] if extensions else []),
         ],
         params={"sets": list(PARTS), "extensions": list(extensions)},
         outputs=sbom_files([*PARTS, *(f"extension-{name}" for name in extensions)]),
@@ -244,6 +246,8 @@ def brand_image(
     images=(),
     flavors=(),
     architectures=(),
+    modules=False,
+    module_packages=False,
 ):
     """Define all targets of a brand in the current directory.
 
@@ -259,6 +263,8 @@ def brand_image(
             addresses of `container_image` targets.
         flavors: the flavors to build besides the default one. There is only `metal`.
         architectures: the architectures to build for besides x86-64. There is only `arm64`.
+        modules: whether the brand has kernel modules of its own, for the metal flavor on x86-64.
+        module_packages: whether those need the Debian packages in modules/packages.lock.
     """
     files(  # noqa: F821
         name="brand",
@@ -305,9 +311,10 @@ def brand_image(
             outputs=["config", "symbols.json"],
         )
         kernel_step()
-    inputs, params = image_steps(base, own_kernel, debs, containerfile, images, extensions)
+    drivers = module_steps(debs, module_packages) if modules else []  # noqa: F821
+    inputs, params = image_steps(base, own_kernel, debs, containerfile, images, extensions, drivers)
     if "metal" in flavors:
-        metal_steps(":brand", debs, inputs, params)
+        metal_steps(":brand", debs, [*inputs, *drivers], params)
     for name in architectures:
         architecture_steps(name, ":brand", packages=packages, extensions=extensions)
     if extensions:
@@ -324,6 +331,7 @@ def brand_image(
                 "release:version",
                 "os/image:layout.toml",
                 *PACKAGE_INPUTS,
+                *drivers,
             ],
             params={"name": name},
             outputs=[f"{name}.raw", f"{name}.json"],
@@ -384,7 +392,7 @@ def container_steps(base, containerfile, images):
     return inputs, {"images": carried} if images else {}
 
 
-def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=()):
+def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=(), drivers=()):
     """Define a brand's steps from the root tree to the image formats and the SBOM.
 
     Return the further inputs and the parameters of its tree step.
@@ -394,7 +402,9 @@ def image_steps(base, kernel, debs, containerfile=False, images=(), extensions=(
     disk_steps(base=base, tree=":tree", kernel=kernel, brand=":brand", budget=not inputs)
     image_formats(image=":image", uki=":uki", slot=":slot", tree=":tree", brand=":brand")
     carried = sorted(params.get("images", ()))
-    release_sbom(":tree", kernel, ":brand", debs, images=carried, extensions=extensions)
+    release_sbom(
+        ":tree", kernel, ":brand", debs, images=carried, extensions=extensions, drivers=drivers
+    )
     return inputs, params
 
 
@@ -428,6 +438,7 @@ def metal_steps(
         f":{disk}-{name}" for name in ("base", "kernel", "tree", "slot", "uki")
     )
     release, layout = [brand, "release:version"], "os/image:layout.toml"
+    drivers = [each for each in tree_inputs if each == ":modules"]
     step(
         "base",
         "tools.image.metal_base_step",
@@ -480,7 +491,7 @@ def metal_steps(
     step(
         sbom,
         "release.sbom.step",
-        [tree, kernel, *release, "3rdparty/python:locks", f"{locked}:notices.json"],
+        [tree, kernel, *release, "3rdparty/python:locks", f"{locked}:notices.json", *drivers],
         list(SBOM_OUTPUTS),
         debs=[*boot_debs, *debs, "os/packages:source"] if architecture else sbom_debs(debs),
         shipped=dict(SHIPPED_WHEELS),

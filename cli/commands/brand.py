@@ -32,6 +32,7 @@ from release.brand import (
 from release.brand.packages import load_brand_lock
 from release.brand.secureboot_service import KEY_NAME, use_service_key
 from release.keys.service import ServiceUri
+from release.modules import lock as module_lock
 from release.sources.brand_lock import lock_brand_sources
 from release.versions import load
 from services.lib.plural import counted
@@ -154,22 +155,22 @@ def lock(selected: Brand) -> None:
 
 def lock_brand(selected: Brand, as_json: bool = False) -> None:
     """Resolve and lock a brand's packages, and print the changes."""
-    before = load_brand_lock(selected)
+    before, modules_before = load_brand_lock(selected), module_lock.load(selected)
     with spinner("resolving packages"):
+        modules, gaps = module_lock.update(repo_root(), store_dir(), selected)
         found = lock_packages(repo_root(), store_dir(), selected, lambda _: None)
         warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
-    for line in warnings:
+    for line in (*warnings, *gaps):
         click.echo(f"warning: {line}", err=True)
-    changed = [str(each) for each in changes(before, found)]
+    changed = [str(each) for each in (*changes(before, found), *changes(modules_before, modules))]
+    count = len(found.packages) + len(modules.packages)
     if as_json:
-        click.echo(json.dumps({"packages": len(found.packages), "changes": changed}, indent=2))
+        click.echo(json.dumps({"packages": count, "changes": changed}, indent=2))
         return
     for line in changed:
         click.echo(line)
-    click.echo(
-        f"{len(found.packages)} packages of {selected.name} are locked, {len(changed)} changed"
-    )
-    if found != before:
+    click.echo(f"{count} packages of {selected.name} are locked, {len(changed)} changed")
+    if (found, modules) != (before, modules_before):
         click.echo(_commit_hint(selected, f"Lock the packages of {selected.name}"))
 
 

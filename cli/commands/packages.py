@@ -17,6 +17,7 @@ from cli.groups import SubcommandGroup
 from cli.paths import CallerPath, assembled_product
 from cli.release_options import brand_dir
 from release.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
+from release.modules import lock as module_lock
 from tools.brand import Brand, load_brand
 from tools.debian import commands, source_lock
 from tools.debian.lock import NATIVE
@@ -151,6 +152,9 @@ def sync(directory: Path, as_json: bool) -> None:
         for brand in _brands_with_packages():
             for own in (load_brand_lock(brand, each) for each in debian_architectures(brand)):
                 done += sync_packages(own.packages, directory, store_dir(), progress)
+        for name in brand_names(repo_root()):
+            if for_modules := module_lock.load(load_brand(brand_dir(name))).packages:
+                done += sync_packages(for_modules, directory, store_dir(), progress)
     if as_json:
         click.echo(json.dumps(dataclasses.asdict(done), indent=2))
         return

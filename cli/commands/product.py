@@ -194,15 +194,17 @@ def _from_package(bases: BaseCache, requested: str) -> Base:
 
 
 def _check_against_base(root: Path, name: str, base: Base) -> None:
-    """Check a product's extra packages and kernel options against its base.
+    """Check a product's extra packages, kernel options and kernel modules against its base.
 
     Raises:
         ProductError: a check failed. The check has already printed the details.
     """
     brand = load_brand(root)
-    checks = [["brand", "lock", name]] if brand.packages else []
+    checks = [["brand", "lock", name]] if brand.packages or brand.kernel_modules else []
     if brand.kernel_fragments:
         checks.append(["build", f"{BRANDS}/{name}:config"])
+    if brand.kernel_modules:
+        checks.append(["build", f"{BRANDS}/{name}:modules"])
     statuses = [run_in_assembled_tree(root, args) for args in checks]
     if any(statuses):
         raise ProductError(

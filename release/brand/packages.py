@@ -18,6 +18,7 @@ from pathlib import Path
 
 from release import settings
 from release.errors import ReleaseError
+from release.modules import targets as modules
 from services.lib import architectures, textfile, toml
 from services.lib.debian_version import compare
 from tools.brand import Brand
@@ -33,7 +34,7 @@ CONTAINERFILE = "Containerfile"
 
 _EMPTY_LOCK = Lock(0, (), (), {})
 _PLAIN_CALL = re.compile(
-    r"^brand_image\((?:\s*(?:(?:packages|kernel|containerfile)=\w+"
+    r"^brand_image\((?:\s*(?:(?:packages|kernel|containerfile|modules|module_packages)=\w+"
     r"|(?:extensions|flavors|architectures)=\[[^\]]*\]|images=\[[^\]:]*\]),?)*\s*\)",
     re.MULTILINE,
 )
@@ -130,6 +131,8 @@ def _update_build_file(brand: Brand) -> None:
     arguments += [f"images={json.dumps([e.name for e in brand.images])}"] if brand.images else []
     arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
     arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
+    arguments += modules.arguments(brand)
+    modules.create_extensions(brand)
     call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
     if (after := _PLAIN_CALL.sub(call, before)) != before:

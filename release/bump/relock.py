@@ -11,6 +11,7 @@ from pathlib import Path
 
 from release.brand import packages as brand_packages
 from release.bump.errors import BumpError
+from release.modules import lock as module_lock
 from release.sources import archive
 from services.lib import files, textfile
 from services.lib.debian_version import Version
@@ -107,13 +108,15 @@ class _Scope:
     base: Lock
     own: Sequence[tuple[Brand, Lock]]
     origin: Catalogue
+    with_modules: Sequence[Brand] = ()
 
     @classmethod
     def of(cls, root: Path, brands: Sequence[Brand], name: str, catalogue: Catalogue) -> _Scope:
         users = [each for each in brands if name in brand_packages.debian_architectures(each)]
         own = [(e, brand_packages.load_brand_lock(e, name)) for e in users if e.packages]
         base = locks.load(commands.lock_path(root, name))
-        return cls(name, name == NATIVE or bool(users), base, own, catalogue)
+        with_modules = [each for each in users if name == NATIVE and module_lock.is_needed(each)]
+        return cls(name, name == NATIVE or bool(users), base, own, catalogue, with_modules)
 
     @property
     def catalogue(self) -> Catalogue:
@@ -121,9 +124,10 @@ class _Scope:
 
     @functools.cached_property
     def states(self) -> list[dict[str, Stanza]]:
-        """The control fields of the base's packages, and then of each brand's image."""
+        """The control fields of the base's packages, and then of each brand's image and modules."""
         images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
-        return [_controls(group, self.catalogue) for group in (self.base.packages, *images)]
+        modules = (module_lock.load(brand).packages for brand in self.with_modules)
+        return [_controls(each, self.catalogue) for each in (self.base.packages, *images, *modules)]
 
 
 def _relock(
@@ -150,12 +154,18 @@ def _relock(
         after = brand_packages.brand_lock(new, resolved)
         path = brand_packages.lock_path(brand, architecture)
         found.append(Relocked(path, before, after, architecture))
+    for brand in scope.with_modules:
+        before = module_lock.load(brand)
+        after = module_lock.resolve(root, brand, new, catalogue, held(before.packages))
+        found.append(Relocked(brand.directory / module_lock.FILE, before, after))
     return [each for each in found if each.is_changed]
 
 
 def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
     """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
     catalogue = catalogue.for_architecture(relocked.architecture)
+    if relocked.path.match(str(module_lock.FILE)):
+        catalogue = module_lock.offering(catalogue, (each.name for each in relocked.after.packages))
     relocked.path.parent.mkdir(exist_ok=True)
     files.write(relocked.path, locks.dump(relocked.after).encode())
     return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)

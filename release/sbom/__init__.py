@@ -6,6 +6,7 @@
     collect     builds components from the packages and the root file system
     images      builds components for a brand's Containerfile and container images
     carried     lists the packages inside a carried container image
+    kernel_modules   builds components for a brand's kernel modules
     wheels      builds components from Python lock files
     symbols     lists the exported symbols of shared libraries
     spdx        renders a `Bom` as SPDX 2.3 JSON

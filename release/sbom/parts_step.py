@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from release.sbom import collect, debs, documents
+from release.sbom import collect, debs, documents, kernel_modules
 from release.sbom.model import Component, File, Role
 from services.lib.version import load_version
 from tools.brand import load_brand
@@ -62,7 +62,13 @@ def build(step: guest.Step) -> None:
         by_path = {file.path: file for each in overlays if each.is_dir() for file in _files(each)}
         files = tuple(sorted(by_path.values()))
         part = documents.of_part(whole, name, f"extension {name}")
-        part = replace(part, components=(replace(own(name, brand.licence), files=files),))
+        drivers = kernel_modules.describe(step, brand, whole.version, distribution, name)
+        components = (
+            replace(own(name, brand.licence), files=tuple(sorted((*files, *drivers.other_files)))),
+            *([distribution] if distribution and drivers.packages else []),
+            *drivers.components,
+        )
+        part = replace(part, components=components, texts=collect.licence_texts(drivers.packages))
         documents.write(part, step.out, f"extension-{name}")
 
 

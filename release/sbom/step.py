@@ -28,7 +28,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from release.sbom import carried, collect, debs, documents, images, wheels
+from release.sbom import carried, collect, debs, documents, images, kernel_modules, wheels
 from release.sbom.copyright import Licences
 from release.sbom.model import Component, File, Role
 from release.sbom.symbols import symbols_of
@@ -58,9 +58,10 @@ def build(step: guest.Step) -> None:
     tree = json.loads((step.inputs["tree"] / "tree.json").read_text())
     archive = step.inputs["tree"] / "root.tar"
     added = images.origins(tree)
-    files = collect.files_of(tree, archive, (*package_info, *added))
-    source = _source(step)
     distribution = collect.distribution(package_info)
+    drivers = kernel_modules.describe(step, brand, str(version), distribution)
+    files = collect.files_of(tree, archive, (*package_info, *added, *drivers.origins))
+    source = _source(step)
     listed = list(collect.packages(package_info, locked, files))
     linux = kernel(step, _booted(source, listed), brand.vendor, distribution)
     # Debian's kernel packages name the source `linux`, which the kernel's component stands for.
@@ -71,6 +72,7 @@ def build(step: guest.Step) -> None:
         for each in listed
     ]
     static, texts = collect.static_code(linking, distribution, collect.locked_notices(step.inputs))
+    package_info |= drivers.packages
     bom = documents.bom(
         brand,
         version,
@@ -80,6 +82,7 @@ def build(step: guest.Step) -> None:
             *own_files(brand, version, files),
             *images.components(brand, added, archive, files),
             linux,
+            *drivers.components,
             *([distribution] if distribution else []),
             *listed,
             *python_packages(step.inputs["locks"], step.params.get("shipped", {})),

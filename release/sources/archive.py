@@ -23,6 +23,7 @@ from release.bucket import BucketPath, contents
 from release.bucket.client import TRANSFERS, in_parallel
 from release.bucket.contents import DigestError
 from release.git import WorkTree
+from release.modules import lock as module_lock
 from release.repository import Store
 from services.lib import files, flavors
 from tools.brand import Brand
@@ -181,7 +182,7 @@ def restore(packages: Iterable[LockedPackage], repository: Path, store: Path) ->
 def _lock_paths(brand: str, architectures: Iterable[str]) -> list[Path]:
     base, own = Path(_LOCKS[0]), BRANDS / brand / "packages.lock"
     by_name = (lock.for_architecture(path, name) for name in architectures for path in (base, own))
-    return list(dict.fromkeys([*map(Path, _LOCKS), *by_name]))
+    return list(dict.fromkeys([*map(Path, _LOCKS), *by_name, BRANDS / brand / module_lock.FILE]))
 
 
 def _path(repository: Path, package: LockedPackage) -> Path:

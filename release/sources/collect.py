@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from release.brand.packages import CONTAINERFILE, debian_architectures, lock_path
+from release.modules import lock as module_lock
 from services.lib import flavors
 from services.lib.plural import counted
 from tools.brand import Brand
@@ -107,7 +108,9 @@ def _locked(
     sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
     wanted: dict[Source, tuple[SourceFile, ...]] = {}
     gaps = []
-    for path in (commands.lock_path(root, architecture), lock_path(brand, architecture)):
+    paths = [commands.lock_path(root, architecture), lock_path(brand, architecture)]
+    paths += [brand.directory / module_lock.FILE] if architecture == lock.NATIVE else []
+    for path in paths:
         if not path.exists():
             continue
         packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))

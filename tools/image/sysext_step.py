@@ -3,7 +3,8 @@
 Inputs: `packages.toml`, `layout.toml` (for its seed), `brand`, `version`, and `base` (to check that
 no file is also in the OS image). An optional input directory <name> holds an `overlay` and a
 `tree.toml` for the extension. For a brand's own extension, that directory is in the input
-`extensions`. The optional input `notices.json` has the notices of statically linked code.
+`extensions`. The optional input `notices.json` has the notices of statically linked code, and
+`modules` has a brand's kernel modules.
 
 Parameters: `name`, and `architecture` if it is not x86-64.
 
@@ -36,6 +37,7 @@ from tools.image.rootfs import apply, config, licences, ordering, overlays, tree
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Kind, Node, directory, file
+from tools.modules import bundle
 from tools.sandbox import guest
 from tools.selinux import archive
 
@@ -86,6 +88,7 @@ def compose(
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
     if own:
         apply.overlay(tree, [licences.archive(f"extension-{name}", own)])
+    apply.overlay(tree, bundle.shipped(step.inputs, name))
     source = (
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
     )

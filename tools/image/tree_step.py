@@ -6,7 +6,7 @@ input `python` holds the sources of the services, which are installed in /usr/li
 optional input `compiled` holds etcd's compiled modules (the outputs of tools.native.step). The
 optional input `policy` holds the sources of the SELinux policy. The optional input `containerfile`
 holds the layer of a brand's Containerfile. With the parameter `flavor`, the input `changes` holds
-that flavor's own overlay and tree.toml.
+that flavor's own overlay and tree.toml, and the optional input `modules` a brand's kernel modules.
 
 Parameters: `images` maps the names of carried container images to their inputs; the files that load
 them are in the input `carried`. `unchecked` is for the tree that a Containerfile will complete.
@@ -44,6 +44,7 @@ from tools.image.rootfs import (
 )
 from tools.image.tree import merge, tarball
 from tools.image.tree.nodes import Blob, Kind, Node, content, directory, file, from_directory
+from tools.modules import bundle
 from tools.sandbox import guest
 from tools.selinux import labels
 from tools.selinux import policy as selinux
@@ -75,6 +76,7 @@ def build(step: guest.Step) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
+    apply.overlay(tree, bundle.shipped(step.inputs))
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)
