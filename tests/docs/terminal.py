@@ -24,8 +24,10 @@ class Terminal:
     def __init__(self, directory: Path, env: Mapping[str, str], log: Path) -> None:
         self._keyboard, screen = pty.openpty()
         prompts = {"PS1": "[status $?] host> ", "PS2": "", "TERM": "dumb", "PAGER": "cat"}
+        shell = ("bash", "--norc", "--noediting", "-o", "pipefail", "-i")
         self._shell = subprocess.Popen(
-            ["setsid", "--ctty", "bash", "--norc", "--noediting", "-o", "pipefail", "-i"],
+            # Under nohup, the shell's jobs would otherwise ignore the hang-up, and keep running.
+            ["env", "--default-signal", "setsid", "--ctty", *shell],
             cwd=directory,
             env={**env, **prompts},
             stdin=screen,
