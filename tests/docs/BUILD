@@ -53,7 +53,6 @@ python_tests(
     timeout=7200,
 )
 
-# Both tutorials use port 8080 and the default machine, so they share a process and run in turn.
 python_tests(
     name="tutorials",
     sources=["first_release_test.py", "quick_start_test.py"],

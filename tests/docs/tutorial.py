@@ -85,15 +85,14 @@ def follow(path: str, tree: Path) -> list[tuple[str, str]]:
     work = tree.parent
     done: list[tuple[str, str]] = []
     _prepare_home(work)
-    with ExitStack() as port, ExitStack() as stack:
+    # Every tutorial uses port 8080 and the default machine, so they take turns.
+    with locks.held(cache_dir() / "tutorial.lock", create=0o600), ExitStack() as stack:
         terminals = {}
         for name in ("first", "second", "third"):
             terminals[name] = Terminal(tree, _environment(work), work / f"{name}.log")
             stack.callback(terminals[name].close)
         for block in PAGES[path].blocks():
             assert len(block.marks) == 1, f"{path}:{block.line} does not say where it is typed"
-            if block.marks == ("second",):  # Every tutorial serves on the default port, once.
-                port.enter_context(locks.held(cache_dir() / "tutorial.lock", create=0o600))
             for command in _COMMAND.findall(block.text) if block.marks != ("remote",) else ():
                 print(f"{block.marks[0]}: {command}", flush=True)
                 done.append((command, _run(block.marks[0], command, terminals)))
