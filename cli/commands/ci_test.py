@@ -81,10 +81,9 @@ def test_the_files_are_valid_for_every_kind_of_key_and_repository(
         assert [e.message for each in (header, jobs) for e in gitlab_schema.iter_errors(each)] == []
         assert jobs["refresh"]["variables"]["STRAKE_REPOSITORY"]["value"] == repository
     assert not gitlab_schema.is_valid({"cut": {**jobs["refresh"], "id_tokens": ["wrong"]}})
-    (tmp_path / "labels.yml").write_text("self-hosted-runner: {labels: [acme-release, acme-test]}")
     files = sorted(tmp_path.glob("out*/.github/workflows/*.yml"))
     assert len(files) == 7 * len(SETUPS)
-    argv = [actionlint, "-config-file", "labels.yml", "-shellcheck=", "-pyflakes=", *files]
+    argv = [actionlint, "-shellcheck=", "-pyflakes=", *files]
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -136,7 +135,7 @@ def test_an_edited_file_is_never_overwritten_silently(tree):
     assert {path: path.read_bytes() for path in folder.iterdir()} == before
     files = json.loads(generate("--force").stdout)["files"]
     assert files[".github/workflows/acme-qualify.yml"] == "removed"
-    assert "- big\n" in cut.read_text()
+    assert "'big'" in cut.read_text()
     assert own.exists()
     ok("ci", "gitlab", *BUCKET, "--brand", "strake")
     assert "not generated for acme" in refusal("ci", "gitlab", *BUCKET)

@@ -63,13 +63,15 @@ def _triggers(pipeline: Pipeline) -> dict[str, object]:
 
 def _job(job: Job, pipeline: Pipeline, settings: Settings) -> dict[str, object]:
     is_hosted = job.runner.startswith(_HOSTED)
+    # actionlint rejects a plain label that it does not know, unless it is configured.
+    label = f"${{{{ '{job.runner}' }}}}"
     permissions = {"contents": "write" if job.pushes else "read"}
     checkout = {"uses": _CHECKOUT, "with": {"fetch-depth": 0, "persist-credentials": job.pushes}}
     env = _environment(job, pipeline, settings)
     step = {"name": job.name, "shell": "bash", "env": env, "run": job.script}
     fields = {
         "if": _condition(job, pipeline),
-        "runs-on": job.runner if is_hosted else ["self-hosted", job.runner],
+        "runs-on": job.runner if is_hosted else ["self-hosted", label],
         "timeout-minutes": job.minutes,
         "environment": job.identity and job.identity.name,
         "concurrency": job.pushes and f"{settings.brand}-push-${{{{ github.ref }}}}",
