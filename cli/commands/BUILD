@@ -31,7 +31,12 @@ python_tests(
             "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
         },
         "repository_test.py": {
-            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+            "dependencies": [
+                "os/brands/strake:brand",
+                "os/image/formats:formats.toml",
+                "release:data",
+                "release:version",
+            ],
         },
         "advise_test.py": {
             "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],

@@ -69,7 +69,7 @@ def s3_server(directory: Path) -> Iterator[BucketServer]:
             _CLIENT.read(f"{endpoint}/{path}", 1 << 20, method=method, headers=headers, body=b"")
 
         def create() -> None:
-            with suppress(StatusError):  # While it starts, it claims that any bucket exists.
+            with suppress(StatusError):  # The bucket may be there from an earlier run.
                 send("PUT", "releases")
             send("GET", "releases?list-type=2&max-keys=1")
 
