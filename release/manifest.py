@@ -34,7 +34,7 @@ import enum
 import hashlib
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -52,6 +52,7 @@ MAX_MANIFEST_SIZE = 1 << 20
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _KIND = re.compile(r"[a-z][a-z0-9-]{0,31}")
+_SHARED_KINDS = ("notes", "manual", "sdist", "wheel", "wheel-programs")
 _RESERVED_KEYS = frozenset({"format", "version", "artifacts"})
 
 
@@ -206,6 +207,11 @@ class Policy:
                 f"minimum version {self.min_version} is newer than the release {version}",
                 "--floor is the oldest version that may update directly to the release",
             )
+
+
+def belongs_to(kind: str, names: Collection[str]) -> bool:
+    """Return whether artifacts of a kind are only for one of the architectures with these names."""
+    return kind not in _SHARED_KINDS and variants.architecture_of_kind(kind).name in names
 
 
 def parse_manifest(data: bytes, where: str) -> Manifest:
