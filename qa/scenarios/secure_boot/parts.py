@@ -80,7 +80,9 @@ class _Owner:
         host, key = self._stock_machine(), Key.generate(self._context.work)
         if not any(host.directory.glob("disk-*")):
             host = self._install()
-        other = self._release(2, lambda each: replace(each, uki=key.sign(each.uki)))
+        other = self._release(
+            2, lambda each: replace(each, uki=key.sign(with_newer_programs(each).uki))
+        )
         with host.setup.machine(host.name) as machine:
             host.wait_booted(machine)
             if policy_key(other.uki) != policy_key(self._first.uki):
@@ -99,6 +101,10 @@ class _Owner:
             update(machine, other.version)
             self._reboot(host, machine, other.version, "with the key enrolled, that release boots")
             self._check_bound(machine)
+            if self._has_test_key:
+                retry(machine, "strakectl secure-boot | grep 'systemd-boot 9'", interval=5)
+            is_kept = not _status(machine)["shim"].startswith("9")
+            self._check(is_kept, "a newer shim that Microsoft has not signed is not installed")
             self._finish(machine)
 
     def run_setup_mode(self) -> None:
@@ -179,7 +185,8 @@ class _Owner:
         drive = f"if=none,id=cd,media=cdrom,format=raw,file={str(iso).replace(',', ',,')}"
         devices = ("ich9-ahci,id=sata", "ide-cd,drive=cd,bus=sata.0,bootindex=0")
         cd = ("-drive", drive, *(word for each in devices for word in ("-device", each)))
-        with replace(host.setup, qemu_args=cd).machine(host.name, fresh=True) as machine:
+        # Under emulation, the firmware would take minutes to measure the ISO into a TPM.
+        with replace(host.setup, qemu_args=cd, tpm=False).machine(host.name, fresh=True) as machine:
             mok_manager.enroll_from_iso(machine)
             self._context.log("the key on the ISO is confirmed in MokManager")
             wait_booted(machine)
