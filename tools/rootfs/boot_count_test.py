@@ -24,8 +24,9 @@ class Esp:
 
     def run(self, *arguments: str) -> list[str]:
         text = SCRIPT.read_text()
-        for path in ("=/boot/", "=/run/"):
+        for path in ("=/boot/", "=/run/", "=/sys/"):
             text = text.replace(path, f"={self.root}{path[1:]}")
+        text = text.replace("/usr/lib/systemd/systemd-bless-boot good", f"touch {self.root}/good")
         subprocess.run(["sh", "-c", text, "boot-count", *arguments], check=True)
         return sorted(path.name for path in (self.root / "boot/EFI/Linux").iterdir())
 
@@ -64,3 +65,21 @@ def test_attempts_from_before_a_power_failure_are_not_counted_twice(tmp_path: Pa
     esp = Esp(tmp_path, ["os_2.0.0+2-1.efi"], ["os_2.0.0+3.efi", "os_2.0.0+2-1.efi"])
     assert esp.run("record", "os_2.0.0+2-1.efi") == ["os_2.0.0+1-2.efi"]
     assert esp.is_counted
+
+
+@pytest.mark.parametrize(
+    ("selected", "is_blessed"),
+    [("os_2.0.1.efi", True), ("OS_2.0.1.efi", True), ("os_2.0.10.efi", False), (None, True)],
+)
+def test_a_uki_that_the_shim_could_not_load_is_not_marked_good(
+    tmp_path: Path, selected, is_blessed
+) -> None:
+    esp, variables = Esp(tmp_path, [], []), tmp_path / "sys/firmware/efi/efivars"
+    variables.mkdir(parents=True)
+    values = {"BootCountPath": "\\EFI\\Linux\\OS_2.0.1+0-1.efi", "EntrySelected": selected}
+    for name, value in values.items():
+        if value:
+            data = b"\6\0\0\0" + f"{value}\0".encode("utf-16-le")
+            (variables / f"Loader{name}-4a67").write_bytes(data)
+    esp.run("good")
+    assert (tmp_path / "good").exists() == is_blessed
