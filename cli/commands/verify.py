@@ -169,7 +169,8 @@ def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission
         offers, used = session.channel(name).offers, filters.recorded(catalog, name)
         kept = replace(used, even_current=False).offers(offers)
         kinds = used.without_kinds and used.without_kinds & filters.installation_kinds()
-        found[name] = Omission(frozenset(e.version for e in offers if e not in kept), kinds)
+        versions = frozenset(e.version for e in offers if e not in kept)
+        found[name] = Omission(versions, kinds, used.without_architectures)
     return found
 
 

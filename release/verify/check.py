@@ -14,7 +14,7 @@ from release.advisories.names import fixed_path
 from release.bucket import is_bucket
 from release.errors import ManifestError
 from release.keys.keyring import QUALIFIERS
-from release.manifest import Kind, Manifest, parse_manifest
+from release.manifest import Kind, Manifest, belongs_to, parse_manifest
 from release.qualification.published import Audit, audit
 from release.repository.retention import pruned_names
 from release.reproduce.statement import PREDICATE, claims_rebuild
@@ -69,10 +69,15 @@ OnBytes = Callable[[int], None]
 
 @dataclass(frozen=True, slots=True)
 class Omission:
-    """What an export has left out of a channel: whole releases, and kinds of artifacts."""
+    """What an export has left out of a channel: releases, kinds of artifacts, architectures."""
 
     versions: frozenset[Version] = frozenset()
     kinds: frozenset[str] = frozenset()
+    architectures: frozenset[str] = frozenset()
+
+    def omits(self, kind: str) -> bool:
+        """Return whether the artifacts of a kind are left out."""
+        return kind in self.kinds or belongs_to(kind, self.architectures)
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +191,7 @@ def verify(
         if offer.version in omission.versions:
             left_out.append((channel.name, offer.version))
             continue
-        release = _check_signatures(session, channel.name, offer, signers.artifacts, omission.kinds)
+        release = _check_signatures(session, channel.name, offer, signers.artifacts, omission)
         _count_rebuilds(session, release, signers.rebuilders, rebuilders.threshold)
         release.audit = audit(session, channel.name, offer, signers.qualifiers)
         for text in release.audit.problems:
@@ -205,7 +210,14 @@ def verify(
         for each in releases:
             absent = selection.omission(each.channel).versions
             for failure in check_deltas(
-                session, directory, scratch, apply, each.channel, each.version, absent
+                session,
+                directory,
+                scratch,
+                apply,
+                each.channel,
+                each.version,
+                absent,
+                each.differences,
             ):
                 each.fail(*failure)
     signed_at = session.timestamp.unrecognized_fields.get(SIGNED_AT)
@@ -305,7 +317,7 @@ def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Sig
 
 
 def _check_signatures(
-    session: Session, channel: str, offer: Offer, signers: Verifier, omitted_kinds: frozenset[str]
+    session: Session, channel: str, offer: Offer, signers: Verifier, omission: Omission
 ) -> _Release:
     """Verify the manifest, signatures and statements of a release, but not its artifacts."""
     path = target_path(channel, offer.version, MANIFEST)
@@ -319,9 +331,13 @@ def _check_signatures(
         release = _Release(channel, offer.version, Manifest(offer.version, ()), targets)
         release.fail(MANIFEST, error.message)
         return release
-    differences = session.differences(channel, offer.version)
+    differences = tuple(
+        each
+        for each in session.differences(channel, offer.version)
+        if each.variant.architecture.name not in omission.architectures
+    )
     pruned = pruned_names(session.role(release_role(channel, offer.version)))
-    left_out = frozenset(each.name for each in manifest.artifacts if each.kind in omitted_kinds)
+    left_out = frozenset(each.name for each in manifest.artifacts if omission.omits(each.kind))
     release = _Release(channel, offer.version, manifest, targets, differences, pruned, left_out)
     _compare(release, offer)
     digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}

@@ -28,6 +28,7 @@ def check_deltas(
     channel: str,
     version: Version,
     absent: Collection[Version] = (),
+    only: Collection[Delta] | None = None,
 ) -> Iterator[tuple[str, str]]:
     """Apply each delta to a release. Yield the file name and error message of each bad delta.
 
@@ -36,9 +37,10 @@ def check_deltas(
     Args:
         directory: the repository directory if it is local. If None, files are downloaded to
             `scratch`.
+        only: the deltas to apply, if an export has left out the others.
     """
     offers = session.channel(channel)
-    for delta in session.differences(channel, version):
+    for delta in session.differences(channel, version) if only is None else only:
         ends = (offers.offer(each) for each in (delta.version, version))
         old, new = (each and each.of_variant(delta.variant) for each in ends)
         if old is None or new is None or delta.version in absent:

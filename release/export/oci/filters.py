@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from release.artifacts import FORMATS_FILE
+from release.manifest import belongs_to
 from services.lib import architectures, variants
 from services.lib.oci.artifact import Catalog, Omitted
 from services.lib.trust import Offer
@@ -21,7 +22,6 @@ from tools.workspace import repo_root
 
 _ARCHITECTURE = "architecture:"
 """Marks an architecture among the kinds in a catalog. No kind has a colon."""
-_SHARED_KINDS = ("notes", "manual", "sdist", "wheel", "wheel-programs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +63,7 @@ class Filter:
 
     def omits(self, kind: str) -> bool:
         """Return whether the artifacts of a kind are left out."""
-        is_foreign = variants.architecture_of_kind(kind).name in self.without_architectures
-        return kind in self.without_kinds or (is_foreign and kind not in _SHARED_KINDS)
+        return kind in self.without_kinds or belongs_to(kind, self.without_architectures)
 
     def record(self) -> Omitted:
         """Return the entry for the catalog."""
