@@ -58,7 +58,7 @@ flavor_option = click.option(
 )
 
 
-class _ArchitectureName(click.Choice):
+class _ArchitectureName(click.Choice[str]):
     """One of our names of the architectures. Other usual names, such as aarch64, work too."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:

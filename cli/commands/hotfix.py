@@ -24,7 +24,7 @@ from release.hotfix.start import Request, Started, start
 from release.keys import Keyring
 from release.keys.policy import DAYS, REBUILDERS
 from services.lib.plural import counted
-from services.lib.version import parse_version
+from services.lib.version import Version, parse_version
 from tools.brand import load_brand
 from tools.workspace import repo_root, store_dir
 
@@ -72,7 +72,7 @@ def hotfix(
     ./strake hotfix stable --for lts2027    start a long-term line from stable
     """
     own = load_brand(brand_dir(brand))
-    base = parse_version(release.removeprefix("v")) if "." in release else release
+    base: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
     repo = open_repository(repository, keys, brand)
     for name in (base, channel):
         if isinstance(name, str):

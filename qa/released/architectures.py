@@ -58,7 +58,8 @@ def publish(directory: Path, versions: Sequence[Version] = (OLD, NEW)) -> Reposi
 
     for version in versions:
         (folder := directory / str(version)).mkdir()
-        contents, artifacts = {}, []
+        contents: dict[str, bytes] = {}
+        artifacts = []
         for variant in variants.ALL:
             own = system(directory, version, variant)
             contents |= {variant.kind(Kind.SLOT): own.slot, variant.kind(Kind.UKI): own.kernel}

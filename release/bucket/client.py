@@ -42,7 +42,8 @@ _UPDATE_ATTEMPTS = 50
 _DIGEST = "sha256"
 _CODE = re.compile(r"<Code>(\w+)</Code>")
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S*")
-_Item, _Result = TypeVar("_Item"), TypeVar("_Result")
+_Item = TypeVar("_Item")
+_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +111,7 @@ class Bucket:
 
     def __init__(self, scheme: str, name: str, store: ObjectStore | None = None) -> None:
         self.url = f"{scheme}://{name}"
-        self._connect = lambda: providers.connect(scheme, name)
+        self._connect: Callable[[], ObjectStore] = lambda: providers.connect(scheme, name)
         self._opened = store
         self._mutex = threading.Lock()
         self._local = threading.local()

@@ -36,8 +36,8 @@ def render(pipelines: Sequence[Pipeline], settings: Settings) -> dict[str, str]:
         for pipeline in pipelines
         for job in pipeline.jobs
     }
-    documents = {"spec": {"inputs": inputs}}, {"variables": variables, **jobs}
-    return {FILE: "---\n".join(map(to_yaml, documents))}
+    header = to_yaml({"spec": {"inputs": inputs}})
+    return {FILE: f"{header}---\n{to_yaml({'variables': variables, **jobs})}"}
 
 
 def _inputs(pipelines: Sequence[Pipeline]) -> dict[str, object]:

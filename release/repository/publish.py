@@ -72,7 +72,8 @@ Admit = Callable[[State, Offer], Json]
 
 _ATTEMPTS = 6
 _BACKOFF = Backoff(0.5, 4.0)
-_Arguments, _Result = ParamSpec("_Arguments"), TypeVar("_Result")
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
 
 
 class Repository:

@@ -20,8 +20,10 @@ from services.lib.errors import StrakeError
 
 BRANCHES = ("alpha", "beta", "stable")
 STABLE = BRANCHES[-1]
-_RESERVED = ("root", "targets", "snapshot", "timestamp", "keys", "online", "artifacts")
-_RESERVED += ("rebuilders", "qualifiers", "check", "checks", "default", "all", *BRANCHES)
+_RESERVED = (
+    *("root", "targets", "snapshot", "timestamp", "keys", "online", "artifacts"),
+    *("rebuilders", "qualifiers", "check", "checks", "default", "all", *BRANCHES),
+)
 LINE_NAME = toml.StringFormat(
     rf"(?!(?:{'|'.join(_RESERVED)})$)[a-z][a-z0-9]{{1,23}}",
     "2 to 24 lowercase letters and digits, such as lts2027, and not a built-in channel or a word "

@@ -104,7 +104,7 @@ def _start_hotfix(vendor: Vendor) -> None:
 def _cut_hotfix(vendor: Vendor) -> None:
     vendor.vault.signed.clear()
     result = json.loads(vendor.on_bucket("cut", "stable", "--json").text)
-    vendor.facts |= {"hotfix": result["version"], "tag": result.get("tag")}
+    vendor.facts.update(hotfix=result["version"], tag=result.get("tag"))
     vendor.facts["signed_by"] = sorted(set(vendor.vault.signed))
 
 

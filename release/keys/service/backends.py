@@ -71,4 +71,6 @@ def _backend(uri: ServiceUri, base: Path, *, newest: bool = False) -> Backend:
         from release.keys.service.aws import KmsKey
 
         return KmsKey(uri)
-    return vault.TransitKey(uri, newest) if uri.scheme == VAULT else CommandKey(uri, base)
+    if uri.scheme == VAULT:
+        return vault.TransitKey(uri, newest)
+    return CommandKey(uri, base)

@@ -139,7 +139,7 @@ class MockService:
             yield self
 
     def _sign(self, name: str, key: PrivateKey, data: bytes, hashed: bool, pss: bool) -> str:
-        algorithm = Prehashed(SHA256()) if hashed else SHA256()
+        algorithm: Prehashed | SHA256 = Prehashed(SHA256()) if hashed else SHA256()
         if isinstance(key, rsa.RSAPrivateKey):
             scheme = padding.PSS(padding.MGF1(SHA256()), 32) if pss else padding.PKCS1v15()
             signature = key.sign(data, scheme, algorithm)

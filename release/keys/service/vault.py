@@ -31,7 +31,7 @@ _MAX_BYTES = 4 << 20
 
 def setting(name: str) -> str:
     """Return the variable BAO_NAME or VAULT_NAME. OpenBao prefers them in this order too."""
-    return (os.environ.get(f"BAO_{name}") or os.environ.get(f"VAULT_{name}", "")).strip()
+    return (os.environ.get(f"BAO_{name}") or os.environ.get(f"VAULT_{name}") or "").strip()
 
 
 class TransitKey:

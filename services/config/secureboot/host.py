@@ -6,7 +6,7 @@ import hashlib
 import io
 import os
 from collections.abc import Mapping
-from contextlib import nullcontext
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -92,7 +92,9 @@ def _replace(path: Path, data: bytes) -> None:
     except OSError:
         draft.unlink(missing_ok=True)
         raise
-    with draft.open("rb") as new, path.open("rb") if path.exists() else nullcontext():
+    with draft.open("rb") as new, ExitStack() as old:
+        if path.exists():
+            old.enter_context(path.open("rb"))
         draft.replace(path)
         files.sync_directory(path.parent)
         os.fsync(new.fileno())
