@@ -64,9 +64,8 @@ class SourceTree:
         """Build the metal flavor and the extension, and put their files into `target`."""
         module_sources.write(self.brand, edition)
         self.strake("brand", "lock", NAME)
-        names = ("metal", f"extension-{EXTENSION}")
-        self.strake("build", *(f"{BRANDS / NAME}:{name}" for name in names))
-        for name in names:
+        for name in ("metal", f"extension-{EXTENSION}"):
+            self.strake("build", f"{BRANDS / NAME}:{name}")
             shutil.copytree(self.root / f"dist/os.brands.{NAME}" / name, target, dirs_exist_ok=True)
         shutil.copyfile(self.brand / "keys" / _CERTIFICATE, target / _CERTIFICATE)
 
