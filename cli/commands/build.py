@@ -9,12 +9,12 @@ import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import click
 from click.core import ParameterSource
 
 from cli import remote, scratch_cleanup
+from cli.architecture_options import ARCHITECTURE
 from cli.completers import complete_brands, complete_targets
 from cli.paths import assembled_product
 from cli.progress import Durations, Progress
@@ -58,20 +58,13 @@ flavor_option = click.option(
 )
 
 
-class _ArchitectureName(click.Choice[str]):
-    """One of our names of the architectures. Other usual names, such as aarch64, work too."""
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
-        found = architectures.find(str(value))
-        return architectures.named(super().convert(found.name if found else value, param, ctx))
-
-
 architecture_option = click.option(
     "--arch",
     "architecture",
     default=architectures.DEFAULT.name,
     show_default=True,
-    type=_ArchitectureName(architectures.NAMES),
+    type=ARCHITECTURE,
+    callback=lambda _context, _parameter, name: architectures.named(name),
     help="The CPU architecture of the image. arm64 has only the metal flavor.",
 )
 
