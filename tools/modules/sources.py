@@ -10,7 +10,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from services.lib import textfile
+from services.lib.proc import ProgramNotFound
 from tools.debian.deb import Deb
+from tools.debian.errors import DebError
 from tools.debian.unpack import Unpacker
 from tools.image.tree.nodes import Kind, Node, from_directory
 from tools.modules.errors import ModuleError
@@ -71,9 +73,17 @@ def from_source_directory(driver: Driver, source: Path, scratch: Path, epoch: in
 def from_package(driver: Driver, path: Path, scratch: Path, epoch: int) -> Sources:
     """Unpack a DKMS package to `scratch`. Raises ModuleError and DebError."""
     deb = Deb(path)
-    control = deb.control()
     scratch.mkdir(parents=True)
-    Unpacker(scratch, epoch).add(deb, driver.package)
+    try:
+        control = deb.control()
+        Unpacker(scratch, epoch).add(deb, driver.package)
+    except DebError as error:
+        if not isinstance(error.__cause__, ProgramNotFound):
+            raise
+        raise ModuleError(
+            f"{driver.name}: {driver.package} is compressed with zstd, which the build lacks",
+            'add build_packages = ["zstd"] to its [[kernel_module]] table, and lock again',
+        ) from error
     directories = tuple(sorted(each.parent for each in scratch.glob(f"usr/src/*/{DKMS_CONF}")))
     if not directories:
         raise ModuleError(
