@@ -178,15 +178,15 @@ $pretty_name ($channel). The system is read-only; /etc, /var and /home are yours
 '''
 
 [keys]
+# The key signs Debian's shim too, so that one disk image boots with factory keys and with this key
+# alone. The shim also starts what Debian has signed; see docs/reference/secure-boot.md.
+sign_shim = true
 # The Secure Boot key pair generated for this brand. The test flag means that the private key is
 # in the repository, so the beta and stable channels reject it. Replace it before you deploy:
 # ./strake brand secure-boot {values.id}
 secure_boot_key = "keys/secure-boot.key"
 secure_boot_certificate = "keys/secure-boot.crt"
 test = true
-# The key signs Debian's shim too, so that one disk image boots with factory keys and with this key
-# alone. The shim also starts what Debian has signed; see docs/reference/secure-boot.md.
-sign_shim = true
 
 [trust]
 # The pinned TUF root. Machines trust its keys, and every later root that chains back to it.
