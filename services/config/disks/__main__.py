@@ -70,8 +70,6 @@ def _dispatch(options: argparse.Namespace, host: Host) -> tuple[object, list[str
             lines = [f"{result['device']} has a new ext4 file system."]
             if result["mount"]:
                 lines.append(f"It is mounted on {result['mount']}, now and at every boot.")
-            if result["key"]:
-                lines.append(f"Store its recovery key elsewhere: {result['key']}")
             return result, lines
         case "mount":
             result = actions.mount(host, options.device, options.path, options.expect)
@@ -95,7 +93,12 @@ def _format(options: argparse.Namespace, host: Host) -> dict[str, str]:
             raise ConfigError("cancelled: nothing was erased", "--yes skips the confirmation")
         request = replace(request, expect=device.fingerprint)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a lost connection must not stop it halfway
-    return actions.format_device(host, request, lambda step: print(step, file=sys.stderr))
+
+    def show_key(key: str) -> None:
+        if not options.json:
+            print(f"Store its recovery key elsewhere: {key}", flush=True)
+
+    return actions.format_device(host, request, lambda step: print(step, file=sys.stderr), show_key)
 
 
 def as_json(layout: Layout, device: Device) -> dict[str, Any]:

@@ -50,16 +50,23 @@ def check_format(host: Host, request: Format) -> Device:
     return device
 
 
-def format_device(host: Host, request: Format, progress: Callable[[str], None]) -> dict[str, str]:
-    """Carry out a request, and return the file system's `device`, `uuid`, `mount` and `key`."""
+def format_device(
+    host: Host, request: Format, progress: Callable[[str], None], show_key: Callable[[str], None]
+) -> dict[str, str]:
+    """Carry out a request, and return the file system's `device`, `uuid`, `mount` and `key`.
+
+    `show_key` gets the recovery key before it is used, so a lost connection cannot swallow it.
+    """
     with host.locked():
         device = check_format(host, request)
+        target, key = device.path, secrets.token_hex(32) if request.encrypt else ""
+        if key:
+            show_key(key)
         progress(f"Erasing {device.path}")
         _erase(host, device)
-        target, key = device.path, ""
-        if request.encrypt:
+        if key:
             progress(f"Encrypting {device.path}")
-            target, key = _encrypt(host, device, tpm=request.encrypt == "tpm")
+            target = _encrypt(host, device, key, tpm=request.encrypt == "tpm")
         progress("Creating the file system")
         new = Device(target, target, device.type, 0, content="ext4", uuid=str(uuid.uuid4()))
         host.run("mkfs.ext4", "-q", "-F", "-L", request.label, "-U", new.uuid, target)
@@ -162,9 +169,9 @@ def _others(host: Host, device: Device) -> list[Device]:
     return [each for each in devices.walk(host.layout().disks) if each.node not in own]
 
 
-def _encrypt(host: Host, device: Device, *, tpm: bool) -> tuple[str, str]:
-    """Create and open a volume as a config does. Return its path and its recovery key."""
-    key, identifier = secrets.token_hex(32), str(uuid.uuid4())
+def _encrypt(host: Host, device: Device, key: str, *, tpm: bool) -> str:
+    """Create and open a volume as a config does. Return its path."""
+    identifier = str(uuid.uuid4())
     volume = Luks(
         rules.volume_name(identifier),
         device.path,
@@ -175,7 +182,7 @@ def _encrypt(host: Host, device: Device, *, tpm: bool) -> tuple[str, str]:
     )
     volumes.ensure(volume, Volume(), host.root)
     volumes.register(volume, host.root, required=False)
-    return Luks.paths(volume.name)[0], key
+    return Luks.paths(volume.name)[0]
 
 
 def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> None:

@@ -196,6 +196,17 @@ def test_a_copy_of_the_system_disk_is_not_mounted(host: MockHost, refusal: Any) 
     assert "same UUID as /dev/sda5" in refusal("mount", "/dev/sdb5", "/var/a")
 
 
+def test_the_recovery_key_is_shown_before_a_step_can_fail(host, monkeypatch, capsys):
+    def run(*_, stdin=b""):
+        raise ConfigError(f"interrupted with the key {stdin.decode()}")
+
+    monkeypatch.setattr(volumes, "run", run)
+    host.rows.append(row("sdb"))
+    assert main(["format", "/dev/sdb", "--yes", "--encrypt=key"], host) == 1
+    shown, errors = capsys.readouterr()
+    assert f"interrupted with the key {shown.split('elsewhere: ')[1].strip()}" in errors
+
+
 def test_encryption_replaces_an_earlier_volume(
     host: MockHost, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
