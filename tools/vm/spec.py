@@ -233,9 +233,10 @@ def _pc(spec: VmSpec) -> Iterator[str]:
 
 
 def _virt(spec: VmSpec) -> Iterator[str]:
-    # The core of Graviton2 and Ampere Altra. It lacks the features that are slow to emulate.
     yield from ("-machine", "virt,gic-version=3", "-accel", "tcg,thread=multi")
-    yield from ("-cpu", "neoverse-n1", "-device", "i6300esb")
+    # On older models, Linux isolates its page tables, and every system call flushes QEMU's TLB.
+    # The features that are turned off are slow to emulate.
+    yield from ("-cpu", "max,pauth=off,sve=off,sme=off,lpa2=off", "-device", "i6300esb")
     # Without this, the firmware waits for a key.
     yield from ("-boot", "menu=on,splash-time=0")
     if spec.display:
