@@ -15,7 +15,7 @@ rebuilders_option = click.option(
     "--rebuilders",
     "trusted",
     type=CallerPath(file_okay=False),
-    help="Directory of public keys (*.pem) of additional trusted rebuilders.",
+    help="Directory of public keys (*.pem, *.pub) of additional trusted rebuilders.",
 )
 
 
@@ -34,14 +34,26 @@ def load_rebuilder_keys(directory: Path | None) -> tuple[bytes, ...]:
     """Return the public keys in the `--rebuilders` directory.
 
     Raises:
-        BundleError: the directory contains no keys.
+        BundleError: the directory contains no keys, or a file that is not a public key.
     """
     if directory is None:
         return ()
-    found = tuple(path.read_bytes() for path in sorted(directory.glob("*.pem")))
+    found = tuple(map(_public_key, sorted([*directory.glob("*.pem"), *directory.glob("*.pub")])))
     if not found:
-        raise BundleError(f"no rebuilder keys in {directory}", "add each public key as NAME.pem")
+        raise BundleError(
+            f"no rebuilder keys in {directory}", "add each public key as NAME.pem or NAME.pub"
+        )
     return found
+
+
+def _public_key(path: Path) -> bytes:
+    pem = path.read_bytes()
+    try:
+        keys_by_hint([pem])
+    except BundleError as error:
+        hint = "keep only the rebuilders' public keys in this directory"
+        raise BundleError(f"{path}: {error.message}", hint) from error
+    return pem
 
 
 def release_signers(keys: KeyDirectory) -> Verifier:

@@ -194,6 +194,8 @@ def existing_repository(given: Path | None, brand: str) -> Path:
     """
     directory = repository_dir(given, brand)
     if Store(directory).exists():
+        if place := Store(directory).moved_to():
+            click.echo(f"warning: {directory} is an old copy; it has moved to {place}", err=True)
         return directory
     default = repo_root() / REPOSITORY
     other = f"there is one in {shell_path(default)}; or " if Store(default).exists() else ""
@@ -241,6 +243,7 @@ def writable_store(repository: Path | None, brand: str) -> Store:
             f"{store.directory} is not a repository: it contains {other}",
             "pass an empty directory or an existing repository to --repository",
         )
+    store.refuse_moved()
     store.probe()
     return store
 

@@ -41,7 +41,7 @@ from release.hotfix.regressions import listing
 from release.keys.policy import EXEMPT
 from release.qualification.published import in_directory
 from release.qualification.record import Record
-from release.repository import DeltaGenerator, Repository, RepositoryError, State
+from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention
 from services.lib.errors import StrakeError
 from services.lib.plural import counted
 from services.lib.trust.layout import TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
@@ -110,6 +110,7 @@ def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bo
             click.echo(
                 f"{withdrawal.version} was withdrawn from {name} on {when}: {withdrawal.why}"
             )
+    _warn_without_images(state, state.channel_names())
     for each in lacking:
         click.echo(
             f"{each.channel} {each.version} lacks what {each.of_channel} has in "
@@ -277,6 +278,7 @@ def withdraw(
     repo = open_repository(repository, keys, brand)
     withdrawn_from = repositories.withdraw(repo, parse_version(version), why, now(), names)
     click.echo(f"{version} is withdrawn from {', '.join(withdrawn_from)}")
+    _warn_without_images(_state(repo), withdrawn_from)
     _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
 
 
@@ -293,10 +295,20 @@ def withdraw(
     type=click.Choice(list(schedule.TEMPLATES)),
     help="Do not refresh; print a systemd timer, cron line or CI job that refreshes daily.",
 )
+@click.option(
+    "--trust-clock",
+    is_flag=True,
+    help="This clock is right: replace what was signed with a clock that was ahead.",
+)
 @repository_option
 @keys_option
 def refresh(
-    keep_days: int, scheduler: str | None, repository: Path | None, keys: Path | None, brand: str
+    keep_days: int,
+    scheduler: str | None,
+    trust_clock: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
 ) -> None:
     """Re-sign the TUF timestamp and any other metadata that expires soon. Run this daily.
 
@@ -312,13 +324,15 @@ def refresh(
     ./strake refresh --daily systemd         print a script that installs a timer
     ./strake refresh --daily systemd | sh    install the timer
     """
+    if scheduler and trust_clock:
+        raise click.UsageError("--trust-clock is a repair, and cannot be combined with --daily")
     repo = open_repository(repository, keys, brand)
     if scheduler is not None:
         click.echo(
             schedule.TEMPLATES[scheduler](_daily_task(repo, keep_days, keys, brand)), nl=False
         )
         return
-    signed = repositories.refresh(repo, now())
+    signed = repositories.refresh(repo, now(), trust_clock=trust_clock)
     state = _state(repo)
     expires = state.timestamp.signed.expires
     click.echo(f"signed {', '.join(signed)}; the timestamp expires {_time_left(expires)}")
@@ -350,6 +364,16 @@ def refresh(
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")
         click.echo(f"{files} will be removed after {keep_days} days")
+
+
+def _warn_without_images(state: State, names: Iterable[str]) -> None:
+    for name in names:
+        if retention.lacks_images(state, name):
+            click.echo(
+                f"warning: retention has removed the images of the newest release in {name}; "
+                "cut or promote another one, so that machines can be installed and updated",
+                err=True,
+            )
 
 
 def _update_feeds(repo: Repository, brand: Brand, channels: Iterable[str]) -> None:

@@ -26,6 +26,7 @@ from release.repository import Repository, RepositoryError, Store, public, setti
 from release.repository import move as moves
 from release.repository.garbage import live_files
 from release.repository.settings import Settings
+from services.lib.errors import StrakeError
 from services.lib.plural import counted
 
 _CONFIGURE = "./strake repository configure"
@@ -102,6 +103,8 @@ def configure(
         due = opened.to_prune(state, now(), new.keep_releases) if state else []
     if not dry_run and (public_url, keep_releases) != (None, None):
         new = settings.change(writable_store(store.directory, brand), change)
+    if keep_releases and new.keep_releases == 1:
+        log("warning: if you withdraw the only release that is kept, its channel has no images")
     if as_json:
         rows = [
             {"channel": e.channel, "version": str(e.version), "files": len(e.files), "size": e.size}
@@ -124,19 +127,36 @@ def configure(
 
 @repository.command()
 @click.option("--public-url", metavar="URL", help="Check this URL instead of the configured one.")
+@click.option(
+    "--restore-from",
+    "copy",
+    type=RepositoryPath(),
+    metavar="LOCATION",
+    help="First take lost files from this copy of the repository. Their digests are checked.",
+)
 @repository_option
 @keys_option
-def check(public_url: str | None, repository: Path | None, keys: Path | None, brand: str) -> None:
+def check(
+    public_url: str | None,
+    copy: Path | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
     """Check that the public URL serves every signed file, and that a bucket is safe to publish in.
 
     A bucket must honour conditional writes. Through the public URL, metadata is compared in full,
-    and other files by their size. To hash every file as well, run ./strake verify with that URL.
+    and other files by their size. The server must answer range requests. To hash every file as
+    well, run ./strake verify with that URL.
     """
     opened = open_repository(repository, keys, brand)
     url = Settings(public_url).public_url or settings.load(opened.store).public_url
     if opened.store.is_bucket:
         opened.store.probe()
         click.echo(f"{opened.store.directory} honours conditional writes")
+    if copy is not None:
+        restored = moves.restore(opened, copy)
+        click.echo(f"restored {counted(len(restored), 'file')} from {copy}")
     if url is None:
         raise RepositoryError(
             f"{opened.store.directory} has no public URL",
@@ -163,8 +183,8 @@ def move(
     DESTINATION is an s3://, gs:// or az:// URL. To leave a bucket, it can be a directory.
 
     Everything is copied, also the archived packages, sources and statements. Nothing is signed
-    again, and the source is not changed. If the command is interrupted, run it again: it skips
-    what has arrived.
+    again. The source keeps its files, but refuses further changes. If the command is interrupted,
+    run it again: it skips what has arrived.
 
     \b
     ./strake repository move s3://acme-os/releases --public-url https://os.example.org
@@ -176,8 +196,12 @@ def move(
     if url:
         settings.change(store, lambda old: replace(old, public_url=url))
     click.echo(f"{destination} has {counted(moved.files, 'file')}, {moved.size / 1e6:,.0f} MB")
+    try:
+        moves.retire(source.store, destination)
+    except (StrakeError, OSError) as error:
+        log(f"warning: {source.store.directory} cannot be marked as moved: {error}")
     click.echo(
-        f"{source.store.directory} is unchanged; from now on, publish only in the copy: "
+        f"{source.store.directory} keeps its files; from now on, publish only in the copy: "
         f"export STRAKE_REPOSITORY={shlex.quote(str(destination))}",
         err=True,
     )
@@ -190,7 +214,7 @@ def move(
         _check(source, store, url)
     except public.NotPublicError as error:
         error.message = f"the files have arrived, but {error.message}"
-        error.command += f" --repository {destination}"
+        error.command += f" --repository {destination}" if error.command else ""
         raise
 
 
@@ -199,5 +223,8 @@ def _check(signed: Repository, store: Store, url: str) -> None:
     names = [*live_files(state)] if state else []
     names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
     log(f"checking {counted(len(names), 'file')} through {url}")
-    count = public.check(store, url, [store.directory / name for name in names], log)
+    sizes = store.sizes(store.targets)
+    largest = sorted(sizes.keys() & names, key=lambda name: (sizes[name], name))[-1:]
+    paths, ranged = ([store.directory / name for name in each] for each in (names, largest))
+    count = public.check(store, url, paths, log, ranged)
     click.echo(f"{url} serves all {count} signed files")

@@ -1,18 +1,24 @@
 """The release commands on a repository in a bucket, with fake builds."""
 
+import datetime
 import json
 import shutil
 
 import pytest
 
+from cli.rebuilders import load_rebuilder_keys
 from cli.testkit import call, small_tree, stub_slow_operations
 from release.bucket import path_at
 from release.bucket.testkit_memory import Connection, public_url
 from release.cut.testkit import NOW
-from release.repository import Repository
+from release.keys import KeyDirectory
+from release.repository import DamagedError, RefusedError, Repository
 from release.repository.public import NotPublicError
 from release.serve.testkit import serving
+from release.testkit import rotate_online_key
+from services.lib.errors import StrakeError
 from services.lib.http.client import Client
+from services.lib.trust.errors import ClockError
 
 ONE, TWO = "324.0.0", "324.0.1"
 
@@ -90,6 +96,96 @@ def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, mo
     failed = call("withdraw", TWO, "--why", "It is broken").exception
     assert isinstance(failed, NotPublicError)
     assert failed.message.startswith("the change is published, but machines cannot update")
+
+
+def test_only_the_new_place_takes_changes_after_a_move(tree, bucket, tmp_path):
+    url, old = bucket[0], tmp_path / "repository"
+    ok("cut", "alpha")
+    ok("repository", "move", url)
+    for words in (f"withdraw {ONE} --why bad", "refresh", "repository configure --keep-releases 3"):
+        error = call(*words.split()).exception
+        assert isinstance(error, RefusedError)
+        assert f"has moved to {url}" in error.message
+    assert f"has moved to {url}" in ok("channels").stderr
+    ok("repository", "move", old, "--repository", url)
+    ok("refresh")
+    assert isinstance(call("refresh", "--repository", url).exception, RefusedError)
+
+
+def test_a_move_that_has_only_begun_is_not_an_empty_place(tree, bucket):
+    top = path_at(bucket[0])
+    top.bucket.put((top / ".moved").key, b"0")
+    error = call("channels", "--repository", bucket[0]).exception
+    assert isinstance(error, DamagedError)
+    assert "finish the move" in error.hint
+
+
+def test_a_check_finds_lost_files_and_ignored_ranges(tree, bucket, tmp_path, monkeypatch):
+    (url, public), old = bucket, tmp_path / "repository"
+    ok("cut", "alpha")
+    ok("repository", "move", url, "--public-url", public)
+    monkeypatch.setenv("STRAKE_REPOSITORY", url)
+    top = path_at(url)
+    with public_url(top.bucket.read, ranges=False) as other:
+        error = call("repository", "check", "--public-url", f"{other}/os").exception
+    assert "ignores range requests" in error.message
+
+    lost = next(top.glob("targets/alpha/*/*.efi"))
+    lost.unlink()
+    assert f"itself has lost {lost}" in call("repository", "check").exception.message
+    copy = old / lost.relative_to(top)
+    data = copy.read_bytes()
+    copy.write_bytes(b"x" * len(data))
+    assert "damaged" in call("repository", "check", "--restore-from", str(old)).exception.message
+    copy.write_bytes(data)
+    assert "restored 1 file" in ok("repository", "check", "--restore-from", old).stdout
+    assert lost.read_bytes() == data
+
+
+def test_a_channel_that_is_left_without_images_says_so(tree):
+    tree.take_own_key()
+    ok("cut", "alpha")
+    ok("cut", "alpha")
+    assert "no images" in ok("repository", "configure", "--keep-releases", 1).stderr
+    ok("refresh")
+    assert "removed the images" not in ok("channels").stderr
+    assert "removed the images" in ok("withdraw", TWO, "--why", "It is broken").stderr
+    assert "removed the images" in ok("channels").stderr
+
+
+def test_a_signature_from_the_future_can_be_replaced(tree, monkeypatch):
+    ok("cut", "alpha")
+    before = json.loads(ok("channels", "--json").stdout)["expires"]
+    with monkeypatch.context() as patch:
+        patch.setattr("cli.commands.channels.now", lambda: NOW + datetime.timedelta(days=80))
+        ok("refresh")
+    error = call("refresh").exception
+    assert isinstance(error, ClockError)
+    assert "--trust-clock" in error.command
+    ok("refresh", "--trust-clock")
+    assert json.loads(ok("channels", "--json").stdout)["expires"] == before
+    ok("refresh")
+    ok("verify")
+
+
+def test_a_checkout_from_before_a_rotation_is_told_to_pull(tree, tmp_path):
+    ok("cut", "alpha")
+    shutil.copytree(tmp_path / "keys", tmp_path / "old")
+    rotate_online_key(KeyDirectory(tmp_path / "keys", str), NOW)
+    ok("refresh")
+    error = call("refresh", "--keys", str(tmp_path / "old")).exception
+    assert "were rotated" in error.message
+    assert "git pull" in error.hint
+
+
+def test_a_rebuilders_key_may_end_in_pub(tree, tmp_path):
+    pem = tree.request().repository.keys.public_keys("artifacts")[0]
+    (folder := tmp_path / "rebuilders").mkdir()
+    (folder / "me.pub").write_bytes(pem)
+    assert load_rebuilder_keys(folder) == (pem,)
+    (folder / "me.pem").write_text("private")
+    with pytest.raises(StrakeError, match=r"me\.pem: not a public key"):
+        load_rebuilder_keys(folder)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ It is obstore's own `MemoryStore`. `servers_test.py` makes the same requests to 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -62,13 +63,19 @@ class Connection:
 
 
 @contextmanager
-def public_url(read: Callable[[str], bytes | None]) -> Iterator[str]:
+def public_url(read: Callable[[str], bytes | None], *, ranges: bool = True) -> Iterator[str]:
     """Serve on loopback what `read` returns for each path, and yield the URL."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             data = read(unquote(self.path.lstrip("/")))
-            self.send_response(404 if data is None else 200)
+            part = re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range", ""))
+            if data and part and ranges:
+                self.send_response(206)
+                self.send_header("Content-Range", f"bytes {part[1]}-{part[2]}/{len(data)}")
+                data = data[int(part[1]) : int(part[2]) + 1]
+            else:
+                self.send_response(404 if data is None else 200)
             self.send_header("Content-Length", str(len(data or b"")))
             self.end_headers()
             self.wfile.write(data or b"" if self.command == "GET" else b"")

@@ -54,20 +54,28 @@ class Edit:
 
     An edit starts from the published metadata and from the ceremony's newest root and targets.
     `state` reflects all changes made so far. If the new targets metadata replaces a channel's keys,
-    that channel is re-signed.
+    that channel is re-signed. With `trust_clock`, what was signed in the future is due for renewal.
 
     Raises:
         DamagedError: the published metadata was not signed with our keys.
         ThresholdError: the ceremony has no fully signed root and targets, or a channel's new keys
             are not available.
         RefusedError: the root or targets metadata has expired, so no client would trust new
-            signatures.
+            signatures. Or the repository has moved.
         ClockError: the system clock is earlier than the time of the last signature.
     """
 
     def __init__(
-        self, store: Store, keys: KeyDirectory, transaction: Transaction, now: datetime.datetime
+        self,
+        store: Store,
+        keys: KeyDirectory,
+        transaction: Transaction,
+        now: datetime.datetime,
+        *,
+        trust_clock: bool = False,
     ) -> None:
+        store.refuse_moved()
+        self._trust_clock = trust_clock
         self._store = store
         self._keys = keys
         self.transaction = transaction
@@ -78,7 +86,8 @@ class Edit:
         self.state = published or self._empty()
         self._changed: set[str] = set()
         self._adopt_targets()
-        self._check_clock()
+        if not trust_clock:
+            self._check_clock()
         if published is None:
             self._create_channels(self.state.channel_names())
         elif "targets" in self._changed:
@@ -163,7 +172,11 @@ class Edit:
             return True
         days = self._keys.keyring.lifetime_days(channel)
         documents = [self.state.roles[name].signed for name in self.state.channel_roles(channel)]
-        return any(needs_renewal(each.expires, self._now, days) for each in documents)
+        return any(self._is_due(each.expires, days) for each in documents)
+
+    def _is_due(self, expires: datetime.datetime, days: int) -> bool:
+        from_future = self._trust_clock and expires > expires_in(self._now, days)
+        return from_future or needs_renewal(expires, self._now, days)
 
     def renew(self, channel: str) -> None:
         """Re-sign a channel and its releases with the channel's current keys.
@@ -256,7 +269,7 @@ class Edit:
 
     def _snapshot_is_old(self) -> bool:
         snapshot, days = self.state.snapshot, self._keys.keyring.lifetime_days("snapshot")
-        if needs_renewal(snapshot.signed.expires, self._now, days):
+        if self._is_due(snapshot.signed.expires, days):
             return True
         try:
             _verify_signatures(self.root, "snapshot", snapshot)
@@ -342,6 +355,7 @@ class Edit:
         if before and before.version > newest.signed.version:
             raise RepositoryError(
                 f"the repository has targets version {before.version}, newer than the ceremony's",
+                "update this checkout with git pull, or "
                 f"copy {before.version}.targets.json into {self._keys.path}",
             )
         if before and before.version == newest.signed.version:
@@ -367,7 +381,8 @@ class Edit:
             raise ClockError(
                 f"the system time is {format_time(self._now)}, but the repository was last signed "
                 f"at {parse_time(signed_at):%Y-%m-%dT%H:%M:%SZ}",
-                "set the clock",
+                "set the clock; if it is right, and the last signer's was wrong, sign again",
+                command="./strake refresh --trust-clock",
             )
 
 

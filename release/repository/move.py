@@ -23,12 +23,10 @@ from release.repository.errors import ConflictError, DamagedError, RefusedError,
 from release.repository.garbage import is_ahead, live_files
 from release.repository.publish import Repository
 from release.repository.state import State, is_root
-from release.repository.store import Store
+from release.repository.store import MOVED_HERE, MOVED_TO, Store
 from release.repository.transaction import TIMESTAMP
 from services.lib.files import link
 
-_MARK = ".moved"
-"""Lists the digests of the timestamps that a move has written here, or was about to write."""
 _HIDDEN_FOLDERS = (".packages", ".well-known")
 _TIMESTAMP = f"metadata/{TIMESTAMP}"
 
@@ -79,7 +77,38 @@ def move(
                 _download(source, target, files, progress)
                 _require_unchanged(source, timestamp)
                 target.replace(destination / _TIMESTAMP, timestamp)
+    if target.moved_to():  # It has moved back.
+        (destination / MOVED_TO).unlink()
     return Moved(len(files) + 1, sum(files.values()) + len(timestamp))
+
+
+def retire(source: Store, destination: Path) -> None:
+    """Make publishers refuse the source of a finished move. Raises OSError and BucketError."""
+    source.replace(source.directory / MOVED_TO, f"{destination.resolve()}\n".encode())
+
+
+def restore(repository: Repository, copy: Path) -> list[str]:
+    """Take the signed targets that a repository has lost from a copy of it. Return their paths.
+
+    Raises:
+        DigestError: a file of the copy is not the signed one. It was not taken.
+    """
+    store, restored = repository.store, []
+    with store.transaction():
+        state, present = repository.state(), store.sizes(store.targets)
+        for name in sorted(set(live_files(state)) - present.keys()) if state else ():
+            origin, path = copy / name, store.directory / name
+            sha256 = digest_in(path.name)
+            if not (name.startswith("targets/") and sha256 and origin.is_file()):
+                continue
+            if isinstance(path, BucketPath):
+                contents.transfer(origin, path, sha256, origin.stat().st_size)
+            else:
+                store.make_directory(path.parent)
+                contents.download(origin, path, sha256)
+                store.set_permissions(path)
+            restored.append(name)
+    return restored
 
 
 def _files(source: Store, state: State) -> dict[str, int]:
@@ -118,13 +147,13 @@ def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes)
     ):
         raise _published_there(target.directory)
     target.probe()
-    target.replace(target.directory / _MARK, b"\n".join(dict.fromkeys(marks)))
+    target.replace(target.directory / MOVED_HERE, b"\n".join(dict.fromkeys(marks)))
     if before is None and (keep := settings.load(source).keep_releases):
         settings.change(target, lambda old: replace(old, keep_releases=old.keep_releases or keep))
 
 
 def _marks(store: Store) -> list[bytes]:
-    path = store.directory / _MARK
+    path = store.directory / MOVED_HERE
     return path.read_bytes().split() if path.is_file() else []
 
 

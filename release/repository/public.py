@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterable
+from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import quote
 
@@ -33,13 +34,20 @@ class NotPublicError(RepositoryError):
     """Machines do not get what the repository holds."""
 
 
-def check(store: Store, url: str, files: Iterable[Path], log: Callable[[str], None]) -> int:
+def check(
+    store: Store,
+    url: str,
+    files: Iterable[Path],
+    log: Callable[[str], None],
+    ranged: Iterable[Path] = (),
+) -> int:
     """Compare the timestamp and some files with those at `url`. Return the number of files.
 
     Metadata is compared in full, and targets by their size, so that no release is downloaded.
+    Of each file in `ranged`, one byte is requested.
 
     Raises:
-        NotPublicError: a file is missing or differs.
+        NotPublicError: a file is missing or differs, or the server ignores a range.
     """
     client, base = Client(agent="services.lib.trust"), url.rstrip("/")
     _await_timestamp(store, client, base, log)
@@ -60,9 +68,37 @@ def check(store: Store, url: str, files: Iterable[Path], log: Callable[[str], No
 
     wanted = sorted(set(files) - {store.metadata / TIMESTAMP})
     if problems := [each for each in in_parallel(problem, wanted) if each]:
-        more = f" (and {len(problems) - 1} more)" if problems[1:] else ""
-        raise _error(base, f"{problems[0]}{more}")
+        found = zip(wanted, in_parallel(lambda path: path.is_file(), wanted), strict=True)
+        if lost := [path for path, exists in found if not exists]:
+            raise NotPublicError(
+                f"the repository itself has lost {lost[0]}{_more(len(lost))}",
+                "take what is lost from a mirror's directory or another copy, by repeating the "
+                "check with --restore-from LOCATION; without a copy, withdraw the release",
+            )
+        raise _error(base, f"{problems[0]}{_more(len(problems))}")
+    for path in ranged:
+        _check_range(client, base, path.relative_to(store.directory).as_posix())
     return len(wanted) + 1
+
+
+def _more(count: int) -> str:
+    return f" (and {count - 1} more)" if count > 1 else ""
+
+
+def _check_range(client: Client, base: str, relative: str) -> None:
+    address = f"{base}/{quote(relative)}"
+    try:
+        with client.open(address, headers={"Range": "bytes=1-1"}) as response:
+            part = response.getheader("Content-Range") or ""
+            if response.status == HTTPStatus.PARTIAL_CONTENT and part.startswith("bytes 1-1/"):
+                return
+    except HttpError as error:
+        raise _error(base, f"a range request failed: {error.message}") from error
+    raise NotPublicError(
+        f"{base} ignores range requests, so machines download more, and cannot resume",
+        "let the server or the CDN pass on the Range header; then check again",
+        command="./strake repository check",
+    )
 
 
 def _await_timestamp(store: Store, client: Client, base: str, log: Callable[[str], None]) -> None:

@@ -423,18 +423,21 @@ def add_supplements(
 
 
 @retried
-def refresh(repository: Repository, now: datetime.datetime) -> tuple[str, ...]:
+def refresh(
+    repository: Repository, now: datetime.datetime, *, trust_clock: bool = False
+) -> tuple[str, ...]:
     """Re-sign the timestamp and any metadata that expires soon. Return the signed roles.
 
     This also publishes new root and targets metadata from the ceremony, and creates the repository
     if it does not exist. A channel whose keys are not available is skipped as long as its metadata
     has not expired. The retention setting is applied to the channels whose keys are available.
+    `trust_clock` replaces what a publisher has signed with a clock that was ahead.
 
     Raises:
         KeysError: a channel has expired and its keys are not available.
     """
     with repository.store.transaction() as transaction:
-        edit = Edit(repository.store, repository.keys, transaction, now)
+        edit = Edit(repository.store, repository.keys, transaction, now, trust_clock=trust_clock)
         for name in edit.state.channel_names():
             if edit.needs_renewal(name):
                 try:

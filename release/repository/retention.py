@@ -72,6 +72,14 @@ def refuse_pruned(state: State, channel: str, version: Version | None, purpose: 
         )
 
 
+def lacks_images(state: State, name: str) -> bool:
+    """Return whether retention has removed the images of a channel's newest release."""
+    channel = state.channel(name)
+    if channel is None or channel.current is None:
+        return False
+    return bool(pruned_names(state.roles[release_role(name, channel.current.version)].signed))
+
+
 def plan(state: State, keep: int, support_ends: SupportEnds, today: datetime.date) -> list[Pruning]:
     """Return what is to be removed, the oldest release of each channel first."""
     channels = {name: each for name in state.channel_names() if (each := state.channel(name))}

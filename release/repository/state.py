@@ -102,6 +102,32 @@ def load_state(store: Store, roots: Sequence[Root]) -> State | None:
     Raises:
         DamagedError: a document is missing, malformed, or not signed with our keys.
     """
+    try:
+        return _load_state(store, roots)
+    except DamagedError as error:
+        if not (roots and _has_successor(store, roots[-1])):
+            raise
+        raise DamagedError(
+            f"the keys of {store.directory} were rotated: it has root {published_roots(store)}, "
+            f"and this key directory ends with root {roots[-1].version}",
+            "update this checkout with git pull, or merge the branch that has the new keys",
+        ) from error
+
+
+def _has_successor(store: Store, root: Root) -> bool:
+    """Return whether the repository has a next root, which the keys of `root` have signed."""
+    name = f"{root.version + 1}.root.json"
+    if (data := store.read(name)) is None:
+        return False
+    try:
+        following = _parse(data, Root, name)
+        root.verify_delegate("root", following.signed_bytes, following.signatures)
+    except (TufError, DamagedError):
+        return False
+    return following.signed.version == root.version + 1
+
+
+def _load_state(store: Store, roots: Sequence[Root]) -> State | None:
     data = store.read(TIMESTAMP)
     if data is None:
         return None

@@ -56,6 +56,7 @@ class StatementFolder:
 
     def add(self, store: Store, version: Version, bundle: bytes) -> Path:
         """Store a statement durably and return its path. Adding it again has no effect."""
+        store.refuse_moved()
         path = store.directory / self.path(version, self.file_name(bundle))
 
         def index(_: bytes | None) -> bytes:

@@ -20,6 +20,7 @@ import fcntl
 import filecmp
 import hashlib
 import os
+import shlex
 import stat
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -33,12 +34,23 @@ from release.bucket.client import in_parallel
 from release.bucket.contents import Progress
 from release.bucket.headers import digest_in
 from release.repository.bucket_transaction import CREATING, BucketTransaction
-from release.repository.errors import BusyError, DamagedError, DiskFullError, RepositoryError
+from release.repository.errors import (
+    BusyError,
+    DamagedError,
+    DiskFullError,
+    RefusedError,
+    RepositoryError,
+)
 from release.repository.transaction import TIMESTAMP, Copy, Transaction
 from services.lib import locks
 from services.lib.files import link, sync_directory, write_synced
 from services.lib.trust.fetch import open_file
 from tools.workspace import cache_dir
+
+MOVED_HERE = ".moved"
+"""Lists the digests of the timestamps that a move has written here, or was about to write."""
+MOVED_TO = ".moved-to"
+"""Names the place to which this repository has moved."""
 
 _LOCK = ".lock"
 _PART = ".part-"
@@ -80,6 +92,11 @@ class Store:
         timestamp = self.metadata / TIMESTAMP
         if timestamp.is_file():
             return True
+        if (self.directory / MOVED_HERE).is_file() and not timestamp.is_file():
+            raise DamagedError(
+                f"{timestamp} is missing, and a move to this place was started",
+                "finish the move by running it again; if it had finished, restore the file",
+            )
         snapshots = self.metadata.glob("[0-9]*.snapshot.json")
         if not self.is_bucket:
             if any(not path.name.startswith("1.") for path in snapshots):
@@ -92,6 +109,20 @@ class Store:
         raise DamagedError(
             f"{timestamp} is missing", "finish the move to this bucket, or restore the file"
         )
+
+    def moved_to(self) -> str:
+        """Return the place to which the repository has moved, or ""."""
+        path = self.directory / MOVED_TO
+        return path.read_text(errors="replace").strip() if path.is_file() else ""
+
+    def refuse_moved(self) -> None:
+        """Raise RefusedError if the repository has moved, so that machines would miss a change."""
+        if place := self.moved_to():
+            raise RefusedError(
+                f"{self.directory} has moved to {place}",
+                f"pass --repository {shlex.quote(place)}, or set STRAKE_REPOSITORY; to publish in "
+                f"the old place again, remove {self.directory / MOVED_TO}",
+            )
 
     def foreign_entry(self) -> str:
         """Return the name of an entry that shows that the directory is not a repository, or ""."""
