@@ -156,16 +156,25 @@ def test_a_crash_loop_is_seen_in_each_of_its_phases(state, restarts, seconds_ago
 
 def test_systemd_is_asked_only_about_services_that_have_just_started(tmp_path, monkeypatch):
     write(tmp_path, "run/systemd/system/x")
-    for name in ("new.service", "old.service", "user@1000.service", "a.scope"):
+    linked = ("new.service", "old.service", "user@1000.service", "a.scope")
+    for name in linked:
         write(tmp_path, f"run/systemd/units/invocation:{name}")
     os.utime(tmp_path / "run/systemd/units/invocation:old.service", (0, 0))
-    listing = SimpleNamespace(text="waiting.service loaded activating auto-restart W\n")
+    running = "".join(f"{name} loaded active running R\n" for name in (*linked, "newer.service"))
+    listing = SimpleNamespace(text=f"{running}waiting.service loaded activating auto-restart W\n")
     monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
     looping = {"NRestarts": "5", "ActiveState": "activating", "SubState": "start"}
     monkeypatch.setattr(system.systemctl, "show", lambda names, *_: dict.fromkeys(names, looping))
     assert kinds(tmp_path) == [
-        ("unit-restarting", f"{name}.service") for name in ("new", "waiting")
+        ("unit-restarting", f"{name}.service") for name in ("new", "newer", "waiting")
     ]
+
+
+def test_a_failed_health_check_names_its_container(tmp_path, monkeypatch):
+    write(tmp_path, "run/systemd/system/x")
+    listing = SimpleNamespace(text=f"{'f2db' * 16}-67622b4d7a5be56d.service loaded failed failed\n")
+    monkeypatch.setattr(system.systemctl, "run", lambda *_, **__: listing)
+    assert kinds(tmp_path) == [("container-unhealthy", "f2db" * 3)]
 
 
 def test_the_login_message(tmp_path, monkeypatch):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -40,6 +41,8 @@ _LOOP_PROPERTIES = (
 )
 _PER_CLIENT = ("sshd@", "strake-metrics@", "user@", "user-runtime-dir@")
 """These have always just started when somebody logs in or asks, and are never restarted."""
+_HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
+"""The units in which podman runs health checks. Their names begin with the container's ID."""
 _TIMEOUT_S = 10
 _MAX_NOTICE_CHARACTERS = 4000
 
@@ -48,18 +51,15 @@ def units(root: Path) -> Iterator[Problem]:
     """Yield the failed and the looping units. Raises ProgramError if systemd does not answer."""
     if not (root / "run/systemd/system").exists():
         return
-    options = ("--state=failed,activating", "--plain", "--no-legend", "--full")
-    suspects = set(_just_started(root))
+    options = ("--state=failed,activating,running,deactivating", "--plain", "--no-legend", "--full")
+    settled, names = set(_started_long_ago(root)), []
     for line in systemctl.run("list-units", *options, timeout=_TIMEOUT_S).text.splitlines():
         name, _, state = line.split()[:3]
+        is_suspect = state == "activating" or name not in settled
         if state == "failed":
-            hint = f"see why: systemctl status {_quoted(name)}"
-            yield Problem(FAILED_UNIT, f"the unit {name} has failed", hint, "critical", name)
-        else:
-            suspects.add(name)
-    names = sorted(
-        name for name in suspects if name.endswith(".service") and not name.startswith(_PER_CLIENT)
-    )
+            yield _failure(name)
+        elif is_suspect and name.endswith(".service") and not name.startswith(_PER_CLIENT):
+            names.append(name)
     for name, values in systemctl.show(names, _LOOP_PROPERTIES, _TIMEOUT_S).items():
         if is_looping(values, time.monotonic()):
             message = f"the unit {name} keeps failing: it was restarted {values['NRestarts']} times"
@@ -81,13 +81,22 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
     return values["ActiveState"] in ("active", "deactivating") and now - stopped < _STABLE_S
 
 
-def _just_started(root: Path) -> Iterator[str]:
+def _failure(unit: str) -> Problem:
+    if found := re.fullmatch(_HEALTH_CHECK, unit):
+        message = f"the container {found[1]} has failed its health check"
+        hint = f"see its name and status: sudo podman ps --all --filter id={found[1]}"
+        return Problem("container-unhealthy", message, hint, "critical", found[1])
+    hint = f"see why: systemctl status {_quoted(unit)}"
+    return Problem(FAILED_UNIT, f"the unit {unit} has failed", hint, "critical", unit)
+
+
+def _started_long_ago(root: Path) -> Iterator[str]:
     """systemd makes a link at each start. Asking it about every unit would slow down a login."""
     with suppress(OSError), os.scandir(f"{root}/run/systemd/units") as entries:
         for entry in entries:
             kind, _, name = entry.name.partition(":")
             with suppress(OSError):
-                if kind == "invocation" and time.time() - os.lstat(entry).st_mtime < _STABLE_S:
+                if kind == "invocation" and time.time() - os.lstat(entry).st_mtime > _STABLE_S:
                     yield name
 
 

@@ -133,6 +133,37 @@ def test_the_journal_arrives_whole_through_an_outage_and_a_reboot(system):
     retry(system, f"! {PROBLEMS} | grep {UPLOAD}")
 
 
+PICKY_SERVER = """
+import http.server
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    def do_POST(self):
+        body = b""
+        while size := int(self.rfile.readline(), 16):
+            body += self.rfile.read(size + 2)[:-2]
+        self.rfile.readline()
+        is_small = b"x" * 20000 not in body
+        with open("/opt/picky", "ab") as file:
+            file.write(body * is_small)
+        self.send_response(202 if is_small else 413)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+http.server.HTTPServer(("127.0.0.1", 19533), Handler).serve_forever()
+"""
+
+
+def test_an_entry_that_is_too_large_holds_back_no_other(system):
+    script = f"""cat >/opt/picky.py; systemd-run --property=StandardError=null python3 /opt/picky.py
+    mkdir -p /etc/strake; echo URL=http://127.0.0.1:19533 >/etc/strake/journal-upload.conf
+    printf 'before\\n%s\\nafter\\n' "$(head -c 30000 /dev/zero | tr '\\0' x)" | systemd-cat
+    systemctl restart {UPLOAD}.timer"""
+    succeed(system, script, PICKY_SERVER)
+    retry(system, "grep -a 'this entry was skipped' /opt/picky")
+    found = output(system, "grep -axE 'MESSAGE=(before|after)' /opt/picky")
+    assert found.split() == ["MESSAGE=before", "MESSAGE=after"]
+    succeed(system, f"systemctl stop {UPLOAD}.timer")
+
+
 def test_settings_with_a_byte_order_mark_are_refused_by_name(system):
     script = f"""mkdir -p /etc/strake
     printf '\\357\\273\\277URL=http://127.0.0.1:1\\n' >/etc/strake/journal-upload.conf
