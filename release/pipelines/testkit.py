@@ -75,7 +75,7 @@ class Platform:
         environment, step = job.get("environment", ""), job["steps"][-1]
         own = context | {f"secrets.{k}": v for k, v in self.secrets.get(environment, {}).items()}
         env = {
-            variable: re.sub(r"\$\{\{ (\S+) \}\}", lambda match: own[match[1]], str(value))
+            variable: re.sub(r"\$\{\{ (\S+) \}\}", lambda match: own[str(match[1])], value)
             for variable, value in step["env"].items()
         }
         if job["permissions"].get("id-token") == "write":
