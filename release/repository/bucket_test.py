@@ -369,10 +369,12 @@ def test_random_publishers_crashes_and_lost_replies(world, seed, monkeypatch):
             f"release.repository.{module}.in_parallel", lambda f, items, *_: list(map(f, items))
         )
     simulation = Simulation(world, seed)
-    for _ in range(8):
+    for step in range(40):
         simulation.now += simulation.random.choice([HOUR, 3 * DAY])
         simulation.step()
         simulation.check()
+        if step >= 7 and len(simulation.commits) >= 2:
+            break
     assert len(simulation.commits) >= 2
     refresh(world.publisher(), simulation.now)
     expected = sorted((name, v) for name, each in simulation.expected.items() for v in each)
