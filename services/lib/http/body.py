@@ -71,7 +71,7 @@ def chunks(url: str, response: Response) -> Iterator[bytes]:
 
 def check_start(url: str, start: bytes) -> None:
     """Raise HttpError if the first bytes show that something else came in place of the file."""
-    if _WEB_PAGE.match(start) and not url.endswith((".html", ".xml")):
+    if _WEB_PAGE.match(start) and not url.endswith((".html", ".xml", ".atom")):
         title = _TITLE.search(start)
         named = f' titled "{printable(title[1].decode(errors="replace").strip())}"' if title else ""
         raise HttpError(
