@@ -25,7 +25,10 @@ def test_the_architecture_comes_from_the_image(tmp_path):
     ("option", "word"),
     [({"accel": "kvm"}, "KVM"), ({"bios": True}, "BIOS"), ({"tpm": True}, "TPM")],
 )
-def test_impossible_settings_are_refused_before_anything_starts(option, word, tmp_path):
+def test_impossible_settings_are_refused_before_anything_starts(
+    option, word, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     machine = launched(image(tmp_path, architecture="arm64"), Options(**option), Programs(tmp_path))
     with pytest.raises(VmError, match=word), machine:
         pass
