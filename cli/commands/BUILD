@@ -24,7 +24,12 @@ python_tests(
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
         },
         "ci_jobs_test.py": {
-            "dependencies": ["os/brands/strake:brand", "release:data", "release:version"],
+            "dependencies": [
+                "//:build-tool",
+                "os/brands/strake:brand",
+                "release:data",
+                "release:version",
+            ],
             "tags": ["slow"],
         },
         "keys_test.py": {
@@ -39,7 +44,11 @@ python_tests(
             ],
         },
         "advise_test.py": {
-            "dependencies": ["os/brands/strake:brand", "os/image/formats:formats.toml"],
+            "dependencies": [
+                "//:build-tool",
+                "os/brands/strake:brand",
+                "os/image/formats:formats.toml",
+            ],
         },
         # gpg and apt come from the store.
         "sources_test.py": {

@@ -198,6 +198,7 @@ def test_special_characters_in_the_title_are_escaped(
     assert wanted["sets"]["brand"] == {
         "about": title,
         "on": "image",
+        "architectures": ["amd64"],
         "groups": ["scripts"],
         "packages": {"curl": title},
     }

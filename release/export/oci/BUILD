@@ -6,6 +6,11 @@ python_tests(
     name="tests",
     # The registry, skopeo and oras come from the package store.
     extra_env_vars=["HOME", "XDG_CACHE_HOME"],
-    # It runs the manual's recipes for mirrors.
-    overrides={"registry_test.py": {"dependencies": ["docs"]}},
+    overrides={
+        "architectures_test.py": {
+            "dependencies": ["//:build-tool", "os/image/formats:formats.toml"],
+        },
+        # It runs the manual's recipes for mirrors.
+        "registry_test.py": {"dependencies": ["docs"]},
+    },
 )
