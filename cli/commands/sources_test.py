@@ -90,7 +90,7 @@ def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
         digest, name = line.split()
         assert hashlib.sha256((first / name).read_bytes()).hexdigest() == digest
         assert not name.startswith("debian/") or (first / name).samefile(second / name)
-    assert (first / "kernel/config").read_text() == f"kernel-config of {VERSION}"
+    assert (first / "kernel/config").read_text().endswith("\nCONFIG_NFS_FS=m\n")
     with tarfile.open(first / f"strake_{VERSION}.tar.gz") as tar:
         names = [name.partition("/")[2] for name in tar.getnames()]
     assert {"os/brands/strake/brand.toml", "os/brands/strake/keys/test-secure-boot.key"} <= {*names}
