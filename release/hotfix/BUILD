@@ -5,4 +5,15 @@ python_test_utils(name="kit", sources=["testkit.py", "conftest.py"])
 python_tests(
     name="tests",
     dependencies=["os/brands/strake:brand", "release:data", "release:version"],
+    overrides={
+        "lines_test.py": {
+            "dependencies": [
+                "//:build-tool",
+                "os/brands/strake:brand",
+                "os/image/formats:formats.toml",
+                "release:data",
+                "release:version",
+            ],
+        },
+    },
 )

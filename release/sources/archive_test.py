@@ -26,7 +26,9 @@ def save(tmp_path, place):
     """Archive three locked packages, of which the store has some, and the mirror others."""
     (path := tmp_path / "os/packages/packages.lock").parent.mkdir(parents=True)
     path.write_text(lock.dump(lock.Lock(0, (), (BASH, CURL, QEMU), {})))
-    brand = SimpleNamespace(directory=tmp_path / "acme", flavors=(), images=(), architectures=())
+    brand = SimpleNamespace(
+        directory=tmp_path / "acme", flavors=(), images=(), architectures=(), kernel_modules=()
+    )
     (mirror := tmp_path / "mirror").mkdir()
 
     def run(stored=(), mirrored=()):
