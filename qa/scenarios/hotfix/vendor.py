@@ -169,6 +169,6 @@ class Vendor:
 
 def _keep_rows(path: Path, is_kept: Callable[[str], bool]) -> None:
     """Remove entries from the arrays of tables in a TOML file."""
-    tables = re.split(r"(?m)^(?=\[)", path.read_text("utf-8"))
+    tables = re.split(r"(?m)^(?=\[+\w+\])", path.read_text("utf-8"))
     kept = (each for each in tables if not each.startswith("[[") or is_kept(each))
     path.write_text("".join(kept), "utf-8")
