@@ -497,12 +497,9 @@ def metal_steps(
         shipped=dict(SHIPPED_WHEELS),
     )
     templates = "os/image/formats:templates"
-    step(
-        "initrd",
-        "tools.formats.initrd_step",
-        [tree, slot, kernel, templates],
-        ["root.cpio.zst"],
-    )
+    if not architecture:  # Only PXE needs it.
+        parts = [tree, slot, kernel, templates]
+        step("initrd", "tools.formats.initrd_step", parts, ["root.cpio.zst"])
     live = [tree, slot, uki, *release, templates]
     step("live", "tools.formats.live_step", live, list(LIVE_OUTPUTS), debs=boot_debs)
     inputs = [f":{disk}", *release, "os/image/formats:formats.toml", templates]
