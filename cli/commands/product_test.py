@@ -103,6 +103,7 @@ def assembled(base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
     base.git("commit", "-qm", "Add Acme")
     monkeypatch.setenv(ASSEMBLED_FOR_ENV, "/srv/acme")
     monkeypatch.setenv("STRAKE_BRAND", "acme")
+    monkeypatch.setattr("cli.checkout.assembled_product", lambda: None)  # It has no repository.
     return base
 
 
