@@ -9,6 +9,7 @@ The layers, from top to bottom:
     metrics, bundle        `strakectl metrics`, with its socket; `strakectl support-bundle`
     licences               `strakectl licences`
     report                 the list, and its formats
+    user_units             the check of users' own units, with its socket
     storage, system, certificates   the checks
     kernel_modules         the check of a vendor's kernel modules
     secrets                removes secrets from text

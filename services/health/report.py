@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
-from services.health import certificates, kernel_modules, storage, system
+from services.health import certificates, kernel_modules, storage, system, user_units
 from services.lib import problems
 from services.lib.errors import StrakeError
 from services.lib.problems import Problem
@@ -23,6 +23,7 @@ def collect(of_updates: Callable[[], Iterable[Problem]], root: Path = ROOT) -> l
         "the free space": lambda: storage.space(root),
         "the disks": lambda: storage.volumes(root),
         "the units": lambda: system.units(root),
+        "users' units": lambda: user_units.failing(root),
         "the kernel modules": lambda: kernel_modules.missing(root),
         "updates": of_updates,
         "the services": lambda: problems.posted(now.timestamp(), posts),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -31,40 +31,63 @@ NOTICES: dict[str, tuple[str, Severity, str]] = {
 }
 """The kind, severity and hint of each file. PAM shows the files themselves at login."""
 
-_MIN_RESTARTS, _STABLE_S = 3, 60
-_LOOP_PROPERTIES = (
+TIMEOUT_S = 10
+LIST_UNITS = (
+    *("list-units", "--state=failed,activating,running,deactivating"),
+    *("--plain", "--no-legend", "--full"),
+)
+LOOP_PROPERTIES = (
     "ActiveState",
     "SubState",
     "Result",
     "NRestarts",
     "ActiveExitTimestampMonotonic",
 )
-_PER_CLIENT = ("sshd@", "strake-metrics@", "user@", "user-runtime-dir@")
+_MIN_RESTARTS, _STABLE_S = 3, 60
+_PER_CLIENT = ("sshd@", "strake-metrics@", "strake-user-units@", "user@", "user-runtime-dir@")
 """These have always just started when somebody logs in or asks, and are never restarted."""
 _HEALTH_CHECK = r"([0-9a-f]{12})[0-9a-f]{52}(?:-[0-9a-f]+)?\.service"
 """The units in which podman runs health checks. Their names begin with the container's ID."""
-_TIMEOUT_S = 10
 _MAX_NOTICE_CHARACTERS = 4000
 
 
 def units(root: Path) -> Iterator[Problem]:
     """Yield the failed and the looping units. Raises ProgramError if systemd does not answer."""
-    if not (root / "run/systemd/system").exists():
-        return
-    options = ("--state=failed,activating,running,deactivating", "--plain", "--no-legend", "--full")
-    settled, names = set(_started_long_ago(root)), []
-    for line in systemctl.run("list-units", *options, timeout=_TIMEOUT_S).text.splitlines():
+    if (root / "run/systemd/system").exists():
+        yield from failing(
+            systemctl.run(*LIST_UNITS, timeout=TIMEOUT_S).text,
+            lambda names: systemctl.show(names, LOOP_PROPERTIES, TIMEOUT_S),
+            set(_started_long_ago(root)),
+        )
+
+
+def failing(
+    listed: str,
+    show: Callable[[Sequence[str]], Mapping[str, Mapping[str, str]]],
+    settled: Container[str] = (),
+    user: str = "",
+) -> Iterator[Problem]:
+    """Yield the problems of one service manager's units.
+
+    Args:
+        listed: the manager's answer to `LIST_UNITS`.
+        show: returns the `LOOP_PROPERTIES` of units.
+        settled: units that are known not to have restarted recently.
+        user: the manager's user, or nothing for the system's manager.
+    """
+    names = []
+    for line in listed.splitlines():
         name, _, state = line.split()[:3]
         is_suspect = state == "activating" or name not in settled
         if state == "failed":
-            yield _failure(name)
+            yield _failure(name, user)
         elif is_suspect and name.endswith(".service") and not name.startswith(_PER_CLIENT):
             names.append(name)
-    for name, values in systemctl.show(names, _LOOP_PROPERTIES, _TIMEOUT_S).items():
+    for name, values in show(names).items():
         if is_looping(values, time.monotonic()):
-            message = f"the unit {name} keeps failing: it was restarted {values['NRestarts']} times"
-            hint = f"see why: journalctl -e -u {_quoted(name)}"
-            yield Problem("unit-restarting", message, hint, "critical", name)
+            what = f"keeps failing: it was restarted {values['NRestarts']} times"
+            command = f"journalctl {'--user ' if user else ''}-e -u {_quoted(name)}"
+            yield _problem("unit-restarting", f"unit {name}", what, f"why: {command}", user)
 
 
 def is_looping(values: Mapping[str, str], now: float) -> bool:
@@ -81,13 +104,21 @@ def is_looping(values: Mapping[str, str], now: float) -> bool:
     return values["ActiveState"] in ("active", "deactivating") and now - stopped < _STABLE_S
 
 
-def _failure(unit: str) -> Problem:
+def _failure(unit: str, user: str) -> Problem:
     if found := re.fullmatch(_HEALTH_CHECK, unit):
-        message = f"the container {found[1]} has failed its health check"
-        hint = f"see its name and status: sudo podman ps --all --filter id={found[1]}"
-        return Problem("container-unhealthy", message, hint, "critical", found[1])
-    hint = f"see why: systemctl status {_quoted(unit)}"
-    return Problem(FAILED_UNIT, f"the unit {unit} has failed", hint, "critical", unit)
+        command = f"{'' if user else 'sudo '}podman ps --all --filter id={found[1]}"
+        what, see = "has failed its health check", f"its name and status: {command}"
+        return _problem("container-unhealthy", f"container {found[1]}", what, see, user)
+    command = f"systemctl {'--user ' if user else ''}status {_quoted(unit)}"
+    return _problem(FAILED_UNIT, f"unit {unit}", "has failed", f"why: {command}", user)
+
+
+def _problem(kind: str, thing: str, what: str, see: str, user: str) -> Problem:
+    name = thing.partition(" ")[2]
+    if not user:
+        return Problem(kind, f"the {thing} {what}", f"see {see}", "critical", name)
+    message, hint = f"the {thing} of the user {user} {what}", f"log in as {user}, and see {see}"
+    return Problem(kind, message, hint, "critical", f"{user}/{name}")
 
 
 def _started_long_ago(root: Path) -> Iterator[str]:

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from qa.scenarios.frame.shell import fail, output, succeed
+from qa.scenarios.frame.shell import fail, output, retry, succeed
 from tests.boot.conftest import TINY_IMAGE_TAR
 from tools.lab import Lab
 
@@ -36,6 +36,23 @@ def test_everything_shows_the_same_problems(system):
     assert "/var/mnt/data is not mounted" in greeting and "\n  broken.service" in greeting
     metrics = output(system, "curl --fail --silent --show-error http://127.0.0.1:9101/metrics")
     assert all(f'subject="{subject}"}} 1' in metrics for _, subject in expected)
+
+
+def test_everybody_sees_the_units_of_a_user_who_lingers(system):
+    as_user = f"{AS_CORE} env XDG_RUNTIME_DIR=/run/user/$(id -u core)"
+    script = f"""loginctl enable-linger core
+    systemctl start user@$(id -u core).service
+    ! {as_user} systemd-run --user --wait --unit=web false
+    {as_user} systemd-run --user --unit=loop -p Restart=always -p StartLimitIntervalSec=0 false"""
+    succeed(system, script)
+    retry(system, "{ strakectl health || :; } | grep 'loop.service of the user core keeps failing'")
+    assert ("unit-failed", "core/web.service") in subjects(system, "status")
+    metrics = output(system, "curl --fail --silent --show-error http://127.0.0.1:9101/metrics")
+    assert 'subject="core/web.service"} 1' in metrics
+    succeed(
+        system, f"{as_user} systemctl --user stop loop; {as_user} systemctl --user reset-failed"
+    )
+    assert [each for each in subjects(system, "health") if "core" in str(each[1])] == []
 
 
 def test_the_hook_refuses_a_volume_on_the_absent_disk(system):
