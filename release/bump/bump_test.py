@@ -7,10 +7,13 @@ import tomllib
 import pytest
 
 from release.brand import packages as brand_packages
+from release.bucket.testkit_memory import Connection
 from release.bump import reviews
 from release.bump.errors import BumpError
+from release.bump.run import Request, SideEffects, bump
 from release.bump.testkit import copy_world, make_world
-from release.git import GitError
+from release.git import GitError, WorkTree
+from release.hotfix import commits
 from release.repository import Store
 from release.sources import archive
 from tools.buildsystem.pants import BuildError
@@ -182,3 +185,31 @@ def test_a_product_updates_only_its_own_packages(world):
     assert not brand_packages.lock_is_stale(tree.root, tree.brand)
     (own,) = sources.load(tree.brand.directory / sources.FILE).sources
     assert str(own.source) == "htop 2"
+
+
+@pytest.mark.parametrize("in_bucket", [False, True])
+def test_a_hotfix_needs_only_what_its_brand_has_archived(world, in_bucket):
+    tree, place = world.tree, world.tree.root.parent
+    repository = Store(Connection().path() if in_bucket else place / "repository")
+    other = shutil.copytree(tree.brand.directory, tree.brand.directory.with_name("other"))
+    text = (other / "brand.toml").read_text()
+    (other / "brand.toml").write_text(text.replace("[add]\n", '[add]\npackages = ["htop"]\n'))
+    (tree.brand.directory / "brand.toml").write_text(text.replace('flavors = ["metal"]', ""))
+    tree.git("add", "-A")
+    tree.git("commit", "-q", "-m", "Have two brands")
+    world.mirror = world.old
+    world.bump()
+    shutil.rmtree(tree.store)
+    env = world.env | {"XDG_CACHE_HOME": str(place / "cache")}
+    assert archive.save(tree.root, tree.brand, repository, tree.store, env=env) == ()
+    shutil.rmtree(tree.store, ignore_errors=True)
+    world.mirror = world.new
+    tree.git("switch", "-q", "-c", "hotfix/stable-324.0.0")
+    request = Request(
+        tree.root, tree.name, repository.directory, tree.store, place / "scratch", ["openssl"]
+    )
+    result = bump(request, SideEffects(world.catalogue, lambda *_: None, lambda _: None))
+    assert result.commit == tree.git("rev-parse", "hotfix/stable-324.0.0")
+    assert {"openssl", "linux-image-amd64", "htop"} <= moved(result)
+    assert moved(result).isdisjoint({"bash", "libc6", "linux-source-6"})
+    assert commits.missing(WorkTree(tree.root), result.commit, "main", tree.name) == []

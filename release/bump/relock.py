@@ -66,6 +66,7 @@ def plan(
     only: Collection[str],
     catalogue: Catalogue,
     *,
+    built: Brand,
     frozen_base: bool = False,
 ) -> Plan:
     """Resolve the new locks, without writing them.
@@ -73,6 +74,7 @@ def plan(
     Args:
         brands: the brands whose locks and architectures count.
         only: the source or binary names to update. If there are none, everything is updated.
+        built: the brand that is to be released. Its archive lacks what only other brands use.
         frozen_base: whether only the brands' packages may change, as in a product.
 
     Raises:
@@ -88,7 +90,7 @@ def plan(
     changed: list[Relocked] = []
     required: dict[str, str] = {}
     for scope in scopes:
-        named, more = _select(names, scope, frozen_base=frozen_base)
+        named, more = _select(names, scope, built, frozen_base=frozen_base)
         required = (more if scope.is_used else {}) | required
         # What had to move on this architecture moves on the next too.
         shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
@@ -185,7 +187,7 @@ def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
 
 
 def _select(
-    only: Collection[str], scope: _Scope, *, frozen_base: bool
+    only: Collection[str], scope: _Scope, built: Brand, *, frozen_base: bool
 ) -> tuple[set[str], dict[str, str]]:
     """Return the binary packages that the names mean, and the others that must move with them."""
     if not only:
@@ -194,7 +196,7 @@ def _select(
     states = scope.states[1:] if frozen_base else scope.states
     matches = (hold.selected(name, state, newest) for name in only for state in scope.states)
     named = {name for found in matches for name in found or ()}
-    required = {} if frozen_base else _lost_extras(scope, named)
+    required = {} if frozen_base else _lost_extras(scope, named, built)
     while more := {
         name: reason
         for state in states
@@ -213,16 +215,18 @@ def _select(
     return named, required
 
 
-def _lost_extras(scope: _Scope, named: Collection[str]) -> dict[str, str]:
-    """Return the packages that cannot be kept, and that no release is built from.
+def _lost_extras(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
+    """Return the packages that cannot be kept, and that no release of `built` is made from.
 
     They should not stand in the way of a fix.
     """
-    extras = [
-        each
-        for each in scope.base.packages
-        if not scope.is_used or _OPTIONAL_SETS.issuperset(each.sets)
-    ]
+    is_used = scope.architecture in brand_packages.debian_architectures(built)
+    optional = set(_OPTIONAL_SETS)
+    if scope.architecture == NATIVE:
+        optional |= archive.unused_sets(built)
+    extras = [each for each in scope.base.packages if not is_used or optional.issuperset(each.sets)]
+    for brand, lock in (*scope.own, *((e, module_lock.load(e)) for e in scope.with_modules)):
+        extras += lock.packages if brand.directory != built.directory else ()
     lost = set(extras) - scope.catalogue.available_controls(extras).keys()
     return {each.name: "the locked version is gone" for each in lost if each.name not in named}
 

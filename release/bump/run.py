@@ -142,6 +142,7 @@ def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) 
         brands,
         request.only,
         catalogue,
+        built=load_brand(clone.root / BRANDS / request.brand),
         frozen_base=request.frozen_base,
     )
     if not plan.locks:

@@ -44,9 +44,25 @@ TEST_SETS = frozenset({"diff", "peers", "plainhost", "vm", "vm-arm64"})
 """The package sets that no build of a release uses, and that the archive may therefore lack."""
 
 
-def locked_at(tree: WorkTree, commit: str, brand: str) -> list[LockedPackage]:
+def unused_sets(brand: Brand) -> set[str]:
+    """Return the package sets of x86-64 that the archive of a brand may lack."""
+    unused = set(TEST_SETS)
+    if flavors.METAL not in brand.flavors:
+        unused.add("metal")
+    if not brand.images and not (brand.directory / "Containerfile").exists():
+        unused.add("buildkit")
+    if not brand.architectures:
+        unused.add("crossbuild")
+    if not brand.kernel_modules:
+        unused.add("dkms")
+    return unused
+
+
+def locked_at(
+    tree: WorkTree, commit: str, brand: str, architectures: Iterable[str] = lock.ARCHITECTURES
+) -> list[LockedPackage]:
     """Return the packages in a commit's locks. Raises GitError and LockError."""
-    paths = (path for path in _lock_paths(brand, lock.ARCHITECTURES) if tree.has_path(commit, path))
+    paths = (path for path in _lock_paths(brand, architectures) if tree.has_path(commit, path))
     return [
         each for path in paths for each in lock.parse(tree.read(commit, path), str(path)).packages
     ]
@@ -72,15 +88,7 @@ def save(
     paths = (root / path for path in _lock_paths(brand.directory.name, debian_architectures(brand)))
     locks = {path: lock.load(path).packages for path in paths if path.exists()}
     packages = {each.sha256: each for listed in locks.values() for each in listed}
-    unused = set(TEST_SETS)
-    if flavors.METAL not in brand.flavors:
-        unused.add("metal")
-    if not brand.images and not (brand.directory / "Containerfile").exists():
-        unused.add("buildkit")
-    if not brand.architectures:
-        unused.add("crossbuild")
-    if not brand.kernel_modules:
-        unused.add("dkms")
+    unused = unused_sets(brand)
     needed = [
         each
         for path, listed in locks.items()
