@@ -1,6 +1,7 @@
 """Tests of `hotfix`, and of what `cut`, `promote` and `channels` do about fixes and tags."""
 
 import datetime
+import json
 import shutil
 from pathlib import Path
 
@@ -143,3 +144,21 @@ def test_bad_input_and_a_failed_commit_change_nothing(vendor):
     hook.chmod(0o755)
     assert "cannot be committed" in vendor.refused("hotfix stable")
     assert (git("branch", "--format=%(HEAD)%(refname:short)"), git("status", "-s")) == ("*main", "")
+
+
+def test_only_the_architectures_of_the_release_need_packages(vendor):
+    path = vendor.tree.root / "os/packages/packages.lock"
+    lock = json.loads(path.read_text())
+    lock["packages"][0]["sha256"] = "a" * 64
+    vendor.commit("Lock arm64", "os/packages/arm64/packages.lock", json.dumps(lock))
+    vendor.run("cut alpha")
+    assert "neither the archive" not in vendor.run("hotfix alpha")
+    shutil.rmtree(vendor.tree.store)
+    shutil.rmtree(vendor.tree.root.with_name("repository") / ".packages")
+    assert "has 1 package of the image" in vendor.run("hotfix alpha")
+
+
+def test_no_hotfix_starts_from_the_old_copy_of_a_moved_repository(vendor, tmp_path):
+    vendor.run(f"repository move {tmp_path}/new")
+    assert "has moved to" in vendor.refused("hotfix stable")
+    assert vendor.tree.git("branch", "--show-current") == "main"

@@ -17,7 +17,7 @@ from release.hotfix.errors import HotfixError
 from release.repository import DamagedError, Repository, State
 from release.sources import archive
 from services.lib.plural import counted
-from services.lib.trust.layout import CHANNELS, recommended_first
+from services.lib.trust.layout import CHANNELS, Offer, recommended_first
 from services.lib.version import Version, VersionFile, parse_version_file
 from tools.brand import Brand
 from tools.debian import store as stores
@@ -78,6 +78,7 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
             f"the work tree has uncommitted changes: {_first_of(changed)}",
             "commit or remove them; a hotfix checks out another commit",
         )
+    request.repository.store.refuse_moved()  # An old release's cut would publish in the old copy.
     state = request.repository.state()
     if state is None:
         raise HotfixError("nothing is published yet", command="./strake cut alpha")
@@ -92,7 +93,8 @@ def start(request: Request, log: Callable[[str], None]) -> Started:
     tools = Tools.at(checkout.built, built)
     _check_tools(request, tools, version, channel, log)
     _warn_about_newer(state, channel, version, log)
-    restored = _restore_packages(request, built, log)
+    held = state.channel(holders[0])
+    restored = _restore_packages(request, built, held.offer(version) if held else None, log)
     previous = tree.branch() or tree.head()
     branch, existing = _branch(checkout, state, channel, version, commit)
     _switch(request, branch, existing or commit, tools, log)
@@ -212,8 +214,12 @@ def _warn_about_newer(
             )
 
 
-def _restore_packages(request: Request, commit: str, log: Callable[[str], None]) -> int:
-    locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand)
+def _restore_packages(
+    request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
+) -> int:
+    variants = [each.variant for each in offer.all_files] if offer else request.brand.variants
+    used = {each.architecture.debian for each in variants}
+    locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
     restored = archive.restore(locked, request.repository.store.directory, request.store)
     image = {each.sha256: each for each in locked if each.sets and "image" in each.sets}
     absent = sorted(
