@@ -5,6 +5,7 @@ Any static web server can serve the directory. It can also be in a bucket; see `
 
 - `publish`: the operations (add, promote, roll out, withdraw, refresh), one transaction each.
 - `store`: the layout, and the transactions in a directory.
+- `old_collectors`: keeps an old release's `refresh` from deleting a brand's own channels.
 - `transaction` and `bucket_transaction`: their interface, and those in a bucket.
 - `state`: loads and verifies the published metadata.
 - `documents`: pure functions that build the content of metadata.

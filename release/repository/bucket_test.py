@@ -5,6 +5,7 @@ import random
 import time
 
 import pytest
+from obstore.exceptions import PermissionDeniedError
 
 from release.bucket import BucketError, source_at
 from release.bucket.testkit_memory import Connection, no_reply, public_url
@@ -27,7 +28,7 @@ from release.repository import (
 )
 from release.repository.errors import ConflictError, UncertainError
 from release.repository.garbage import live_files
-from release.repository.move import move
+from release.repository.move import move, retire
 from release.repository.settings import Settings
 from release.repository.statements import StatementFolder
 from release.testkit import (
@@ -202,6 +203,22 @@ def test_an_outage_at_the_commit_is_reported_as_uncertain(world):
     with pytest.raises(UncertainError, match="unknown whether"):
         world.cut(ONE, world.publisher(intercept))
     assert world.verified() == [("alpha", ONE)]
+
+
+def test_a_login_that_expires_after_a_lost_reply_leaves_the_commit_uncertain(world):
+    sent = []
+
+    def intercept(method, key, send):
+        if sent:
+            raise PermissionDeniedError("the token has expired")
+        if (method, key) == ("put", TIMESTAMP):
+            sent.append(send())
+            raise no_reply()
+        return send()
+
+    with pytest.raises(UncertainError, match="unknown whether.*access is denied"):
+        world.cut(ONE, world.publisher(intercept))
+    assert world.offered() == [ONE]
 
 
 def crash(_):
@@ -443,6 +460,14 @@ def test_a_repository_moves_out_of_a_bucket_and_back(world, local, tmp_path):
     assert world.verified() == [("alpha", ONE), ("alpha", TWO), ("alpha", THREE), ("beta", ONE)]
     with pytest.raises(RefusedError, match="someone has published"):
         move(local, world.path)
+
+
+def test_a_repository_that_moves_back_keeps_its_current_retention(world, local):
+    move(local, world.path)
+    retire(local.store, world.path)
+    settings.change(world.publisher().store, lambda _: Settings("https://new.example.org"))
+    move(world.publisher(), local.store.directory)
+    assert settings.load(local.store) == Settings("https://old.example.org", None)
 
 
 def test_a_move_refuses_other_files_and_a_damaged_source(world, local):

@@ -26,7 +26,6 @@ from contextlib import suppress
 from release.bucket import BucketError, BucketPath, contents
 from release.bucket.client import TRANSFERS, in_parallel
 from release.bucket.contents import DigestError, Progress
-from release.bucket.errors import NoReplyError
 from release.bucket.headers import digest_in
 from release.repository import unreferenced
 from release.repository.errors import (
@@ -114,7 +113,7 @@ class BucketTransaction(Transaction):
                 )
         try:
             self._published = self._bucket.swap(key, timestamp, expected)
-        except NoReplyError as error:
+        except BucketError as error:  # Even a refusal may be that of a repeated request.
             raise self._uncertain(error.message) from error
         self._published = self._published or self._was_replaced(timestamp)
         if not self._published:

@@ -28,6 +28,7 @@ from release.bucket import BucketPath
 from release.repository import unreferenced
 from release.repository.documents import location
 from release.repository.errors import RefusedError
+from release.repository.old_collectors import record_path
 from release.repository.publish import Repository
 from release.repository.state import State, is_root, load_state
 from release.repository.store import Store
@@ -140,7 +141,7 @@ def _record(
                 entries[path] = Entry(now, True) if store.is_bucket else known
         return unreferenced.encode(entries)
 
-    store.update(store.directory / unreferenced.FILE, change)
+    store.update(record_path(store), change)
     return ripe
 
 
@@ -162,7 +163,7 @@ def _release(
                 entries |= {} if path in gone else {path: Entry(now - keep)}
         return unreferenced.encode(entries)
 
-    store.update(store.directory / unreferenced.FILE, change)
+    store.update(record_path(store), change)
 
 
 def _remove(path: Path, size: int) -> int:

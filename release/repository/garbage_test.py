@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from release.keys import KeyDirectory
+from release.keys import KeyDirectory, generate_keyring
 from release.manifest import Policy
 from release.repository import (
     GRACE_PERIOD,
@@ -21,6 +21,7 @@ from release.repository import (
     refresh,
     withdraw,
 )
+from release.repository.move import move
 from release.reproduce import Store as Statements
 from release.testkit import (
     DAY,
@@ -29,6 +30,7 @@ from release.testkit import (
     ONE,
     TWO,
     fail_on_prompt,
+    make_keys,
     make_release,
     make_repository,
     pinned_root,
@@ -208,3 +210,21 @@ def test_there_is_nothing_to_do_in_an_empty_repository(tmp_path: Path) -> None:
     keys = make_repository(tmp_path).keys
     empty = Repository(tmp_path / "empty", KeyDirectory(keys.path, fail_on_prompt))
     assert collect_garbage(empty, NOW).removed == ()
+
+
+def test_a_collector_that_knows_only_three_channels_is_stopped(tmp_path):
+    """Commit 3e2dd324 replaces the file .unnamed.json before it removes anything."""
+    ring = generate_keyring(tmp_path / "keys", 1, 1, "", lines=["lts2027"])
+    repository = Repository(tmp_path / "repository", make_keys(tmp_path / "keys", NOW, ring))
+    add(repository, make_release(tmp_path, ONE, repository.keys), "alpha", Policy(), NOW)
+    withdraw(repository, ONE, "broken", NOW)
+    collect_garbage(repository, NOW)
+    assert (repository.store.directory / ".unnamed.json").is_file()
+    add(repository, make_release(tmp_path, TWO, repository.keys), "lts2027", Policy(), NOW)
+    move(repository, tmp_path / "copy")
+    for directory in (repository.store.directory, tmp_path / "copy"):
+        with pytest.raises(IsADirectoryError):
+            repository.store.replace(directory / ".unnamed.json", b"{}")
+    removed = collect_garbage(repository, NOW + GRACE_PERIOD).removed
+    assert any(path.startswith(f"targets/alpha/{ONE}/") for path in removed)
+    assert not any(path.startswith("targets/lts2027/") for path in removed)

@@ -21,6 +21,7 @@ from release.repository import settings
 from release.repository.bucket_transaction import CREATING, timestamp_version
 from release.repository.errors import ConflictError, DamagedError, RefusedError, RepositoryError
 from release.repository.garbage import is_ahead, live_files
+from release.repository.old_collectors import stop_old_collectors
 from release.repository.publish import Repository
 from release.repository.state import State, is_root
 from release.repository.store import MOVED_HERE, MOVED_TO, Store
@@ -75,6 +76,7 @@ def move(
             with target.transaction():
                 _claim(source, target, target.read(TIMESTAMP), timestamp)
                 _download(source, target, files, progress)
+                stop_old_collectors(target, state)
                 _require_unchanged(source, timestamp)
                 target.replace(destination / _TIMESTAMP, timestamp)
     if target.moved_to():  # It has moved back.
@@ -148,7 +150,10 @@ def _claim(source: Store, target: Store, before: bytes | None, timestamp: bytes)
         raise _published_there(target.directory)
     target.probe()
     target.replace(target.directory / MOVED_HERE, b"\n".join(dict.fromkeys(marks)))
-    if before is None and (keep := settings.load(source).keep_releases):
+    keep = settings.load(source).keep_releases
+    if target.moved_to():  # It moves back, to a place whose setting is out of date.
+        settings.change(target, lambda old: replace(old, keep_releases=keep))
+    elif before is None and keep:
         settings.change(target, lambda old: replace(old, keep_releases=old.keep_releases or keep))
 
 

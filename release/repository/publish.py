@@ -44,6 +44,7 @@ from release.repository.errors import (
     RefusedError,
     RepositoryError,
 )
+from release.repository.old_collectors import stop_old_collectors
 from release.repository.state import State, load_state
 from release.repository.store import Store
 from release.repository.supplements import Change, File, carry_over
@@ -110,6 +111,7 @@ class Repository:
         """Publish an edit and return the names of the signed roles. Raises ThresholdError."""
         for each in prunings:
             retention.apply(edit, each)
+        stop_old_collectors(self.store, edit.state)
         signed = edit.publish()
         self.written = (self.written or set()) | edit.transaction.written
         self.pruned += prunings
