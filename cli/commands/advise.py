@@ -59,6 +59,7 @@ from tools.workspace import repo_root
     is_flag=True,
     help="Publish even if the feeds are older than the last ones, or seem to be incomplete.",
 )
+@click.option("--skip-empty", is_flag=True, help="Skip a CHANNEL without a release; do not fail.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @repository_option
 @keys_option
@@ -68,6 +69,7 @@ def advise(
     feed_flags: FeedFlags,
     scheduler: str | None,
     force: bool,
+    skip_empty: bool,
     as_json: bool,
     repository: Path | None,
     keys: Path | None,
@@ -91,10 +93,15 @@ def advise(
         raise click.UsageError("--force is for one run, and cannot be combined with --daily")
     repo, own = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
     if scheduler is not None:
-        task = _daily_task(repo, channels, count, feed_flags, keys, brand)
+        task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
         click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
         return
-    chosen = _releases(repo, channels, count)
+    chosen = _releases(repo, channels, count, skip_empty)
+    if not chosen:
+        log(f"nothing to do: there is no release in {' or '.join(channels) or 'any channel'}")
+        if as_json:
+            click.echo(json.dumps({"releases": []}, indent=2))
+        return
     for role in (*chosen, "snapshot", "timestamp"):
         repo.keys.signers(role)  # Fail, or ask for a passphrase, before the long work.
     config = settings.load(brand_dir(brand))
@@ -135,14 +142,19 @@ def advise(
 _HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "revision")
 
 
-def _releases(repo: Repository, channels: Sequence[str], count: int) -> dict[str, list[Version]]:
+def _releases(
+    repo: Repository, channels: Sequence[str], count: int, skip_empty: bool
+) -> dict[str, list[Version]]:
     state, chosen = repo.state(), {}
     every = state.channel_names() if state else repo.keys.keyring.channels
     for name in channels or every:
         channel = state.channel(name) if state else None
         if channel and channel.offers:
             chosen[name] = [offer.version for offer in channel.offers[:count]]
-    if empty := [name for name in channels or (() if chosen else every) if name not in chosen]:
+    empty = [name for name in channels or (() if chosen else every) if name not in chosen]
+    if skip_empty:  # A misspelled name is still an error.
+        empty = [name for name in empty if name not in every]
+    if empty:
         raise RepositoryError(
             f"there is no release in {' or '.join(empty)}",
             "list the releases",
@@ -185,6 +197,7 @@ def _daily_task(
     flags: FeedFlags,
     keys: Path | None,
     brand: str,
+    skip_empty: bool,
 ) -> schedule.Task:
     """Return this invocation with absolute paths, so that it can run anywhere."""
     argv = [str((assembled_product() or repo_root()) / "strake"), "advise", *channels]
@@ -198,6 +211,7 @@ def _daily_task(
         "--max-age": None if flags.max_age is None else f"{flags.max_age:.0f}s",
     }
     argv += [word for flag, value in feeds.items() if value for word in (flag, value)]
+    argv += ["--skip-empty"] * skip_empty
     argv += ["--offline"] * flags.offline + ["--refresh-feeds"] * flags.refresh
     roles = {"snapshot", "timestamp", *(channels or repo.keys.keyring.channels)}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]

@@ -78,6 +78,10 @@ def test_it_publishes_what_an_audit_finds(tmp_path, monkeypatch):
     assert line.startswith("17 1 * * * ")  # not at the time of `refresh`, which needs the same lock
     with pytest.raises(RepositoryError, match="no release in beta"):
         run("alpha", "beta")
+    assert json.loads(run("beta", "--skip-empty", "--json")) == {"releases": []}
+    assert "alpha" in run("alpha", "beta", "--skip-empty")
+    with pytest.raises(RepositoryError, match="no release in stabel"):
+        run("stabel", "--skip-empty")
 
 
 def test_an_audit_refuses_the_shrunken_feed_that_advise_refuses(tmp_path, monkeypatch):

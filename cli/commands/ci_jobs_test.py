@@ -18,7 +18,10 @@ from unittest import mock
 
 import pytest
 
+from cli.audit_options import FeedFlags, open_feeds
 from cli.testkit import call, small_tree, stub_slow_operations
+from release.audit import contents
+from release.audit import testkit as kit
 from release.bump.report import Report
 from release.bump.run import Result
 from release.cut.testkit import FakeTree
@@ -182,6 +185,21 @@ def test_the_jobs_release_in_order(platform, make_project, monkeypatch):
     version = project.current("alpha")["version"]
     assert project.pushed(f"acme/v{version}")[0] == f"Sign the UKI of {version}"
     assert {f"Sign the UKI of {version}", "Meanwhile"} <= set(project.pushed("main"))
+
+    feeds = kit.write_feeds(
+        project.home.parent,
+        kit.tracker(("openssl", "CVE-2026-1000", {"fixed_version": "3.0-2"})),
+        [kit.cna_record("CVE-2026-2000", ["net/x25/a.c"])],
+    )
+    flags = FeedFlags(feeds.debian, feeds.kernel)
+    sbom = kit.cyclonedx([kit.control("libssl", "3.0-1", "openssl")])
+    files = {".cdx.json": ("sbom-cyclonedx", sbom)}
+    audited = contents.of_directory(kit.write_release(project.home.parent / "sbom", files, version))
+    with monkeypatch.context() as patch:  # The fake build's SBOM lists no Debian package.
+        patch.setattr(contents, "of_published", lambda *_: audited)
+        patch.setattr("cli.commands.advise.open_feeds", lambda _, own: open_feeds(flags, own))
+        assert run("advise", scheduled=True) == {"alpha-1", "online-1"}
+    assert (project.home.parent / "repository/advisories/alpha/feed.atom").is_file()
 
     run("promote", channel="beta", version=version, fails="beta")
     assert run("qualify", scheduled=True) == {"qualifiers-1"}

@@ -82,7 +82,7 @@ def test_the_files_are_valid_for_every_kind_of_key_and_repository(
         assert jobs["refresh"]["variables"]["STRAKE_REPOSITORY"]["value"] == repository
     assert not gitlab_schema.is_valid({"cut": {**jobs["refresh"], "id_tokens": ["wrong"]}})
     files = sorted(tmp_path.glob("out*/.github/workflows/*.yml"))
-    assert len(files) == 7 * len(SETUPS)
+    assert len(files) == 8 * len(SETUPS)
     argv = [actionlint, "-shellcheck=", "-pyflakes=", *files]
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -97,6 +97,7 @@ def test_each_job_has_only_its_own_keys_and_no_secret(tree):
         assert keys["cut-alpha"] == {"alpha-1", "artifacts-1", "online-1"}
         assert keys["qualify-beta"] == {"qualifiers-1"}
         assert keys["promote-stable"] == keys["renew-stable"] == {"stable-1", "online-1"}
+        assert keys["advise-stable"] == keys["renew-stable"]
         assert keys["refresh"] == {"online-1"}
         assert not any(job["secrets"] for job in jobs)
         policies = aws_policies(ok("ci", "access", platform, "--project", "acme/os").stdout)

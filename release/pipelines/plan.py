@@ -181,6 +181,7 @@ def make_plan(settings: Settings, keys: BrandKeys) -> tuple[Pipeline, ...]:
         Pipeline("promote", tuple(map(maker.promote, channels[1:])), (_PROMOTED, *_ADMISSION)),
         Pipeline("refresh", (maker.refresh(),), cron="47 */6 * * *"),
         Pipeline("renew", tuple(map(maker.refresh, channels)), cron="17 3 * * *"),
+        Pipeline("advise", tuple(map(maker.advise, channels)), cron="17 4 * * *"),
     )
     return tuple(each for each in pipelines if each.jobs)
 
@@ -231,6 +232,12 @@ class _Jobs:
         name = f"renew-{channel}" if channel else "refresh"
         identity = self.keys.identity(name, (channel, *_ONLINE) if channel else _ONLINE)
         return self._job(name, identity, ["./strake refresh"], minutes=30)
+
+    def advise(self, channel: str) -> Job:
+        """It signs with the same keys as `renew`, so it shares that identity."""
+        identity = self.keys.identity(f"renew-{channel}", (channel, *_ONLINE))
+        command = f"./strake advise --skip-empty {channel}"
+        return self._job(f"advise-{channel}", identity, [command], minutes=120)
 
     def _job(
         self,
