@@ -1,4 +1,4 @@
-"""`./strake bench`: run benchmarks and print the results next to their limits."""
+"""`./strake bench`: run benchmarks and print the results next to their limits and targets."""
 
 from __future__ import annotations
 
@@ -43,8 +43,12 @@ def bench() -> None:
     ./strake bench image
     ./strake bench image --record && ./strake docs generate    update the manual's figures
 
-    Exits with status 1 if a result is over its limit. A missed target is only reported. Run
-    benchmarks on an idle machine.
+    A limit must hold: a result that breaks it is marked FAILED, and the exit status is 1. A target
+    is only reported as met or missed. Run benchmarks on an idle machine.
+
+    With --json, `value`, `limit` and `target` are costs, so lower is better: a rate is the time per
+    operation, and etcd's "2 times as fast" is 50 %. `met` is about the limit, and `target_met`
+    about the target.
     """
 
 
@@ -72,7 +76,7 @@ def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_j
     ./strake bench image --beside ../before/dist/os.image/strake
 
     Boot times depend on the host, so they have no absolute limit. With --beside, the two images are
-    booted alternately, and the ratio of their times to login is checked against its limit.
+    booted alternately, and the ratio of their times to login has a limit and a target.
     """
     from cli.commands.boot import image_dir, vm_programs
     from cli.commands.build import IMAGE, product_target, run_build
@@ -155,11 +159,10 @@ def etcd(
 
     The image's root file system is built first, and its etcd runs on this host with the image's
     Python, libraries and compiled modules. The two servers run alternately, and both acknowledge a
-    write only after fdatasync. Results are costs as a percentage of upstream etcd's: 50 % means
-    twice the requests per second.
+    write only after fdatasync. Throughput is shown as a multiple of upstream etcd's.
 
-    With --beside, both checkouts run their server as `./strake run etcd` does, and a case meets its
-    target if it costs no more than the other checkout's slowest round.
+    With --beside, both checkouts run their server as `./strake run etcd` does, and each case has a
+    limit instead of a target: it must be as fast as the other checkout's slowest round.
     """
     from cli.commands.try_setup import containers
     from cli.compiled import prepare
@@ -305,8 +308,8 @@ def update_server(machines: int, seconds: int, as_json: bool) -> None:
     ./strake bench update-server --machines 1000000
 
     The server, PostgreSQL and the load share two CPUs. All machines are in one group, whose rollout
-    is at 10 % with at most 100 updates at once. Throughput is shown as the time per check at full
-    load: 0.5 ms means 2000 checks a second. A million machines take several minutes to register.
+    is at 10 % with at most 100 updates at once. A million machines take several minutes to
+    register.
     """
     from qa.bench.update_server import measure
 
@@ -412,7 +415,7 @@ def container_build(rounds: int, files: int, as_json: bool) -> None:
 
 
 def _finish(rows: list[Row], as_json: bool) -> None:
-    """Print the results, and exit with status 1 if one is over its limit."""
+    """Print the results, and exit with status 1 if one breaks its limit."""
     click.echo(json.dumps([row.as_dict() for row in rows], indent=2) if as_json else table(rows))
     _record(rows)
     sys.exit(1 if any(row.met is False for row in rows) else 0)

@@ -12,6 +12,6 @@
 `mvcc`, `raft` and `transport` are micro-benchmarks of single components of the etcd server.
 """
 
-from qa.bench._row import Row, table
+from qa.bench._row import AS_LONG, Display, Row, table
 
-__all__ = ["Row", "table"]
+__all__ = ["AS_LONG", "Display", "Row", "table"]

@@ -7,8 +7,30 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
+class Display:
+    """How people read a row's numbers: `scale` times the cost, or with `inverse`, divided by it."""
+
+    unit: str
+    scale: float = 1
+    inverse: bool = False
+    name: str = ""
+    """The label, if the row's name does not fit this unit."""
+
+    def convert(self, cost: float) -> float:
+        """Return a cost in this unit."""
+        return self.scale / cost if self.inverse else self.scale * cost
+
+
+AS_LONG = Display("times as long")
+
+
+@dataclass(frozen=True, slots=True)
 class Row:
-    """A measurement and its upper limit, if it has one. Lower values are better."""
+    """A measured cost. A limit must hold, whereas a target is only reported as met or missed.
+
+    Lower values are better, and JSON has them as they are. For people, `display` can turn them into
+    a rate or a ratio.
+    """
 
     name: str
     value: float
@@ -16,12 +38,35 @@ class Row:
     limit: float | None = None
     note: str = ""
     decimals: int = 1
-    """The number of decimal places of `value` in the table."""
+    """The number of decimal places of `measured`."""
+    target: float | None = None
+    display: Display | None = None
 
     @property
     def met(self) -> bool | None:
         """Whether the value is within the limit, or None if there is no limit."""
         return None if self.limit is None else self.value <= self.limit
+
+    @property
+    def target_met(self) -> bool | None:
+        """Whether the value reaches the target, or None if there is no target."""
+        return None if self.target is None else self.value <= self.target
+
+    @property
+    def label(self) -> str:
+        """The name that goes with `measured`."""
+        return self._display.name or self.name
+
+    @property
+    def measured(self) -> str:
+        """The value with its unit, for people."""
+        return self._with_unit(f"{self._display.convert(self.value):.{self.decimals}f}")
+
+    def format_bound(self, bound: float | None) -> str:
+        """Return the limit or the target in the unit of `measured`."""
+        if bound is None:
+            return ""
+        return self._with_unit(f"{round(self._display.convert(bound), 2):g}")
 
     def as_dict(self) -> dict[str, object]:
         """Return the row as a JSON object."""
@@ -32,20 +77,40 @@ class Row:
             "limit": self.limit,
             "met": self.met,
             "note": self.note,
+            "target": self.target,
+            "target_met": self.target_met,
         }
+
+    @property
+    def _display(self) -> Display:
+        return self.display or Display(self.unit)
+
+    def _with_unit(self, number: str) -> str:
+        unit = self._display.unit
+        return f"{number}{unit}" if unit.startswith("/") else f"{number} {unit}".rstrip()
+
+
+_HEADINGS = ("name", "measured", "limit", "", "target", "", "note")
+_ALIGNMENTS = "<>><><<"
 
 
 def table(rows: Sequence[Row]) -> str:
-    """Format rows as a text table with aligned columns."""
-    cells = [("name", "measured", "limit", "", "note")]
-    for row in rows:
-        limit = "" if row.limit is None else f"{row.limit:g} {row.unit}"
-        verdict = {True: "ok", False: "OVER", None: ""}[row.met]
-        measured = f"{row.value:.{row.decimals}f} {row.unit}"
-        cells.append((row.name, measured, limit, verdict, row.note))
-    widths = [max(len(line[i]) for line in cells) for i in range(len(cells[0]))]
-    lines = []
-    for name, measured, limit, verdict, note in cells:
-        text = f"{name:<{widths[0]}}  {measured:>{widths[1]}}  {limit:>{widths[2]}}"
-        lines.append(f"{text}  {verdict:<{widths[3]}}  {note}".rstrip())
-    return "\n".join(lines)
+    """Format rows as a text table with aligned columns. Columns that no row uses are left out."""
+    body = [
+        (
+            row.label,
+            row.measured,
+            row.format_bound(row.limit),
+            {True: "ok", False: "FAILED", None: ""}[row.met],
+            row.format_bound(row.target),
+            {True: "met", False: "missed", None: ""}[row.target_met],
+            row.note,
+        )
+        for row in rows
+    ]
+    lines = [_HEADINGS, *body]
+    used = [at for at in range(len(_HEADINGS)) if any(line[at] for line in body)]
+    formats = {at: f"{_ALIGNMENTS[at]}{max(len(line[at]) for line in lines)}" for at in used}
+    return "\n".join(
+        "  ".join(format(line[at], spec) for at, spec in formats.items()).rstrip() for line in lines
+    )

@@ -13,7 +13,7 @@ import statistics
 from collections.abc import Callable
 from pathlib import Path
 
-from qa.bench import Row
+from qa.bench import AS_LONG, Row
 from tools.vm.check import BootReport, Limits, boot_check
 from tools.vm.errors import VmError
 from tools.vm.image import Image
@@ -23,8 +23,9 @@ from tools.vm.prompt import wait_login
 from tools.vm.spec import Accel, Credential
 
 _BASE = Options(name="bench", memory=512, accel=Accel.TCG)
-IDLE_MIB, SLOT_MB = 95.0, 170.0
-LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET = 1.5, 1.15
+IDLE_LIMIT_MIB, IDLE_TARGET_MIB = 95.0, 80.0
+SLOT_LIMIT_MB, SLOT_TARGET_MB = 170.0, 140.0
+LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET = 1.25, 1.0
 """The time from power-on to login, as a multiple of the baseline image's."""
 MINIMUM_MEMORY = ((True, 96), (False, 128))
 """The memory in MiB in which a direct kernel boot (True) and a UEFI boot must reach the login."""
@@ -94,7 +95,10 @@ def rows(
         results.append(_low_memory_row(report, direct, memory))
     slot = Image.load(directory).slot
     if slot is not None:
-        results.append(Row("root slot", slot.stat().st_size / 1e6, "MB", SLOT_MB, slot.name))
+        size = slot.stat().st_size / 1e6
+        results.append(
+            Row("root slot", size, "MB", SLOT_LIMIT_MB, slot.name, target=SLOT_TARGET_MB)
+        )
     return results
 
 
@@ -116,8 +120,9 @@ def _boot_rows(reports: list[BootReport], direct: bool) -> list[Row]:
         name = f"power-on to login, {mode}"
         rows.append(Row(name, statistics.median(logins), "s", None, _spread(logins)))
     if used:
-        limit, note = None if direct else IDLE_MIB, "512 MiB minus available memory"
-        rows.append(Row(f"idle memory, {mode}", statistics.median(used), "MiB", limit, note))
+        limit, target = (None, None) if direct else (IDLE_LIMIT_MIB, IDLE_TARGET_MIB)
+        name, note = f"idle memory, {mode}", "512 MiB minus available memory"
+        rows.append(Row(name, statistics.median(used), "MiB", limit, note, target=target))
     rows.append(Row(f"problems, {mode}", float(len(problems)), "", 0.0, "; ".join(problems)))
     return rows
 
@@ -129,9 +134,9 @@ def _baseline_rows(baseline: list[BootReport], current: list[BootReport]) -> lis
     rows = []
     if ratios:
         name = "power-on to login, relative to baseline"
-        note = f"{_spread(ratios, 2)}; target {LOGIN_RATIO_TARGET}"
-        ratio = statistics.median(ratios)
-        rows.append(Row(name, ratio, "times", LOGIN_RATIO_LIMIT, note, decimals=2))
+        ratio, note = statistics.median(ratios), _spread(ratios, 2)
+        limit, target = LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET
+        rows.append(Row(name, ratio, "times", limit, note, 2, target=target, display=AS_LONG))
     # Without this row, a baseline that never boots would let the comparison pass unnoticed.
     failed = [report for report in baseline if not report.login]
     note = "; ".join(sorted({problem for report in failed for problem in report.problems}))

@@ -70,7 +70,7 @@ def test_a_failed_boot_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Pa
     assert rows["problems with 96 MiB, direct kernel"] == (1.0, False)
 
 
-@pytest.mark.parametrize(("login", "expected"), [(8.0, (1.5, True)), (6.0, (2.0, False))])
+@pytest.mark.parametrize(("login", "expected"), [(9.6, (1.25, True)), (8.0, (1.5, False))])
 def test_login_time_is_limited_relative_to_the_baseline(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, login: float, expected: tuple[float, bool]
 ) -> None:

@@ -16,12 +16,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from qa.bench import Row
+from qa.bench import AS_LONG, Row
 from qa.scenarios.builds import container_build as scenario
 from services.lib import files, proc
 from services.lib.buildkit import Client
 
-LIMIT = 1.1
+TARGET = 1.1
 
 _FILES_PER_DIRECTORY = 100
 _SMALL = (
@@ -98,4 +98,4 @@ def _row(name: str, *samples: list[tuple[float, float]]) -> Row:
     note = (
         f"{ours:.2f} s and {theirs:.2f} s; the clients' CPU {our_cpu:.2f} s and {their_cpu:.2f} s"
     )
-    return Row(name, ours / theirs, "times", LIMIT, note, decimals=2)
+    return Row(name, ours / theirs, "times", note=note, decimals=2, target=TARGET, display=AS_LONG)

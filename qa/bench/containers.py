@@ -7,10 +7,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from qa.bench import Row, containers_probes
+from qa.bench import AS_LONG, Row, containers_probes
 from tools.lab import System
 
-_READ_LIMIT_MS = 10
+_INSTALL_TARGET = 1.3
+_READ_TARGET_MS = 10
 # The images have only symbolic links and one page. They get their programs from the machine's /usr.
 _PREPARE = """\
 set -e
@@ -40,10 +41,11 @@ def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterat
     log(f"installing a container {rounds} times with gear and by hand")
     gear, by_hand = probe("install")
     note = f"{gear:.2f} s, and {by_hand:.2f} s by hand"
-    yield Row("install --start, beside a Quadlet", gear / by_hand, "times", None, note, 2)
+    name = "install --start, beside a Quadlet"
+    yield Row(name, gear / by_hand, "times", None, note, 2, target=_INSTALL_TARGET, display=AS_LONG)
     log("reading from the API")
     for path, seconds in probe("read").items():
-        yield Row(f"GET {path}", seconds * 1000, "ms", _READ_LIMIT_MS, "median")
+        yield Row(f"GET {path}", seconds * 1000, "ms", note="median", target=_READ_TARGET_MS)
     log("replacing a socket-activated container under load")
     answered, lost, slowest = probe("replace")
     note = f"{answered} answered, the slowest in {slowest:.2f} s"

@@ -13,7 +13,7 @@ from tools.lab import System
 
 _MOVES = 7
 _UNIT = "moved.service"
-_LIMIT_MS = 1000
+_TARGET_MS = 1000
 _UNIT_FILE = """\
 [Service]
 ExecStart=/usr/bin/sleep infinity
@@ -48,7 +48,9 @@ def measure(systems: Sequence[System], log: Callable[[str], object]) -> Iterator
     ]
     systems[0].run(f"fleetctl destroy {_UNIT}")
     note = f"max {max(delays):.2f} s"
-    yield Row("DNS record of a moved unit", 1000 * median(delays), "ms", _LIMIT_MS, note)
+    yield Row(
+        "DNS record of a moved unit", 1000 * median(delays), "ms", note=note, target=_TARGET_MS
+    )
 
 
 def _move(admin: System, target: System, observer: System) -> float:

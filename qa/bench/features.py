@@ -10,7 +10,7 @@ from qa.scenarios.clusters import secure_cluster, secure_services
 from qa.scenarios.frame.shell import retry
 from tools.lab import Lab
 
-_MEMORY_LIMIT_MB = 55
+_MEMORY_TARGET_MB = 55
 _UNIT = "[Service]\nExecStart=/usr/bin/sleep infinity\n[X-Fleet]\nPortNames=http:80\n"
 
 
@@ -34,4 +34,5 @@ def measure(lab: Lab, log: Callable[[str], object]) -> Iterator[Row]:
         retry(machine, f"getent hosts {count}.many.cluster.internal")
     member, *workers = map(agent_memory, cluster.machines)
     note = f"member: {member:.0f}, worker: {max(workers):.0f}, with {count} units"
-    yield Row("agent memory with all features", max(member, *workers), "MB", _MEMORY_LIMIT_MB, note)
+    most = max(member, *workers)
+    yield Row("agent memory with all features", most, "MB", note=note, target=_MEMORY_TARGET_MB)

@@ -17,10 +17,10 @@ import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from qa.bench import Row
+from qa.bench import AS_LONG, Display, Row
 from qa.bench.etcd.load import cpu_seconds
 from qa.faults.processes import LocalCluster, from_work_tree
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
@@ -57,7 +57,7 @@ class ClusterSize:
     target_rate: int
 
 
-SIZES = (ClusterSize(6_100, 61_000, 1_500), ClusterSize(10_000, 100_000, 4_000))
+SIZES = (ClusterSize(6_100, 61_000, 1_500), ClusterSize(10_000, 100_000, 6_000))
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,8 +147,10 @@ def _rows(size: ClusterSize, rounds: Sequence[Measurement]) -> list[Row]:
             f"{name}: per placement",
             median.cost / median.placed * 1e6,
             "µs",
-            1e6 / size.target_rate,
-            note,
+            note=note,
+            decimals=0,
+            target=1e6 / size.target_rate,
+            display=Display("/s", 1e6, inverse=True, name=f"{name}: placements"),
         ),
         Row(
             f"{name}: last tenth vs. first",
@@ -156,6 +158,8 @@ def _rows(size: ClusterSize, rounds: Sequence[Measurement]) -> list[Row]:
             "%",
             100 * MAX_SLOWDOWN,
             f"µs by tenth: {by_tenth}",
+            decimals=2,
+            display=replace(AS_LONG, scale=0.01),
         ),
         Row(f"{name}: memory", rounds[-1].memory / 1e6, "MB", MAX_MEMORY / 1e6),
     ]

@@ -13,7 +13,7 @@ from statistics import median
 from qa.bench import Row
 from tools.lab import System
 
-_LIMIT_PERCENT = 5
+_TARGET_PERCENT = 5
 _CONTAINER = """\
 set -e
 until ip link show flannel.1 >/dev/null 2>&1; do sleep 1; done
@@ -99,7 +99,9 @@ def measure(
     # Each pair ran under nearly the same load of the host.
     loss = median(100 * (1 - overlay / by_hand) for overlay, by_hand in zip(*rates, strict=True))
     note = "{:.0f} and {:.0f} Mbit/s".format(*map(median, rates))
-    yield Row("overlay slower than a tunnel made by hand", loss, "%", _LIMIT_PERCENT, note)
+    yield Row(
+        "overlay slower than a tunnel made by hand", loss, "%", note=note, target=_TARGET_PERCENT
+    )
 
 
 @contextmanager

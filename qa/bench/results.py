@@ -55,10 +55,7 @@ def load(path: Path) -> tuple[Run, ...]:
 
 def record(path: Path, title: str, command: str, source: str, rows: Sequence[Row]) -> None:
     """Store the rows of a run on this host, in place of an earlier run of the same command."""
-    figures = tuple(
-        Figure(row.name, f"{row.value:.{row.decimals}f} {row.unit}".strip(), row.note)
-        for row in rows
-    )
+    figures = tuple(Figure(row.label, row.measured, row.note) for row in rows)
     new = Run(title, command, this_host(), source, figures)
     runs = {run.command: run for run in load(path)}
     runs[command] = replace(new, title=runs[command].title) if command in runs else new

@@ -66,8 +66,8 @@ def compare(pairs: Sequence[tuple[Sample, Sample]]) -> list[Row]:
     plain = statistics.median(off.container_ms for _, off in pairs)
     share = f"{100 * container / plain:.1f} % of {plain:.0f} ms; target 5 ms on hardware"
     return [
-        Row("idle memory added", memory, "MiB", note="target 2 MiB"),
-        Row("boot time added", boot, "%", note="target 3 %"),
+        Row("idle memory added", memory, "MiB", target=2),
+        Row("boot time added", boot, "%", target=3),
         Row("time added to a container's run", container, "ms", note=share),
     ]
 

@@ -25,14 +25,18 @@ from typing import Any
 import httpx
 import uvloop
 
-from qa.bench import Row
+from qa.bench import Display, Row
 from qa.bench.etcd.certificate import write_certificate
 from qa.bench.update_server_load import APP_ID, GROUP, NEW, OLD, LoadError, Machines
 from tools.testing.postgres import Postgres, postgres
 
 TARGET_MACHINES = 100_000
+TARGET_RATE = 3000
+"""The checks per second at full load."""
 RATE = 2000
+"""The checks per second at which latencies are measured."""
 _P99_MS, _PAGE_MS, _MEMORY_MB = 50, 300, 250
+"""Targets. This benchmark has no limits."""
 _CLIENTS = 128
 _START_TIMEOUT_S = 120
 _REFRESH_S = 3
@@ -74,7 +78,7 @@ def measure(count: int, seconds: float, base: Path, log: Callable[[str], object]
             raise LoadError(f"a check failed: {errors.exceptions[0]!r}") from errors
     if count <= TARGET_MACHINES:
         return rows
-    return [replace(row, limit=None) for row in rows]
+    return [replace(row, target=None) for row in rows]
 
 
 async def _collect(rows: AsyncIterator[Row]) -> list[Row]:
@@ -108,7 +112,7 @@ class _Run:
                 if not 0 < len(machines.updated) == succeeded:
                     raise LoadError(f"{len(machines.updated)} machines updated, not {succeeded}")
             peak = _megabytes([server.pid], "status", "VmHWM")
-            yield Row("server's memory, peak", peak, "MB", _MEMORY_MB, decimals=0)
+            yield Row("server's memory, peak", peak, "MB", decimals=0, target=_MEMORY_MB)
         shared = _megabytes(self._db.pids(), "smaps_rollup", "Pss")
         yield Row("PostgreSQL's memory", shared, "MB", note="default settings", decimals=0)
         size = int(self._db.sql(self._url, "SELECT pg_database_size(current_database())"))
@@ -133,8 +137,8 @@ class _Run:
                 pages.append(await _page_ms(api, _GROUP_PAGE))
             yield _p99(name, load.result(), _P99_MS)
         note = f"during that load; slowest {max(pages):.0f} ms"
-        yield Row("a group's page", median(pages), "ms", _PAGE_MS, note, decimals=0)
-        yield await self._cost("check", server, machines, limit=1000 / RATE)
+        yield Row("a group's page", median(pages), "ms", note=note, decimals=0, target=_PAGE_MS)
+        yield await self._cost("check", server, machines, target=1000 / TARGET_RATE)
         fresh = Machines(server.port, keep_alive=False, updated=machines.updated)
         yield await self._cost("check, new connection", server, fresh)
         latencies = await fresh.pace(itertools.cycle(sample), RATE, self._seconds)
@@ -149,9 +153,9 @@ class _Run:
         server: _Server,
         machines: Machines,
         all_of: Iterator[int] | None = None,
-        limit: float | None = None,
+        target: float | None = None,
     ) -> Row:
-        """Return the time per check at full load, which is the inverse of the throughput."""
+        """Return the time per check at full load, which is displayed as checks per second."""
         self._log(f"{name}: as many as possible")
 
         def clocks() -> tuple[float, ...]:
@@ -164,7 +168,9 @@ class _Run:
             1000 * (b - a) / checks for a, b in zip(before, clocks(), strict=True)
         )
         cpu = f"CPU ms: server {own:.2f}, database {db:.2f}, load {load:.2f}"
-        return Row(f"time per {name}", wall, "ms", limit, f"{1000 / wall:.0f} a second; {cpu}", 2)
+        kind, comma, condition = name.partition(",")
+        rate = Display("/s", 1000, inverse=True, name=f"{kind}s{comma}{condition}")
+        return Row(f"time per {name}", wall, "ms", None, cpu, 0, target=target, display=rate)
 
     @contextlib.contextmanager
     def _server(self, *flags: str) -> Iterator[_Server]:
@@ -213,9 +219,10 @@ async def _page_ms(api: httpx.AsyncClient, paths: Iterable[str]) -> float:
     return 1000 * (time.monotonic() - start)
 
 
-def _p99(name: str, latencies: list[float], limit: float | None) -> Row:
+def _p99(name: str, latencies: list[float], target: float | None) -> Row:
     note = f"at {RATE} a second; median {1000 * median(latencies):.1f} ms"
-    return Row(f"p99 of a {name}", 1000 * latencies[len(latencies) * 99 // 100], "ms", limit, note)
+    p99 = 1000 * latencies[len(latencies) * 99 // 100]
+    return Row(f"p99 of a {name}", p99, "ms", note=note, target=target)
 
 
 def _cpu(pids: Iterable[int]) -> float:

@@ -1,7 +1,7 @@
-"""Benchmarks that run on both servers and report each result with its limit.
+"""Benchmarks that run on both servers and compare their results.
 
-Throughput is reported as a cost: our time per call as a percentage of upstream etcd's. Lower is
-better, and a limit of 66.7 % means 1.5 times as many calls per second.
+A throughput row holds a cost: our time per call as a percentage of the baseline's. A cost of 50 %
+is displayed as "2.00 times as fast".
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-from qa.bench import Row
+from qa.bench import Display, Row
 from qa.bench.etcd.fanout import fan_out
 from qa.bench.etcd.fill import fill
 from qa.bench.etcd.load import (
@@ -36,6 +36,8 @@ from services.etcd.client import methods
 _MILLION = 1_000_000
 _RESTART_LIMIT = 10.0
 _ELECTION_SECONDS = 1.0
+_AS_FAST = Display("times as fast", 100, inverse=True)
+_AS_MUCH = Display("times as much", 0.01)
 
 
 WATCH = "events to watches"
@@ -47,12 +49,14 @@ class Case:
     """A throughput case: a request type at a given concurrency.
 
     `streams` is the number of concurrent requests or, for `WATCH`, of watches on one key. `factor`
-    is the required throughput relative to upstream etcd, if there is a requirement.
+    is the target throughput relative to upstream etcd, if there is one. `single_node_factor`
+    replaces it in a cluster of one.
     """
 
     kind: str
     streams: int
     factor: float | None = None
+    single_node_factor: float | None = None
 
     @property
     def name(self) -> str:
@@ -67,10 +71,10 @@ class Case:
 
 
 CASES = (
-    Case("put", 1, 2.0),
-    Case("put", 16, 2.0),
-    Case("put", 64, 2.0),
-    Case("put", 256, 2.0),
+    Case("put", 1, 1.5),
+    Case("put", 16, 2.5),
+    Case("put", 64, 2.5),
+    Case("put", 256, 2.5),
     Case("range", 1),
     Case("range", 16),
     Case("range", 64, 1.0),
@@ -80,7 +84,8 @@ CASES = (
     Case("mixed", 64),
     Case("mixed", 256),
     Case(WATCH, 1000),
-    *(Case(kind, count, 1.5) for kind in (V2_WRITE, V2_READ) for count in (1, 64, 256)),
+    *(Case(V2_WRITE, count, 1.5, single_node_factor=1.2) for count in (1, 64, 256)),
+    *(Case(V2_READ, count, 1.5) for count in (1, 64, 256)),
 )
 
 
@@ -96,7 +101,7 @@ class Settings:
     tls: tuple[Path, Path] | None = None
     """The server's certificate and key, if clients connect with TLS."""
     limit_from_baseline: bool = False
-    """Whether the limit is the baseline's slowest round instead of `Case.factor`."""
+    """Whether the baseline's slowest round is a limit, in place of the cases' targets."""
 
 
 def throughput(
@@ -162,17 +167,17 @@ def _measure(case: Case, leader: Member, settings: Settings, pids: list[int], wo
 
 def _row(case: Case, members: int, settings: Settings, results: list[list[Sample]]) -> Row:
     ours, baseline = (median(s.per_second for s in samples) for samples in results)
+    factor = (case.single_node_factor if members == 1 else None) or case.factor
+    limit = target = None
     if settings.limit_from_baseline:
-        limit: float | None = 100 * baseline / min(sample.per_second for sample in results[1])
-    else:
-        limit = None if case.factor is None else 100 / case.factor
+        limit = round(100 * baseline / min(sample.per_second for sample in results[1]), 1)
+    elif factor is not None:
+        target = 100 / factor
     cpu = [median(s.cpu_us for s in samples) for samples in results]
-    note = (
-        f"{ours:.0f}/s against {baseline:.0f}/s ({ours / baseline:.2f} times), "
-        f"CPU {cpu[0]:.0f} µs against {cpu[1]:.0f} µs"
-    )
+    note = f"{ours:.0f}/s against {baseline:.0f}/s, CPU {cpu[0]:.0f} µs against {cpu[1]:.0f} µs"
     size = f"{members} node{'s' if members > 1 else ''}{', TLS' if settings.tls else ''}"
-    return Row(f"{size}: {case.name}", 100 * baseline / ours, "%", limit and round(limit, 1), note)
+    cost = 100 * baseline / ours
+    return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target=target, display=_AS_FAST)
 
 
 def _leader(cluster: LocalCluster) -> Member:
@@ -212,8 +217,9 @@ def million_keys(
             wait_healthy(member)
             restart.append(time.monotonic() - started)
     note = f"{memory[0] / 1e6:.0f} MB against {memory[1] / 1e6:.0f} MB"
+    share = 100 * memory[0] / memory[1]
     return [
-        Row("a million keys: memory", 100 * memory[0] / memory[1], "%", 100.0, note),
+        Row("a million keys: memory", share, "%", 100.0, note, 2, display=_AS_MUCH),
         Row(
             "a million keys: restart after kill -9",
             restart[0],

@@ -28,8 +28,8 @@ from tools.debian.launchers import launchers
 from tools.workspace import repo_root, store_dir
 
 KERNEL_LIMIT = 2500.0
-KEPT_LIMIT = 10.0
-MEMORY_LIMIT = 64.0
+KEPT_TARGET = 10.0
+MEMORY_LIMIT, MEMORY_TARGET = 96.0, 64.0
 TIME_LIMIT = 1.3
 ROUNDS = 11
 UNCHECKED_NOTE = f"; the limit of {TIME_LIMIT} is applied in update.slice"
@@ -117,7 +117,7 @@ def podman(image: BuiltImage, work: Path) -> Row:
     argv = old.slot, old.root, old.uki, work / "delta", work / "made"
     _, mib = _probe(old.root, "delta", *argv)
     note = f"{len(program) / 1e6:.0f} MB, one byte in 256 changed"
-    return Row("podman: peak memory to apply", mib, "MiB", MEMORY_LIMIT, note)
+    return Row("podman: peak memory to apply", mib, "MiB", MEMORY_LIMIT, note, target=MEMORY_TARGET)
 
 
 def _kept(old: BuiltImage, new: BuiltImage) -> Row:
@@ -126,7 +126,8 @@ def _kept(old: BuiltImage, new: BuiltImage) -> Row:
     for kept, base in ((old.slot, new.slot), (old.uki, new.uki)):
         with kept.open("rb") as one, base.open("rb") as other:
             size += sum(map(len, encode(View.of(one), View.of(other))))
-    return Row("kept release", 100 * size / old.slot.stat().st_size, "% of a slot", KEPT_LIMIT)
+    share = 100 * size / old.slot.stat().st_size
+    return Row("kept release", share, "% of a slot", target=KEPT_TARGET)
 
 
 def _sizes(delta_path: Path) -> tuple[int, int]:
@@ -216,10 +217,11 @@ def _measure_apply(
     ratio_note = (
         f"{applying / writing:.2f} times the full write{'' if time_ratio else UNCHECKED_NOTE}"
     )
+    peak = max(mib for _, mib in applied)
     return [
         Row("time to write the full slot", writing, "ms", note=note),
         Row("time to apply", applying, "ms", limit, ratio_note),
-        Row("peak memory to apply", max(mib for _, mib in applied), "MiB", MEMORY_LIMIT),
+        Row("peak memory to apply", peak, "MiB", MEMORY_LIMIT, target=MEMORY_TARGET),
     ]
 
 

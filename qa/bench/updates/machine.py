@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from qa.bench import Row
-from qa.bench.boot import IDLE_MIB, SLOT_MB
+from qa.bench.boot import IDLE_LIMIT_MIB, IDLE_TARGET_MIB, SLOT_LIMIT_MB, SLOT_TARGET_MB
 from qa.bench.builds import BenchError
 from qa.bench.updates import apply_probe, etcd_probe
-from qa.bench.updates.deltas import MEMORY_LIMIT, TIME_LIMIT, UNCHECKED_NOTE
+from qa.bench.updates.deltas import MEMORY_LIMIT, MEMORY_TARGET, TIME_LIMIT, UNCHECKED_NOTE
 from qa.scenarios.frame.machines import UPDATE_TIMEOUT_S, UpdateSetup, wait_booted
 from qa.scenarios.releases.derived import BootableRelease, adjacent_versions
 from qa.scenarios.releases.repository import publish
@@ -46,11 +46,11 @@ def idle(image: Path, programs: Programs, work: Path) -> list[Row]:
     report = boot_check(image, Options(name="bench", memory=512), programs, base=work)
     if report.memory_used is None:
         raise BenchError(f"the image did not boot: {'; '.join(report.problems)}")
+    name = "image: 512 MB minus available, idle"
+    size = BootableRelease.load(image).slot.stat().st_size
     return [
-        Row("image: 512 MB minus available, idle", report.memory_used, "MiB", IDLE_MIB),
-        Row(
-            "image: root slot", BootableRelease.load(image).slot.stat().st_size / 1e6, "MB", SLOT_MB
-        ),
+        Row(name, report.memory_used, "MiB", IDLE_LIMIT_MIB, target=IDLE_TARGET_MIB),
+        Row("image: root slot", size / 1e6, "MB", SLOT_LIMIT_MB, target=SLOT_TARGET_MB),
     ]
 
 
@@ -81,7 +81,7 @@ def updating(
             [result["during"] for result in updates],
             round(P99_LIMIT * quiet.value, 1),
         ),
-        Row("machine: agent's memory", process, "MiB", MEMORY_LIMIT, cached),
+        Row("machine: agent's memory", process, "MiB", MEMORY_LIMIT, cached, target=MEMORY_TARGET),
         *times,
     ]
 
