@@ -18,6 +18,7 @@ from release.cut.testkit import ROOT, FakeTree, make_tree
 from release.manifest import Manifest
 from release.qualification.result import Outcome
 from release.repository import Payload
+from services.lib.errors import StrakeError
 from tools.buildsystem.pants import BuildResult
 from tools.debian.lock import Lock
 from tools.vm.programs import Programs
@@ -44,6 +45,22 @@ _WITH_ROOT = (
 def call(*args: str) -> Result:
     """Run a command, given the arguments that follow `./strake`."""
     return CliRunner().invoke(strake, args)
+
+
+def ok(*args: object) -> Result:
+    """Run a command that must succeed."""
+    done = call(*map(str, args))
+    if done.exit_code != 0:
+        raise AssertionError((args, done.output)) from done.exception
+    return done
+
+
+def refusal(*args: str) -> str:
+    """Run a command that must be refused, and return its error with the hint."""
+    error = call(*args).exception
+    if not isinstance(error, StrakeError):
+        raise AssertionError(f"{args} was not refused") from error
+    return error.render()
 
 
 def small_tree(directory: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:

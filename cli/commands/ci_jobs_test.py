@@ -19,9 +19,9 @@ from unittest import mock
 import pytest
 
 from cli.audit_options import FeedFlags, open_feeds
-from cli.testkit import call, small_tree, stub_slow_operations
 from release.audit import contents
 from release.audit import testkit as kit
+from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.bump.report import Report
 from release.bump.run import Result
 from release.cut.testkit import FakeTree
@@ -37,12 +37,6 @@ read -r status <&"$REPLIES"
 exit "$status"
 """
 REASON = """it's "$VAULT_ADDR" `id`; $(touch x) --all"""
-
-
-def ok(*args):
-    done = call(*args)
-    assert done.exit_code == 0, (args, done.output, done.exception)
-    return done
 
 
 @dataclass

@@ -11,10 +11,9 @@ import pytest
 import yaml
 from jsonschema import Draft7Validator
 
-from cli.testkit import call, small_tree
+from cli.testkit import ok, refusal, small_tree
 from release.keys import load_keyring
 from release.keys.keyring import Keyless
-from services.lib.errors import StrakeError
 from tools.testing import conda
 from tools.testing.python import packages
 
@@ -47,18 +46,6 @@ def tree(tmp_path, monkeypatch):
     ok("brand", "new", "acme")
     monkeypatch.setenv("STRAKE_BRAND", "acme")
     return made
-
-
-def ok(*args):
-    done = call(*args)
-    assert done.exit_code == 0, (args, done.output, done.exception)
-    return done
-
-
-def refusal(*args):
-    error = call(*args).exception
-    assert isinstance(error, StrakeError), error
-    return error.render()
 
 
 def set_keys(tree, template, **changes):

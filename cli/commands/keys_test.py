@@ -8,11 +8,10 @@ import os
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from cli.testkit import call, small_tree, stub_slow_operations
+from cli.testkit import ok, refusal, small_tree, stub_slow_operations
 from release.cut.secureboot import load_certificate
 from release.keys import load_keyring
 from release.keys.service.testkit import MockKms, MockVault
-from services.lib.errors import StrakeError
 
 
 @pytest.fixture
@@ -43,18 +42,6 @@ def keyring(tree):
     ok("brand", "secure-boot")
     sign_and_commit(tree)
     return tree.brand.directory / "trust/keyring.toml"
-
-
-def ok(*args):
-    done = call(*args)
-    assert done.exit_code == 0, (args, done.output, done.exception)
-    return done
-
-
-def refusal(*args):
-    error = call(*args).exception
-    assert isinstance(error, StrakeError), error
-    return error.render()
 
 
 def sign_and_commit(tree):

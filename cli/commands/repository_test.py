@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from cli.rebuilders import load_rebuilder_keys
-from cli.testkit import call, small_tree, stub_slow_operations
+from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.bucket import path_at
 from release.bucket.testkit_memory import Connection, public_url
 from release.cut.testkit import NOW
@@ -41,13 +41,6 @@ def bucket(monkeypatch):
     monkeypatch.setattr("release.bucket.providers.connect", lambda *_: connection)
     with public_url(connection.path().bucket.read) as url:
         yield "s3://test/os", f"{url}/os"
-
-
-def ok(*words):
-    done = call(*map(str, words))
-    if done.exception:
-        raise AssertionError(done.output) from done.exception
-    return done
 
 
 def test_a_repository_moves_and_every_command_follows(tree, bucket, tmp_path, monkeypatch):

@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from cli.testkit import call, small_tree, stub_slow_operations
+from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.bump.testkit import copy_world, make_world
 from release.cut.testkit import NOW
 from tools.debian import commands, fetch, lock, testkit
@@ -45,12 +45,6 @@ def world(template, tmp_path, monkeypatch):
     monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(made.old.root))
     monkeypatch.delenv("STRAKE_MIRROR", raising=False)
     return made
-
-
-def ok(*words):
-    done = call(*map(str, words))
-    assert done.exception is None, (done.output, done.exception)
-    return done
 
 
 def test_a_release_can_be_rebuilt_after_debian_deleted_its_packages(world, tmp_path, monkeypatch):
