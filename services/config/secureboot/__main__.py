@@ -84,8 +84,7 @@ def _enroll(host: Host, options: argparse.Namespace, again: str) -> None:
     certificate = _read_certificate(options.certificate) if options.certificate else None
     plan = enrollment.plan(host, certificate, with_microsoft=not options.without_microsoft)
     is_on = host.firmware.state == "on"
-    # With Secure Boot on, a further machine owner key is measured only once a program uses it.
-    if plan.changes_chain or (plan.method and not is_on):
+    if enrollment.is_measured(host, plan):
         if options.confirm:
             _allow(host)
         pcr7.require_consent(host.root, "the enrollment", command=again)

@@ -20,8 +20,8 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     (done,) = map(Path, arguments)
     with pcr7.locked(root):
         host = Host.running(root)
-        if host and is_on_trial(host.uki):  # The fallback may need the earlier PCR 7.
-            return 0
+        if host and is_on_trial(host.uki) and len(host.esp.ukis) > 1:
+            return 0  # The fallback may need the earlier PCR 7.
         for name in change.finish(root):
             print(f"{name} is bound to the present state of Secure Boot")
         plan = updates.apply(host) if host else updates.Plan()

@@ -81,6 +81,20 @@ def plan(host: Host, certificate: bytes | None = None, *, with_microsoft: bool =
     return Plan(method, certificate, lists, files, with_shim != had_shim)
 
 
+def is_measured(host: Host, chosen: Plan) -> bool:
+    """Return whether an enrollment may change PCR 7.
+
+    With Secure Boot on, a further machine owner key is measured only once a program uses it. An
+    add-on that is ignored so far would use it at once.
+    """
+    if chosen.changes_chain or not chosen.method:
+        return chosen.changes_chain
+    key = signature_lists.Database((chosen.certificate,))
+    return host.firmware.state != "on" or any(
+        signed.is_listed(io.BytesIO(addon.read_bytes()), key) for addon in host.esp.addons
+    )
+
+
 def request(firmware: Firmware, chosen: Plan) -> str:
     """Ask the firmware to enroll at the next boot. Return what the owner has to do then."""
     try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from services.config.secureboot import enrollment, status
 from services.config.secureboot.host import Host
 from services.lib.cli.exits import report_errors
+from services.lib.secureboot import pcr7
 
 
 @report_errors()
@@ -29,7 +30,10 @@ def main(arguments: Sequence[str], root: Path = Path("/")) -> int:
     if options.phase == "prepare":
         host.write(host.files.for_esp(host.esp.places, with_shim=_wants_shim(host)))
         if options.enroll:
-            host.write(enrollment.plan(host).files)
+            plan = enrollment.plan(host)
+            if plan.method and host.firmware.state != "on":  # The running system has this firmware.
+                pcr7.require_consent(root, "the enrollment")
+            host.write(plan.files)
     elif text := _last_words(host, enroll=options.enroll):
         print(text)
     return 0

@@ -253,3 +253,42 @@ def test_the_installer_asks_the_firmware_only_at_the_end(root):
     for phase, entry in (("prepare", ""), ("finish", "secure-boot-keys-with-microsoft")):
         assert install.main([phase, str(root / "uki"), str(root / "esp"), "--enroll"], root) == 0
         assert firmware.read_text("LoaderEntryOneShot", LOADER) == entry
+
+
+def test_an_owner_key_that_makes_an_addon_load_needs_consent(root, capsys):
+    installed(root)
+    firmware, other = testkit.boot(root, "on", owner_keys=[BRAND]), testkit.certificate("other")
+    testkit.encrypt(root)
+    ignored = testkit.program({".cmdline": b"nosmt"}, [other])
+    testkit.write(root, {"boot/loader/addons/own.addon.efi": ignored, "other": other})
+    arguments = ["enroll", "--certificate", str(root / "other")]
+    assert main(arguments, root) == 1
+    assert "would not unlock STATE" in capsys.readouterr().err
+    assert not firmware.read("MokNew", SHIM)
+    assert main([*arguments, "--confirm"], root) == 0
+    assert not pcr7.at_risk(root)
+
+
+@pytest.mark.parametrize("has_fallback", [True, False])
+def test_a_change_ends_on_trial_unless_there_is_a_fallback(root, has_fallback):
+    installed(root)
+    testkit.boot(root, "off")
+    testkit.encrypt(root)
+    change.allow(root)
+    run_release(root, 2, FIRST, "+2-1")
+    if not has_fallback:
+        (root / "boot/EFI/Linux/os_1.efi").unlink()
+    testkit.write(root, {"proc/sys/kernel/random/boot_id": b"second"})
+    unit(root)
+    assert pcr7.at_risk(root) == ([] if has_fallback else ["STATE"])
+
+
+def test_the_installer_does_not_lock_the_machine_that_it_runs_on(root, capsys):
+    testkit.boot(root, "setup", [])
+    testkit.encrypt(root)
+    (root / "uki").write_bytes(testkit.uki(FIRST))
+    arguments = ["prepare", str(root / "uki"), str(root / "esp"), "--enroll"]
+    assert install.main(arguments, root) == 1
+    assert "would not unlock STATE" in capsys.readouterr().err
+    change.allow(root)
+    assert install.main(arguments, root) == 0
