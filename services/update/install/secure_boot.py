@@ -6,7 +6,8 @@ import contextlib
 import io
 from pathlib import Path
 
-from services.lib.secureboot import pcr7, sbat, signed
+from services.lib.disk import pe
+from services.lib.secureboot import boot_files, pcr7, sbat, signed
 from services.lib.secureboot.esp import Esp
 from services.lib.secureboot.firmware import Firmware
 from services.lib.version import Version
@@ -22,6 +23,7 @@ def require_accepted(
         UnsupportedError: it would not boot without an operator. The message gives the cause.
     """
     if firmware.state != "on":
+        _require_end_of_change(firmware.root, uki, version)
         return
     refusal, signers = f"{version} cannot boot this machine: Secure Boot is on, and", _signers(uki)
     is_new_key = running is None or signers != _signers(running)
@@ -43,10 +45,37 @@ def require_accepted(
             hint = "use a newer release"
             raise UnsupportedError(f"{refusal} the shim has revoked that release: {found}", hint)
     if is_new_key:
-        try:
-            pcr7.require_consent(firmware.root, f"the other Secure Boot key of {version}")
-        except pcr7.ConsentError as error:
-            raise UnsupportedError(error.message, error.advice, command=error.command) from error
+        _require_consent(firmware.root, f"the other Secure Boot key of {version}")
+    else:
+        _require_end_of_change(firmware.root, uki, version)
+
+
+def _require_consent(root: Path, change: str) -> None:
+    try:
+        pcr7.require_consent(root, change)
+    except pcr7.ConsentError as error:
+        raise UnsupportedError(error.message, error.advice, command=error.command) from error
+    if (consent := pcr7.read(root)) and consent.boot != pcr7.boot_id(root):
+        raise UnsupportedError(
+            f"{change} changes what the TPM measures, and the consent from an earlier boot is"
+            " about to end",
+            "allow that for the next boot",
+            command=pcr7.ALLOW,
+        )
+
+
+def _require_end_of_change(root: Path, uki: Path, version: Version) -> None:
+    """A release without boot files would keep the key slots of an allowed change for good."""
+    with uki.open("rb") as image:
+        if boot_files.SECTION in pe.sections(image):
+            return
+    consent = pcr7.read(root)
+    if consent and consent.boot == pcr7.boot_id(root) and any(consent.volumes.values()):
+        raise UnsupportedError(
+            f"{version} is too old to end the allowed change of Secure Boot, so the TPM would go on"
+            " unlocking in any state",
+            "reboot first",
+        )
 
 
 def _signers(uki: Path) -> tuple[bytes, ...]:
