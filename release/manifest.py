@@ -52,7 +52,7 @@ MAX_MANIFEST_SIZE = 1 << 20
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _KIND = re.compile(r"[a-z][a-z0-9-]{0,31}")
-_SHARED_KINDS = ("notes", "manual", "sdist", "wheel", "wheel-programs")
+_SHARED_KINDS = ("certificate", "notes", "manual", "sdist", "wheel", "wheel-programs")
 _RESERVED_KEYS = frozenset({"format", "version", "artifacts"})
 
 

@@ -7,7 +7,7 @@ import pytest
 from release.cut import CutError, cut
 from release.cut.promotion import Promotion, approve
 from release.cut.testkit import FIRST, NOW, assert_nothing_published
-from release.manifest import Kind
+from release.manifest import Kind, belongs_to
 from release.repository import DeltaGenerator, RefusedError, promote, roll_out
 from release.testkit import channel_of, pinned_root
 from release.verify import Selection, verify
@@ -128,3 +128,8 @@ def test_an_architecture_is_dropped_only_on_request(tree):
     with pytest.raises(RefusedError, match=f"lacks arm64, which {FIRST} in beta has"):
         ask()
     ask("arm64")
+
+
+def test_the_secure_boot_certificate_is_for_every_architecture():
+    assert not belongs_to("certificate", ["x86-64"])
+    assert belongs_to("uki", ["x86-64"])
