@@ -30,6 +30,8 @@ _DISK_MIB = 4096
 _ALLOW = "strakectl encryption allow-change"
 _PCR = "cat /sys/class/tpm/tpm0/pcr-sha256/7"
 _HELD = "changes what the TPM measures"
+_REFUSED = "(?i)security (policy )?violation"
+_ARGUMENT = "test.own"
 
 
 def run(context: Context, parts: Collection[str], keep: Path | None) -> None:
@@ -93,10 +95,10 @@ class _Owner:
             machine.ssh(f"sudo tee {entry} >/dev/null && sync", stdin=other.uki)
             start = len(machine.console.text)
             booted = host.reboot(machine, may_ask=True)
-            is_refused = "Security Policy Violation" in machine.console.text[start:]
+            is_refused = re.search(_REFUSED, machine.console.text[start:])
             self._check(is_refused and booted != other.version, "the shim refuses that UKI")
             host.check_intact(machine, "the machine falls back, and unlocks STATE by itself")
-            output(machine, f"rm {entry.rpartition('+')[0]}+*")
+            output(machine, f"rm -f {entry.rpartition('+')[0]}+*")
             self._trust(host, machine, key, other)
             update(machine, other.version)
             self._reboot(host, machine, other.version, "with the key enrolled, that release boots")
@@ -135,12 +137,16 @@ class _Owner:
         newer = self._release(3, with_newer_programs)
         with host.machine(fresh=True) as machine:
             self._check_booted(host, machine, "with only the brand's key in db, the disk boots")
-            self._check_addon_waits(machine, key)
             if not self._has_test_key:
                 _also_unlock_for(machine, Key())
-                succeed(machine, _ALLOW)
+            self._context.log(succeed(machine, _ALLOW))
+            machine.ssh("cat >own.addon.efi", stdin=key.sign(addon.build(_ARGUMENT)))
+            output(machine, "install -D ~core/own.addon.efi /boot/loader/addons/own.addon.efi")
             update(machine, newer.version)
             self._reboot(host, machine, newer.version, "the system updates")
+            arguments = output(machine, "cat /proc/cmdline").split()
+            self._check(_ARGUMENT in arguments, "the add-on with another key is applied")
+            self._check_bound(machine)
             self._check_shim_waits(machine)
             before = output(machine, _PCR)
             self._context.log(succeed(machine, "strakectl secure-boot update --confirm"))
@@ -241,17 +247,6 @@ class _Owner:
         if facts["shim"]:
             is_named = "secure-boot update --confirm" in output(machine, "strakectl status")
             self._check(is_named and facts["shim"][0] != "9", "the shim waits for the owner")
-
-    def _check_addon_waits(self, machine: VirtualMachine, key: Key) -> None:
-        machine.ssh("cat >own.addon.efi", stdin=key.sign(addon.build("test.own")))
-        source = "data:;base64,$(base64 -w0 ~core/own.addon.efi)"
-        file = {"path": "/boot/loader/addons/own.addon.efi", "contents": {"source": source}}
-        config = json.dumps({"ignition": {"version": "3.4.0"}, "storage": {"files": [file]}})
-        script = (
-            f"cat >/run/own.ign <<END\n{config}\nEND\ncoreos-cloudinit --from-file /run/own.ign"
-        )
-        self._context.log(fail(machine, script, reason=_HELD))
-        self._check("addons" not in output(machine, "ls /boot/loader"), "the add-on is not stored")
 
     def _finish(self, machine: VirtualMachine) -> None:
         found = denials(machine)
