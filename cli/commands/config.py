@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from cli import image_inventory
+from cli.architecture_options import ARCHITECTURE
 from cli.commands.build import brand_option, flavor_option, run_build
 from cli.groups import SubcommandGroup
 from cli.paths import CallerPath
@@ -16,7 +17,7 @@ from services.config import addresses, butane, ctl, userdata
 from services.config.desired import Context
 from services.config.errors import ConfigError
 from services.config.kernel import arguments as kernel_arguments
-from services.lib import files, flavors
+from services.lib import architectures, files, flavors
 from services.lib.disk import addon as addons
 from tools.image.boot import authenticode
 from tools.workspace import repo_root
@@ -124,7 +125,10 @@ _input_file = CallerPath(dir_okay=False, exists=True)
 @click.option(
     "-o", "--output", type=CallerPath(dir_okay=False), required=True, help="Write this file."
 )
-def addon(arguments: tuple[str, ...], key: Path, certificate: Path, output: Path) -> None:
+@click.option("--arch", type=ARCHITECTURE, help="The machine's architecture.  [default: x86-64]")
+def addon(
+    arguments: tuple[str, ...], key: Path, certificate: Path, output: Path, arch: str | None
+) -> None:
     """Sign kernel arguments as a UKI add-on, for machines with Secure Boot.
 
     The firmware must trust the certificate. See docs/configure/kernel-arguments.md.
@@ -136,4 +140,5 @@ def addon(arguments: tuple[str, ...], key: Path, certificate: Path, output: Path
     if not 0 < len(line) <= kernel_arguments.MAX_BYTES:
         raise ConfigError(f"the arguments must have 1 to {kernel_arguments.MAX_BYTES} bytes")
     signer, trusted = authenticode.openssl_signer(key), authenticode.read_certificate(certificate)
-    files.write(output, authenticode.sign_pe(addons.build(line), trusted, signer))
+    unsigned = addons.build(line, architectures.named(arch) if arch else architectures.DEFAULT)
+    files.write(output, authenticode.sign_pe(unsigned, trusted, signer))

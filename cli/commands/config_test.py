@@ -75,6 +75,8 @@ def test_an_addon_is_signed_and_accepted_in_a_config(folder):
     subprocess.run([*request, "-keyout", key, "-out", certificate], check=True, capture_output=True)
     options = ("--key", key, "--certificate", certificate, "-o", output)
     assert run("addon", *options, "init=/bin/sh")[0] != 0 and not output.exists()
+    assert run("addon", *options, "--arch", "arm64", "nosmt")[0] == 0
+    assert b"PE\0\0\x64\xaa" in output.read_bytes()
     assert run("addon", *options, "nosmt", "tsx=auto")[0] == 0
     assert len(output.read_bytes()) > len(addon.build("nosmt tsx=auto"))
     file = "{path: /boot/loader/addons/my.addon.efi, contents: {local: my.addon.efi}}"
