@@ -19,9 +19,9 @@ from unittest import mock
 import pytest
 
 from cli.audit_options import FeedFlags, open_feeds
+from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.audit import contents
 from release.audit import testkit as kit
-from cli.testkit import call, ok, small_tree, stub_slow_operations
 from release.bump.report import Report
 from release.bump.run import Result
 from release.cut.testkit import FakeTree

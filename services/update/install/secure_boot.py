@@ -66,16 +66,16 @@ def _require_consent(root: Path, change: str) -> None:
 
 def _require_end_of_change(root: Path, uki: Path, version: Version) -> None:
     """A release without boot files would keep the key slots of an allowed change for good."""
-    with uki.open("rb") as image:
-        if boot_files.SECTION in pe.sections(image):
-            return
     consent = pcr7.read(root)
-    if consent and consent.boot == pcr7.boot_id(root) and any(consent.volumes.values()):
-        raise UnsupportedError(
-            f"{version} is too old to end the allowed change of Secure Boot, so the TPM would go on"
-            " unlocking in any state",
-            "reboot first",
-        )
+    if not consent or consent.boot != pcr7.boot_id(root) or not any(consent.volumes.values()):
+        return
+    with uki.open("rb") as image:
+        if boot_files.SECTION not in pe.sections(image):
+            raise UnsupportedError(
+                f"{version} is too old to end the allowed change of Secure Boot, so the TPM would"
+                " go on unlocking in any state",
+                "reboot first",
+            )
 
 
 def _signers(uki: Path) -> tuple[bytes, ...]:
