@@ -38,6 +38,8 @@ storage:
     - {path: /var/data/secret, contents: {inline: kept on the encrypted disk}}
 systemd:
   units:
+    # Under emulation, an automatic check would install the update before the scenario measures it.
+    - {name: update-engine.timer, mask: true}
     - name: greet.service
       enabled: true
       contents: |
@@ -55,6 +57,7 @@ _IMPORT_IMAGE = (
 )
 _PROCESS = "uname -m; cut=$(cat /proc/self/attr/current); cut=${cut#*:*:}; echo ${cut%%:*}"
 _NO_DELTA = "downloading blocks instead"
+_MAX_DELTA_BYTES = 1 << 20
 
 
 def run(context: Context, parts: Collection[str]) -> None:
@@ -136,7 +139,8 @@ def _update(context: Context, machine: VirtualMachine, old: Version, new: Versio
     preview = json.loads(output(machine, f"strakectl update --to {new} --dry-run --json"))
     context.log(machines.update(machine, new))
     journal = output(machine, "journalctl --boot --unit update-engine.service --output cat")
-    expect(preview["exact"] and _NO_DELTA not in journal, f"no delta: {preview}\n{journal}")
+    is_delta = preview["exact"] and 0 < preview["bytes"] < _MAX_DELTA_BYTES
+    expect(is_delta and _NO_DELTA not in journal, f"no delta: {preview}\n{journal}")
     context.log(f"the delta has {preview['bytes']:,} bytes")
     machines.expect_version(machines.reboot(machine), new)
     _check_config(machine)
