@@ -676,6 +676,9 @@ UNITS = {
     "odd.service": "loaded inactive 0 up.service",
     "broken.service": "loaded failed 7",
     "behind.service": "loaded inactive 0 broken.service",
+    "late.service": "loaded inactive 0 up.service",
+    "waiting.service": "loaded inactive 0 disk.device",
+    "disk.device": "loaded inactive 0",
     "multi-user.target": "loaded active 7",
     "graphical.target": "loaded inactive 0",
 }
@@ -690,6 +693,11 @@ UNITS = {
         ("gone", "gone.service does not exist"),
         ("behind", "behind.service needs broken.service, which failed"),
         ("odd", "odd.service was skipped by systemd: journalctl -b -g odd.service"),
+        (
+            "late",
+            "late.service needs a unit that failed or came too late: journalctl -b _PID=1 -p 4",
+        ),
+        ("waiting", "waiting.service: disk.device did not appear in time"),
         ("refused", "refused.timer needs gone.service, which does not exist"),
         ("off", ""),
         ("skipped", ""),
@@ -703,7 +711,10 @@ def test_units_not_started_at_boot_are_reported(
     if (unit, provisioning) == ("odd", "running"):
         expected = ""  # the config may be about to start it
     (tmp_path / "strake-config.service").write_text(f"SubState={provisioning}\n")
-    write_script(tmp_path / "bin/journalctl", "exit 1")
+    write_script(
+        tmp_path / "bin/journalctl",
+        "case $* in *=late.*) echo dependency ;; *=disk.*) echo timeout ;; *) exit 1 ;; esac",
+    )
     for name, facts in UNITS.items():
         load, active, since, *needs = facts.split()
         (tmp_path / name).write_text(
