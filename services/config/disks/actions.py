@@ -196,7 +196,8 @@ def _mount(host: Host, device: Device, path: str, *, is_new: bool = False) -> No
     try:
         if is_new and label:
             os.setxattr(directory, _SELINUX_LABEL, label)
-        host.write(tables.FSTAB, tables.with_mount(host.read(tables.FSTAB), device, path))
+        fstab, crypttab = host.read(tables.FSTAB), host.read(tables.CRYPTTAB)
+        host.write(tables.FSTAB, tables.with_mount(fstab, device, path, crypttab))
     except OSError:
         host.run("umount", path)
         raise

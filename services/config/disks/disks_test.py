@@ -182,6 +182,25 @@ def test_format_mount_and_unmount(host: MockHost, capsys: pytest.CaptureFixture[
     assert host.read("/etc/fstab") == f"{FSTAB}\n"
 
 
+@pytest.mark.parametrize(
+    ("crypttab", "source", "wait"),
+    [
+        ("data UUID=x none luks,nofail,tpm2-device=auto\n", "/dev/mapper/data", "5min"),
+        ("data UUID=x none luks,_netdev\n", "UUID=u", "30s"),
+        ("data UUID=x none noauto\n", "UUID=u", "30s"),
+        ("other UUID=x none luks\n", "UUID=u", "30s"),
+    ],
+)
+def test_a_mount_waits_for_a_volume_that_is_unlocked_at_boot(host, crypttab, source, wait):
+    host.rows.append(row("sdb", mapping("data", fstype="ext4", uuid="u"), fstype="crypto_LUKS"))
+    host.put("/etc/crypttab", crypttab)
+    assert main(["mount", "/dev/mapper/data", "/var/a"], host) == 0
+    options = f"nofail,x-systemd.before=local-fs.target,x-systemd.device-timeout={wait}"
+    assert host.read("/etc/fstab") == f"{FSTAB}\n{source} /var/a ext4 {options} 0 2\n"
+    assert main(["unmount", "/dev/mapper/data"], host) == 0
+    assert host.read("/etc/fstab") == f"{FSTAB}\n"
+
+
 def test_a_failure_leaves_fstab_alone(host: MockHost, refusal: Any) -> None:
     host.rows.append(row("sdb", fstype="ext4", uuid="u"))
     host.failing = "mount"

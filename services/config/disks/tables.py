@@ -12,8 +12,10 @@ from services.lib.systemd import unit_file
 FSTAB = "/etc/fstab"
 CRYPTTAB = "/etc/crypttab"
 
-_OPTIONS = "nofail,x-systemd.before=local-fs.target,x-systemd.device-timeout=30s"
+_OPTIONS = "nofail,x-systemd.before=local-fs.target,x-systemd.device-timeout="
 """Services start after the disk is mounted, but a missing disk only delays the boot."""
+_LATER = r"[\s,](_netdev|noauto)\b"
+"""The options of a volume that is not unlocked before the local file systems are mounted."""
 _CHECKED = ("ext2", "ext3", "ext4", "vfat")
 
 
@@ -57,10 +59,19 @@ def unit_entry(name: str, text: str) -> Entry:
     return Entry(name, values.get("What", ""), values.get("Where", "swap"))
 
 
-def with_mount(text: str, device: Device, path: str) -> str:
-    """Return an fstab with a further line that mounts a file system."""
+def with_mount(text: str, device: Device, path: str, crypttab: str) -> str:
+    """Return an fstab with a further line that mounts a file system.
+
+    A volume that is unlocked at boot is named by its mapping. The mount can then wait for a slow
+    unlock, and still fails as soon as the unlock does.
+    """
+    is_unlocked_at_boot = any(
+        device.path == f"/dev/mapper/{entry.target}" and not re.search(_LATER, entry.line)
+        for entry in table_entries(CRYPTTAB, crypttab)
+    )
+    source, wait = (device.path, "5min") if is_unlocked_at_boot else (f"UUID={device.uuid}", "30s")
     where, order = path.replace(" ", r"\040"), 2 if device.content in _CHECKED else 0
-    line = f"UUID={device.uuid} {where} {device.content} {_OPTIONS} 0 {order}\n"
+    line = f"{source} {where} {device.content} {_OPTIONS}{wait} 0 {order}\n"
     return text + "\n" * (text[-1:] not in ("", "\n")) + line
 
 
