@@ -93,6 +93,7 @@ RAFT = (
 )
 
 
+@pytest.mark.time_limit(900)  # Each case runs hundreds of tests.
 @pytest.mark.parametrize(
     "suite",
     [
