@@ -18,7 +18,7 @@ from tools.vm.image import Image
 from tools.vm.launch import Options, launched
 from tools.vm.machine import VirtualMachine
 from tools.vm.programs import Programs
-from tools.vm.prompt import FATAL, IDLE_TIMEOUT_S, LOGIN, TIMER_LOST, UEFI_SHELL
+from tools.vm.prompt import FATAL, IDLE_TIMEOUT_S, LOGIN, TIMER_LOST, UEFI_SHELL, wait_while_busy
 from tools.vm.qmp import Event
 from tools.vm.spec import Accel
 
@@ -83,7 +83,7 @@ class Limits:
     """Timeouts in seconds. They are generous, so that a busy host does not fail a good image."""
 
     login: float = IDLE_TIMEOUT_S
-    """The maximum time without console output while waiting for the login prompt."""
+    """The maximum time without console output or disk use while waiting for the login prompt."""
     report: float = 240.0
     ssh: float = 120.0
     settle: int = 30
@@ -148,7 +148,7 @@ def _wait_for_login(
 ) -> BootReport:
     notify("waiting for the login prompt")
     try:
-        match = machine.console.wait_for([*FATAL, TIMER_LOST, LOGIN], limits.login)
+        match = wait_while_busy(machine, [*FATAL, TIMER_LOST, LOGIN], limits.login)
     except VmEnded as error:
         hint = f"{machine.exit_reason()}; {error.hint}"
         raise VmEnded("the machine stopped before its login prompt", hint) from error

@@ -73,7 +73,7 @@ class Examiner:
     def __call__(
         self, console: str, probe: str = HEALTHY, events: list[Event] | None = None, **rest: Any
     ) -> BootReport:
-        monitor = SimpleNamespace(events=lambda: events or [])
+        monitor = SimpleNamespace(events=lambda: events or [], disk_idle_seconds=lambda: 600)
         machine = FakeMachine(self.serial(console), self.serial(probe), monitor, **rest)
         return examine(machine, "uefi", NOW, lambda _: None)  # type: ignore[arg-type]
 

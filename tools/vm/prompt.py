@@ -11,6 +11,7 @@ from tools.vm.spec import Accel
 
 if TYPE_CHECKING:
     from tools.vm.machine import VirtualMachine
+    from tools.vm.serial import Match
 
 LOGIN = r"(?<!Last )\blogin:(?:\s|$)"
 """The login prompt. Other console messages may follow on the same line."""
@@ -23,7 +24,24 @@ TIMER_LOST = r"Possible timer handling issue on cpu="
 """The kernel's message when a CPU's timer has stopped."""
 IDLE_TIMEOUT_S = 120.0
 _MAX_RETRIES = 2
+_MAX_EXTENSIONS = 4
 _log = logging.getLogger(__name__)
+
+
+def wait_while_busy(
+    machine: VirtualMachine, patterns: Sequence[str], idle_timeout: float, since: int = 0
+) -> Match:
+    """Like `Serial.wait_for`, but wait up to five times as long while the guest uses a disk.
+
+    Such a guest is slow, not hung: a quiet boot prints nothing for minutes on a busy host.
+    """
+    for _ in range(_MAX_EXTENSIONS):
+        try:
+            return machine.console.wait_for(patterns, idle_timeout, since)
+        except VmTimeout:
+            if machine.monitor.disk_idle_seconds() >= idle_timeout:
+                raise
+    return machine.console.wait_for(patterns, idle_timeout, since)
 
 
 def wait_login(
@@ -38,8 +56,8 @@ def wait_login(
 
     In about 1 of 50 boots, QEMU's TCG emulation loses a CPU's timer. The kernel then hangs early,
     and reports it after 20 seconds or never. That is not the image's fault, so under TCG the
-    machine is reset, up to twice, if the kernel reports this or the console is silent for
-    `idle_timeout` seconds. Under KVM a hang is a real failure and is not retried.
+    machine is reset, up to twice, if the kernel reports this or the console and the disks are
+    idle for `idle_timeout` seconds. Under KVM a hang is a real failure and is not retried.
 
     Args:
         fatal: patterns that abort the wait, because no prompt can follow them. Override them if the
@@ -47,7 +65,7 @@ def wait_login(
 
     Raises:
         VmError: the console showed a fatal pattern.
-        VmTimeout: no prompt appeared; see `Serial.wait_for`.
+        VmTimeout: no prompt appeared; see `wait_while_busy`.
         VmEnded: the console closed first.
     """
     console = machine.console
@@ -55,7 +73,7 @@ def wait_login(
     while True:
         lost = (TIMER_LOST,) if retries else ()
         try:
-            found = console.wait_for([*fatal, *lost, pattern], idle_timeout, since)
+            found = wait_while_busy(machine, [*fatal, *lost, pattern], idle_timeout, since)
         except VmTimeout:
             if not retries:
                 raise

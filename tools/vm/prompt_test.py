@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import math
 import socket
 import time
 from collections.abc import Iterator
@@ -25,6 +26,8 @@ class Guest:
     boots: list[str]
     accel: Accel = Accel.TCG
     resets: int = 0
+    while_busy: list[str] = field(default_factory=list)
+    """What it writes after each look at its disk, which is in use until this list is empty."""
     wires: tuple[socket.socket, socket.socket] = field(default_factory=socket.socketpair)
 
     def __post_init__(self) -> None:
@@ -37,6 +40,12 @@ class Guest:
         before = self.console.mark()
         self.wires[1].sendall(self.boots.pop(0).encode() + b"\nwritten\n")
         self.console.wait_for("^written", 60, before)
+
+    def disk_idle_seconds(self) -> float:
+        if not self.while_busy:
+            return math.inf
+        self.wires[1].sendall(self.while_busy.pop(0).encode())
+        return 0
 
     def reset(self) -> None:
         self.resets += 1
@@ -68,6 +77,21 @@ def test_prompt_is_found(guests: list[Guest], boots: list[str], accel: Accel, re
     guests.append(guest)
     wait_login(guest, idle_timeout=SOON)  # type: ignore[arg-type]
     assert guest.resets == resets
+
+
+def test_a_slow_machine_that_uses_its_disk_is_not_reset(guests: list[Guest]) -> None:
+    guest = Guest([""], while_busy=["", "", "box login: \n", ""])
+    guests.append(guest)
+    wait_login(guest, idle_timeout=SOON)  # type: ignore[arg-type]
+    assert guest.resets == 0
+
+
+def test_a_machine_that_only_uses_its_disk_times_out(guests: list[Guest]) -> None:
+    guest = Guest([""], Accel.KVM, while_busy=[""] * 20)
+    guests.append(guest)
+    with pytest.raises(VmTimeout):
+        wait_login(guest, idle_timeout=SOON)  # type: ignore[arg-type]
+    assert guest.while_busy
 
 
 @pytest.mark.parametrize(

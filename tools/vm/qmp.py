@@ -7,6 +7,7 @@ queued until the caller asks for them.
 from __future__ import annotations
 
 import json
+import math
 import select
 import socket
 import time
@@ -128,6 +129,13 @@ class Qmp:
     def reset(self) -> None:
         """Press the reset button."""
         self.execute("system_reset")
+
+    def disk_idle_seconds(self) -> float:
+        """Return the time since the guest last used a disk, or infinity if it never has."""
+        disks = self.execute("query-blockstats")
+        stats = [_dict(_dict(disk).get("stats")) for disk in cast("list[Json]", disks)]
+        idle = [cast(int, each["idle_time_ns"]) / 1e9 for each in stats if "idle_time_ns" in each]
+        return min(idle, default=math.inf)
 
     def hmp(self, line: str) -> str:
         """Run a human monitor (HMP) command and return its output, whose format is not stable."""

@@ -66,6 +66,16 @@ def test_handshake_gives_the_version() -> None:
         assert qmp.handshake() == "10.0.8"
 
 
+def test_the_disk_that_was_used_last_gives_the_idle_time() -> None:
+    disks = [{"stats": {"idle_time_ns": 9e9}}, {"stats": {}}, {"stats": {"idle_time_ns": 2e9}}]
+    with fake_qemu(respond({"return": disks})) as qmp:
+        qmp.handshake()
+        assert qmp.disk_idle_seconds() == 2
+    with fake_qemu(respond({"return": [{"stats": {}}]})) as qmp:
+        qmp.handshake()
+        assert qmp.disk_idle_seconds() == float("inf")
+
+
 def test_peer_without_a_greeting_is_rejected() -> None:
     with fake_qemu(respond(), greeting={"hello": 1}) as qmp, pytest.raises(QmpError, match="greet"):
         qmp.handshake()
