@@ -142,7 +142,7 @@ def arm64(parts: tuple[str, ...], image: Path | None) -> None:
     container     a container that SELinux confines
     extension     a system extension from the release
     update        an update by a delta, and a rollback
-    installer     an installation from the ISO
+    installer     an installation from the ISO, with Secure Boot on
     cluster       etcd and fleet, together with two x86-64 machines
 
     The first four parts share a machine. The exit status is 1 if any check fails.

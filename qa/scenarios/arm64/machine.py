@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import json
+import ssl
 from collections.abc import Collection
 from dataclasses import replace
 
-from qa.scenarios.frame import expect, machines
+from qa.scenarios.frame import expect, expect_equal, machines
 from qa.scenarios.frame.context import Context
 from qa.scenarios.frame.shell import expect_no_denials, expect_output, output, retry
 from services.lib.disk import partition_types
 from services.lib.variants import ARM64
 from services.lib.version import Version
+from tools.image.boot import key_lists
 from tools.vm import Image, VirtualMachine
 from tools.vm.spec import Bus
 
@@ -97,9 +99,12 @@ def run(context: Context, parts: Collection[str]) -> None:
 
 
 def install(context: Context) -> None:
-    """Boot the ISO from a USB stick, install on an NVMe disk, and boot that."""
+    """With Secure Boot on: boot the ISO from a USB stick, install on NVMe, and boot that."""
     iso = context.subject.file(f"{IMAGE}-iso", "system.iso")
-    setup = context.update_setup(context.image(IMAGE), cpus=1)
+    trusted = context.subject.secure_boot_certificate(context.work, IMAGE)
+    microsoft = map(ssl.DER_cert_to_PEM_cert, key_lists.microsoft("db"))
+    trusted.write_text("".join((trusted.read_text(), *microsoft)))
+    setup = context.update_setup(context.image(IMAGE), cpus=1, secure_boot=trusted)
     stick = Image(iso, None, None, None, "", ARM64.architecture)
     live = replace(setup, image=stick, bus=Bus.USB, memory=2048).with_disk("system", 4 << 30)
     with live.machine("live", fresh=True) as machine:
@@ -109,6 +114,9 @@ def install(context: Context) -> None:
     with replace(setup, image=disk, bus=Bus.NVME).machine("installed", fresh=True) as machine:
         context.log(f"{machines.wait_booted(machine)} has booted from NVMe")
         _check_system(machine)
+        facts = json.loads(output(machine, "strakectl secure-boot --json"))
+        found = (facts["state"], facts["key"]["enrolled"], facts["next_step"])
+        expect_equal(found, ("on", "db", None), "the state of Secure Boot")
 
 
 def _check_system(machine: VirtualMachine) -> None:
