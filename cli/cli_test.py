@@ -225,6 +225,18 @@ def test_steps_of_another_build_are_not_reported(tmp_path: Path) -> None:
     assert seen[1:] == [StepLine("os.x-theirs", "theirs")]
 
 
+def test_another_build_of_a_finished_step_is_not_reported(tmp_path: Path) -> None:
+    seen: list[StepLine] = []
+    follower = LogFollower(tmp_path, seen.append)
+    follower.start_step("a:step")
+    (tmp_path / "a-step.log").write_text("1.0 ours\n")
+    follower.end_step("a:step")
+    follower._poll()
+    (tmp_path / "a-step.log").write_text("2.0 the first of theirs\n")
+    follower._poll()
+    assert seen == [StepLine("a-step", "ours")]
+
+
 def test_a_truncated_log_is_read_from_the_beginning(tmp_path: Path) -> None:
     log = tmp_path / "a-step.log"
     log.write_text("1.0 a long line of the last run\n")

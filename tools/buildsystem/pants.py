@@ -23,6 +23,7 @@ POLL_INTERVAL_S = 0.2
 
 _ERROR = re.compile(r"(?:(?:StepFailed|LayoutError): (?:error: )?|error: )(.+)")
 _STARTING = re.compile(r"\[INFO\] Starting: Step (\S+)$")
+_COMPLETED = re.compile(r"\[INFO\] Completed: Step (\S+)$")
 _MISSING = re.compile(r"ResolveError: .*?(?:the address '(\S+)'|address (\S+)) from CLI")
 _LIST_TARGETS = "./pants --filter-target-type=strake_step list ::"
 _NO_PACKAGE = re.compile(r"No matching distribution found for (\S+)")
@@ -53,13 +54,14 @@ class BuildResult:
 class LogFollower(threading.Thread):
     """A thread that tails step logs and reports new lines until it is stopped.
 
-    All builds of a user share the log directory. Only steps passed to `start_step` are followed, so
-    that concurrent builds do not show each other's lines.
+    All builds of a user share the log directory. A log is followed only between `start_step` and
+    `end_step`, so that concurrent builds do not show each other's lines.
     """
 
     def __init__(self, logs: Path, report: Callable[[StepLine], None]) -> None:
         super().__init__(daemon=True)
         self._followed: set[str] = set()
+        self._ended: set[str] = set()
         self._logs = logs
         self._report = report
         self._stopped = threading.Event()
@@ -68,7 +70,11 @@ class LogFollower(threading.Thread):
 
     def start_step(self, target: str) -> None:
         """Start following the log of a target, such as "os/kernel:kernel"."""
-        self._followed.add(target.replace("/", ".").replace(":", "-"))
+        self._followed.add(_log_name(target))
+
+    def end_step(self, target: str) -> None:
+        """Stop following the log of a target, after its remaining lines."""
+        self._ended.add(_log_name(target))
 
     def run(self) -> None:
         """Poll until stopped, then poll once more to pick up the last lines."""
@@ -85,6 +91,7 @@ class LogFollower(threading.Thread):
         return sorted(self._logs.glob("*.log"))
 
     def _poll(self) -> None:
+        ended = self._ended.copy()
         for path in self._paths():
             if path.stem not in self._followed:
                 continue
@@ -100,6 +107,12 @@ class LogFollower(threading.Thread):
             self._offsets[path] = start + complete_bytes
             for raw in data[:complete_bytes].decode("utf-8", "replace").splitlines():
                 self._report(StepLine(path.stem, raw.partition(" ")[2]))
+        self._followed -= ended
+        self._ended -= ended
+
+
+def _log_name(target: str) -> str:
+    return target.replace("/", ".").replace(":", "-")
 
 
 def _inode(path: Path) -> int:
@@ -121,6 +134,8 @@ def follow_steps(
     def on_pants_line(line: str) -> None:
         if found := _STARTING.search(line):
             follower.start_step(found[1])
+        elif found := _COMPLETED.search(line):
+            follower.end_step(found[1])
 
     try:
         yield on_pants_line
