@@ -181,8 +181,8 @@ $pretty_name ($channel). The system is read-only; /etc, /var and /home are yours
 # The key signs Debian's shim too, so that one disk image boots with factory keys and with this key
 # alone. The shim also starts what Debian has signed; see docs/reference/secure-boot.md.
 sign_shim = true
-# The Secure Boot key pair generated for this brand. The test flag means that the private key is
-# in the repository, so the beta and stable channels reject it. Replace it before you deploy:
+# The Secure Boot key pair. With the test flag, the private key is in the repository, and the beta
+# and stable channels reject it. This command replaces such a key:
 # ./strake brand secure-boot {values.id}
 secure_boot_key = "keys/secure-boot.key"
 secure_boot_certificate = "keys/secure-boot.crt"
@@ -190,7 +190,7 @@ test = true
 
 [trust]
 # The pinned TUF root. Machines trust its keys, and every later root that chains back to it.
-# It starts with test keys, which only the alpha channel accepts. To generate your own keys:
+# Only the alpha channel accepts the test keys of a new brand. This command replaces them:
 # ./strake keys init --generate --brand {values.id}
 root = "trust/1.root.json"
 
