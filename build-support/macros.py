@@ -333,8 +333,8 @@ def brand_image(
                 *PACKAGE_INPUTS,
                 *drivers,
             ],
-            params={"name": name},
-            outputs=[f"{name}.raw", f"{name}.json"],
+            params={"name": name, "archive": True},
+            outputs=[f"{name}.raw", f"{name}.json", f"{name}.tar"],
         )
 
 
@@ -541,22 +541,23 @@ def architecture_steps(architecture, brand, *, packages=False, extensions=()):
             **fields,
         )
 
-    def extension(target, name, sets, inputs, program="sysext", outputs=(), **fields):
+    def extension(target, name, sets, inputs, program="sysext", archive=False, **fields):
         inputs = [f":{architecture}-base", *release, "os/image:layout.toml", *rules, *inputs]
-        outputs = [f"{name}.raw", f"{name}.json", *outputs]
-        step(target, f"tools.image.{program}_step", sets, inputs, outputs, {"name": name}, **fields)
+        outputs = [f"{name}.raw", f"{name}.json", *([f"{name}.tar"] if archive else [])]
+        params = {"name": name, "archive": archive}
+        step(target, f"tools.image.{program}_step", sets, inputs, outputs, params, **fields)
 
     for name in ("docker", "kubernetes"):
         extension(name, name, [name], [f"os/image:{name}"])
     for name in extensions:
-        extension(f"extension-{name}", name, [], [":extensions"])
+        extension(f"extension-{name}", name, [], [":extensions"], archive=True)
     extension(
         "cockpit",
         "cockpit",
         ["cockpit"],
         ["os/image:cockpit", "services/console:pages", "services/fleet/api:static"],
         "console",
-        ["cockpit.tar"],
+        archive=True,
         payload=CONSOLE_SERVICES,
     )
     step("toolbox", "tools.image.toolbox_step", ["toolbox"], rules, ["toolbox.tar"])

@@ -18,6 +18,7 @@ any library of the OS image, so its SYSEXT_LEVEL ties it to the release that it 
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
@@ -50,12 +51,18 @@ Customize = Callable[[dict[str, Node], guest.Step], None]
 
 
 def build(step: guest.Step, customize: Customize | None = None) -> None:
-    """Build the extension image and its metadata. `customize` may change the tree first."""
+    """Build the extension image and its metadata. `customize` may change the tree first.
+
+    With the parameter `archive`, its /usr is also written as NAME.tar. The release checks read
+    that, because they cannot open the image.
+    """
     step, name = flavor.with_plain_inputs(step), str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
     tree = compose(step, name, step.build / "debs", customize)
     tar = step.build / ARCHIVE
     tarball.write(labelled(subtree(tree, "usr")), tar, step.epoch)
+    if step.params.get("archive"):
+        shutil.copyfile(tar, step.out / f"{name}.tar")
     data = step.build / "usr.erofs"
     guest.progress(f"compress {len(tree)} paths of {name}")
     make_erofs(tar, data, seed, step.epoch, step.jobs)
