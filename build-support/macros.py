@@ -655,7 +655,7 @@ def disk_steps(
             "services/fleet/api:static",
         ],
         payload=CONSOLE_SERVICES,
-        params={"name": "cockpit"},
+        params={"name": "cockpit", "archive": True},
         outputs=["cockpit.raw", "cockpit.json", "cockpit.tar"],
     )
     strake_step(  # noqa: F821

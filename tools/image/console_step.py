@@ -4,15 +4,13 @@ Inputs: those of `sysext_step`, with `cockpit` for os/image/cockpit. `pages` hol
 packages, and `python` the sources of their backends and of the token login. `static` has the part
 of fleet's dashboard that the Cluster page shares.
 
-Outputs: those of `sysext_step`, and cockpit.tar, the extension's /usr for systems that cannot mount
-a disk image.
+Outputs: those of `sysext_step`. Systems that cannot mount a disk image use its cockpit.tar.
 """
 
 from __future__ import annotations
 
 import gzip
 import re
-import shutil
 import string
 import tomllib
 from collections.abc import Iterator, Mapping
@@ -42,7 +40,6 @@ _BACKGROUNDS = {"light": ("#f2f2f2", "#c7c7c7"), "dark": ("#383838", "#5a5a5a")}
 def build(step: guest.Step) -> None:
     """Build the extension image, its metadata and the archive."""
     sysext_step.build(step, _add_console)
-    shutil.copyfile(step.build / sysext_step.ARCHIVE, step.out / "cockpit.tar")
 
 
 def _add_console(tree: dict[str, Node], step: guest.Step) -> None:

@@ -45,8 +45,6 @@ from tools.selinux import archive
 _ANY_FILE_NAME = ("user.extension-release.strict", b"0")
 _ALIGN = layout.MIB // gpt.SECTOR
 
-ARCHIVE = "usr.tar"
-"""The extension's /usr, which `build` leaves in the step's scratch directory."""
 Customize = Callable[[dict[str, Node], guest.Step], None]
 
 
@@ -59,7 +57,7 @@ def build(step: guest.Step, customize: Customize | None = None) -> None:
     step, name = flavor.with_plain_inputs(step), str(step.params["name"])
     seed = f"{layout.load(step.inputs['layout.toml']).seed} {name}"
     tree = compose(step, name, step.build / "debs", customize)
-    tar = step.build / ARCHIVE
+    tar = step.build / "usr.tar"
     tarball.write(labelled(subtree(tree, "usr")), tar, step.epoch)
     if step.params.get("archive"):
         shutil.copyfile(tar, step.out / f"{name}.tar")
