@@ -199,9 +199,9 @@ root = "trust/1.root.json"
 overlay = ["overlay"]
 # Extra Debian packages. After you change the list, run ./strake brand lock {values.id}.
 packages = []
-# Kernel config fragments in kernel.d. List them here, and set kernel=True in BUILD.
+# Kernel config fragments in kernel.d. After a change, run ./strake brand lock {values.id}.
 kernel_fragments = []
-# System extensions in extensions/NAME/overlay. List them here, and in extensions=[...] in BUILD.
+# Extensions in extensions/NAME/overlay. After a change, run ./strake brand lock {values.id}.
 extensions = []
 # ["metal"] adds images for physical servers. After a change, run ./strake brand lock {values.id}.
 flavors = []

@@ -23,6 +23,17 @@ def run(tree, *argv, status=0):
     return done
 
 
+def add_extension(tree):
+    """Add an extension with a file at an internal path, which is no trace of this brand."""
+    brand = tree / "os/brands/acme"
+    settings = brand / "brand.toml"
+    settings.write_text(settings.read_text().replace("extensions = []", 'extensions = ["tools"]'))
+    internal = brand / "extensions/tools/overlay/usr/lib/strake"
+    internal.mkdir(parents=True)
+    (internal / "tools.conf").write_text("colour=blue\n")
+    run(tree, "./strake", "brand", "lock", "acme")
+
+
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
     """Yield a clone with the brand Acme, whose first release is in alpha."""
@@ -34,6 +45,7 @@ def tree(tmp_path_factory):
     try:
         title, domain = ("--title", "Acme OS"), ("--domain", "acme.example.org")
         run(root, "./strake", "brand", "new", "acme", *title, *domain)
+        add_extension(root)
         run(root, "./strake", "keys", "init", "--generate", *BRAND)
         run(root, "./strake", "keys", "sign", "--all", *BRAND)
         run(root, "./strake", "brand", "secure-boot", "acme")
@@ -57,7 +69,8 @@ def test_the_release_is_published_whole_under_the_name_of_the_brand(tree):
     (version,) = releases(tree, "alpha")
     run(tree, "./strake", "verify", *BRAND)
     published = [file.name for file in (tree / "dist/repository-acme/targets").rglob("*")]
-    for end in (".raw.zst", ".efi", ".iso", ".qcow2", ".spdx.json", "-cockpit.raw", "-toolbox.tar"):
+    parts = ("-cockpit.raw", "-tools.raw", "-toolbox.tar")
+    for end in (".raw.zst", ".efi", ".iso", ".qcow2", ".spdx.json", *parts):
         assert any(name.endswith(f"acme_{version}{end}") for name in published), end
     assert [name for name in published if "strake" in name] == []
 
