@@ -83,7 +83,7 @@ def wait_login(
             if found.pattern != TIMER_LOST:
                 shown = f"the console showed “{found.line.text}” at {found.line.at:.1f} s"
                 raise VmError(f"{shown} instead of “{pattern}”", console.tail)
-        _log.warning("the emulated machine seems to hang while booting; resetting it")
+        _log.warning("resetting the emulated machine, which seems to hang: %s", console.tail)
         retries -= 1
         since = console.mark()
         machine.monitor.reset()
