@@ -36,6 +36,8 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
         command = f"./strake config inventory --brand {brand}"
         click.echo(f"note: the packages of {brand} are unknown until you run `{command}`", err=True)
     scan.add_overlay(inventory, directory / "overlay")
+    if extensions := sorted(path.parent.name for path in directory.glob("extensions/*/overlay")):
+        scan.add_extensions(inventory, extensions)
     own_kernel = (repo_root() / "os/kernel/fragments", directory / "kernel.d")
     for fragments in own_kernel if flavor == flavors.DEFAULT else ():
         for fragment in sorted(fragments.glob("*.config")):

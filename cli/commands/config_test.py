@@ -108,3 +108,11 @@ def test_check_knows_the_overlay_of_a_brand(folder, monkeypatch):
     )
     assert "acme.service does not exist" in run("check", folder / "a")[1]
     assert run("check", "--brand", "acme", folder / "a")[1] == "applied on every boot: 1 unit\n"
+
+    (folder / "os/brands/acme/extensions/capture/overlay").mkdir(parents=True)
+    enable = "#cloud-config\nwrite_files: [{path: /etc/strake/extensions.conf, content: NAME}]"
+    (folder / "a").write_text(enable.replace("NAME", "capture"))
+    assert "capture in /etc/strake/extensions.conf has no effect" in run("check", folder / "a")[1]
+    assert run("check", "--brand", "acme", folder / "a")[1] == "applied on every boot: 1 file\n"
+    (folder / "a").write_text(enable.replace("NAME", "captrue"))
+    assert 'mean "capture"' in run("check", "--brand", "acme", folder / "a")[1]

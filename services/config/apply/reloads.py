@@ -13,6 +13,8 @@ from services.config.apply.steps import Run
 EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
 EXTENSION_LISTS = ("/etc/flatcar/enabled-sysext.conf", "/etc/strake/extensions.conf")
 """The files that name the published extensions to install. A later one overrides an earlier one."""
+OWN_EXTENSIONS = "/usr/lib/strake/published-extensions"
+"""The file that names the extensions which the brand publishes besides the standard ones."""
 
 UNIT_SOURCES = (
     "/etc/systemd/system",

@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 
 from services.config import writable_paths
 from services.config.apply import quadlets
-from services.config.apply.reloads import EXTENSION_LISTS
+from services.config.apply.reloads import EXTENSION_LISTS, OWN_EXTENSIONS
 from services.config.predict import rebuilders
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import STANDARD_EXTENSIONS, ProvisionedMachine
@@ -197,14 +197,14 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
+    published = (*STANDARD_EXTENSIONS, *setup.machine.text(OWN_EXTENSIONS).split())
     for path in (path for path in EXTENSION_LISTS if path in setup.texts):
-        for name in sorted(setup.extensions.difference(STANDARD_EXTENSIONS)):
+        for name in sorted(setup.extensions.difference(published)):
             if name in setup.texts[path]:
-                advice = did_you_mean(misspelling_of(name, STANDARD_EXTENSIONS))
+                advice = did_you_mean(misspelling_of(name, published))
                 text = (
                     f"{name} in {path} has no effect, unless your release repository publishes "
-                    "such an extension; the standard ones are "
-                    f"{', '.join(STANDARD_EXTENSIONS)}{advice}"
+                    f"such an extension; this image knows {', '.join(published)}{advice}"
                 )
                 yield about_file(path, text, name)
         settings = setup.machine.text("/etc/coreos/update.conf")

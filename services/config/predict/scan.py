@@ -10,6 +10,7 @@ import tarfile
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
+from services.config.apply.reloads import OWN_EXTENSIONS
 from services.config.machine import Node
 from services.config.predict import directives
 from services.config.predict.accounts import Accounts
@@ -92,6 +93,12 @@ def add_overlay(inventory: Inventory, overlay: Path) -> None:
             inventory.add(path, node, content=_relevant(path, file.read_bytes()))
             if path.startswith("/usr/lib/sysusers.d/"):
                 _add_accounts(inventory, file.read_text())
+
+
+def add_extensions(inventory: Inventory, names: Iterable[str]) -> None:
+    """Record the names of the extensions that a brand publishes."""
+    _add_parents(inventory, OWN_EXTENSIONS)
+    inventory.add(OWN_EXTENSIONS, Node("file", 0o644), content="\n".join(names).encode())
 
 
 def add_modules(inventory: Inventory, root_tar: Path) -> None:
