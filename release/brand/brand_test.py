@@ -440,6 +440,28 @@ def test_lock_is_removed_with_the_last_package(tmp_path: Path) -> None:
     assert not (brand.directory / "packages.lock").exists()
 
 
+@pytest.mark.parametrize(
+    ("text", "problems"),
+    [
+        ("\ufeff# not packages=True\r\nbrand_image(\r\n    kernel = False,\r\n)\r\n", []),
+        ("brand_image(kernel = True)\n", ["BUILD sets kernel=True"]),
+        ("\nbrand_image(kernel=True\n", ["BUILD, line 2: "]),
+    ],
+)
+def test_the_build_file_is_read_as_python(tmp_path, text, problems):
+    brand = create(tmp_path, "acme")
+    (brand.directory / "BUILD").write_text(text)
+    found = find_inconsistencies(tmp_path, brand)
+    assert all(line.startswith(start) for line, start in zip(found, problems, strict=True))
+
+
+def test_a_symlink_in_an_extension_gets_advice_that_works_there(tmp_path):
+    brand = replace(create(tmp_path, "acme"), extensions=("tools",))
+    (brand.directory / "extensions/tools/overlay").mkdir(parents=True)
+    (brand.directory / "extensions/tools/overlay/x.service").symlink_to("y.service")
+    assert "Upholds=" in find_inconsistencies(tmp_path, brand)[-1]
+
+
 def test_own_extensions_must_be_listed_built_and_present(tmp_path: Path) -> None:
     brand = replace(create(tmp_path, "acme"), extensions=("gpu-tools",))
     (brand.directory / "extensions/forgotten/overlay").mkdir(parents=True)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import json
-import re
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from release.brand.packages import CONTAINERFILE, FILE, lock_is_stale
 from release.modules import targets as modules
@@ -23,20 +26,40 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
         LockError: the brand's lock file or the package list under `root` cannot be read.
     """
     try:
-        text = (brand.directory / "BUILD").read_text("utf-8", "replace")
+        call = _macro_arguments((brand.directory / "BUILD").read_text("utf-8-sig", "replace"))
     except FileNotFoundError:
         return ["BUILD is missing, so the brand has no build targets"]
+    except SyntaxError as error:
+        return [f"BUILD, line {error.lineno}: {error.msg}"]
+    arguments = call or {}
     return [
-        *_check_packages(root, brand, built="packages=True" in text),
-        *_check_kernel(brand, built="kernel=True" in text),
-        *_check_extensions(brand, text),
-        *_check_containers(brand, text),
-        *_check_listed(brand, text, "flavors", brand.flavors),
-        *_check_listed(brand, text, "architectures", brand.architectures),
-        *modules.inconsistencies(brand, text),
+        *_check_packages(root, brand, built=bool(arguments.get("packages"))),
+        *_check_kernel(brand, built=bool(arguments.get("kernel"))),
+        *_check_extensions(brand, arguments),
+        *_check_containers(brand, arguments),
+        # The targets of the default brand are not in its directory.
+        *(() if call is None else _check_variants(brand, call)),
+        *modules.inconsistencies(brand, arguments),
         *_check_architectures(brand),
         *_check_symlinks(brand),
     ]
+
+
+def _macro_arguments(build_file: str) -> dict[str, Any] | None:
+    """Return the literal arguments of `brand_image`, or None without a call. Raises SyntaxError."""
+    for node in ast.walk(ast.parse(build_file)):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "brand_image":
+            arguments = {}
+            for keyword in node.keywords:
+                with suppress(ValueError):
+                    arguments[keyword.arg or ""] = ast.literal_eval(keyword.value)
+            return arguments
+    return None
+
+
+def _names(arguments: Mapping[str, Any], key: str) -> set[str]:
+    value = arguments.get(key)
+    return set(map(str, value)) if isinstance(value, list | tuple) else set()
 
 
 def _check_packages(root: Path, brand: Brand, *, built: bool) -> list[str]:
@@ -68,11 +91,9 @@ def _check_kernel(brand: Brand, *, built: bool) -> list[str]:
     return problems
 
 
-def _check_extensions(brand: Brand, build_file: str) -> list[str]:
+def _check_extensions(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
     """Report system extensions on which brand.toml, BUILD and the directory disagree."""
-    argument = re.search(r"^[^#\n]*\bextensions\s*=\s*[\[(]([^\])]*)", build_file, re.MULTILINE)
-    built = set(re.findall(r"[\w-]+", argument[1])) if argument else set()
-    listed = set(brand.extensions)
+    built, listed = _names(arguments, "extensions"), set(brand.extensions)
     present = {path.parent.name for path in brand.directory.glob(f"{_EXTENSIONS}/*/overlay")}
     problems = []
     if built != listed:
@@ -87,23 +108,20 @@ def _check_extensions(brand: Brand, build_file: str) -> list[str]:
     return problems
 
 
-def _check_containers(brand: Brand, build_file: str) -> list[str]:
+def _check_containers(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
     """Report a Containerfile or an image on which brand.toml, BUILD and the directory disagree."""
-    code = re.sub(r"#.*", "", build_file)
     remedy = f"./strake brand lock {brand.directory.name}"
     problems = []
     exists = (brand.directory / CONTAINERFILE).exists()
-    if exists and "containerfile=True" not in code:
+    if exists and not arguments.get("containerfile"):
         problems.append(
             f"{CONTAINERFILE} exists, but BUILD does not set containerfile=True: {remedy}"
         )
-    if not exists and "containerfile=True" in code:
+    if not exists and arguments.get("containerfile"):
         problems.append(f"BUILD sets containerfile=True, but there is no {CONTAINERFILE}: {remedy}")
     if not exists and (brand.directory / "Dockerfile").exists():
         problems.append(f"Dockerfile is not built: rename it to {CONTAINERFILE}")
-    argument = re.search(r"\bimages\s*=\s*[\[(]([^\])]*)", code)
-    built = re.findall(r"[\w/.:-]+", argument[1]) if argument else []
-    listed = {each.name for each in brand.images}
+    built, listed = _names(arguments, "images"), {each.name for each in brand.images}
     if {each.rpartition(":")[2] for each in built} != listed:
         problems.append(f"brand.toml and BUILD list different container images: {remedy}")
     files = (brand.directory.glob(f"{_IMAGES}/*/{name}") for name in (CONTAINERFILE, "Dockerfile"))
@@ -118,14 +136,12 @@ def _check_containers(brand: Brand, build_file: str) -> list[str]:
     return problems
 
 
-def _check_listed(brand: Brand, build_file: str, key: str, listed: tuple[str, ...]) -> list[str]:
-    argument = re.search(rf"\b{key}\s*=\s*[\[(]([^\])]*)", re.sub(r"#.*", "", build_file))
-    built = set(re.findall(r"\w+", argument[1] if argument else ""))
-    # The targets of the default brand are not in its directory.
-    if built == set(listed) or "brand_image(" not in build_file:
-        return []
-    remedy = f"./strake brand lock {brand.directory.name}"
-    return [f"brand.toml and BUILD list different {key}: {remedy}"]
+def _check_variants(brand: Brand, arguments: Mapping[str, Any]) -> list[str]:
+    return [
+        f"brand.toml and BUILD list different {key}: ./strake brand lock {brand.directory.name}"
+        for key, listed in (("flavors", brand.flavors), ("architectures", brand.architectures))
+        if _names(arguments, key) != set(listed)
+    ]
 
 
 def _check_architectures(brand: Brand) -> list[str]:
@@ -140,12 +156,14 @@ def _check_architectures(brand: Brand) -> list[str]:
 
 
 def _check_symlinks(brand: Brand) -> list[str]:
-    """Report symlinks in the overlay: the build copies their targets and drops dangling links."""
-    paths = list(brand.directory.glob(f"{_EXTENSIONS}/**/*"))
-    paths += brand.overlay.rglob("*") if brand.overlay else ()
-    found = sorted(path.relative_to(brand.directory) for path in paths if path.is_symlink())
+    """Report symlinks in overlays: the build copies their targets and drops dangling links."""
+    overlays = [brand.directory / name / "overlay" for name in brand.architectures]
+    ways = dict.fromkeys([*filter(None, [brand.overlay]), *overlays], "a preset")
+    ways[brand.directory / _EXTENSIONS] = "Upholds= in a drop-in file of multi-user.target"
     return [
-        f"{path} is a symlink, which overlays do not support; "
-        "mask a unit with an empty file, and enable a unit with a preset"
-        for path in found
+        f"{path.relative_to(brand.directory)} is a symlink, which overlays do not support; "
+        f"mask a unit with an empty file, and enable a unit with {way}"
+        for directory, way in ways.items()
+        for path in sorted(directory.rglob("*"))
+        if path.is_symlink()
     ]

@@ -427,12 +427,11 @@ def _require_same_head(tree: WorkTree, commit: str) -> None:
 
 
 def _require_complete_brand(root: Path, brand: Brand) -> None:
-    wrong = find_inconsistencies(root, brand)
-    if wrong:
+    if wrong := find_inconsistencies(root, brand):
+        problems = "\n  ".join(wrong)
         raise CutError(
-            f"the build targets of {brand.name} omit part of the brand: {wrong[0]}",
-            "list all problems",
-            command=f"./strake brand check {brand.directory.name}",
+            f"the build targets of {brand.name} omit part of the brand:\n  {problems}",
+            "correct this, commit, and cut again",
         )
 
 

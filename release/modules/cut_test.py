@@ -9,11 +9,12 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from release.brand import find_inconsistencies
+from release.brand import find_inconsistencies, lock_packages
 from release.cut import CutError, cut
 from release.cut.secureboot import load_certificate
 from release.cut.testkit import assert_nothing_published, make_tree
 from release.errors import ReleaseError
+from release.modules import lock
 from services.lib.errors import StrakeError
 from tools.image.boot import signatures
 from tools.modules.testkit import brand_with
@@ -89,3 +90,12 @@ def test_sources_and_tables_must_match(tree):
         "the kernel module fan is listed, but there is no modules/fan",
         "modules/fans exists, but brand.toml has no [[kernel_module]] for it",
     ]
+
+
+def test_a_dkms_package_needs_no_lock_for_packages_of_the_brand(tree, monkeypatch):
+    brand_with(tree.root / BRAND, '[[kernel_module]]\nname = "cam"\npackage = "cam-dkms"\n')
+    monkeypatch.setattr(lock, "is_stale", lambda _: False)
+    tree.write(f"{BRAND}/BUILD", "# It has no kernel=True.\nbrand_image()\n")
+    lock_packages(tree.root, tree.root, tree.brand, print)
+    assert "module_packages=True" in (tree.root / BRAND / "BUILD").read_text()
+    assert find_inconsistencies(tree.root, tree.brand) == []

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from release.modules import lock
 from tools.brand import Brand
@@ -24,12 +23,13 @@ def create_extensions(brand: Brand) -> None:
             (overlay / ".gitkeep").touch()
 
 
-def inconsistencies(brand: Brand, build_file: str) -> Iterator[str]:
-    """Yield a message for each module that the build would omit, or could not find."""
-    code, remedy = re.sub(r"#.*", "", build_file), f"./strake brand lock {brand.directory.name}"
-    if any(
-        bool(re.search(rf"\b{name}\s*=\s*True", code)) != v for name, v in _flags(brand).items()
-    ):
+def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
+    """Yield a message for each module that the build would omit, or could not find.
+
+    `given` holds the arguments of `brand_image` in the brand's BUILD file.
+    """
+    remedy = f"./strake brand lock {brand.directory.name}"
+    if any(bool(given.get(name)) != is_needed for name, is_needed in _flags(brand).items()):
         yield f"brand.toml and BUILD disagree about kernel modules: {remedy}"
     elif lock.is_needed(brand) and lock.is_stale(brand):
         yield f"{lock.FILE} does not match brand.toml: {remedy}"
