@@ -8,7 +8,7 @@ python_tests(
             "dependencies": ["3rdparty/python:default#jsonschema", "3rdparty/python:locks"],
             "extra_env_vars": ["HOME", "XDG_CACHE_HOME", *PIP_SETTINGS],
         },
-        ("parts_step_test.py", "step_test.py"): {
+        ("kernel_modules_test.py", "parts_step_test.py", "step_test.py"): {
             "dependencies": ["os/brands/strake:brand", "release:version"],
         },
     },

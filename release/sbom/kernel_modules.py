@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
+from types import MappingProxyType
 
 from release.sbom import collect, debs
 from release.sbom.model import Component, File, Role
@@ -33,14 +34,25 @@ class Described:
 
 
 def describe(
-    step: guest.Step, brand: Brand, version: str, system: Component | None, extension: str = ""
+    step: guest.Step,
+    brand: Brand,
+    version: str,
+    system: Component | None,
+    extension: str = "",
+    *,
+    owners: Mapping[str, str] = MappingProxyType({}),
 ) -> Described:
-    """Describe the drivers in an extension, or else in the image. `version` is the release's."""
+    """Describe the drivers in an extension, or else in the image. `version` is the release's.
+
+    `owners` has origins by path. A driver's file that has another one there was replaced, for
+    example by an overlay, and is left out.
+    """
     drivers = [each for each in brand.kernel_modules if each.extension == extension]
     if bundle.INPUT not in step.inputs or not drivers:
         return Described((), {}, frozenset(), ())
     built = bundle.load(step.inputs[bundle.INPUT])
-    nodes = built.files(bundle.part_of(extension)).values()
+    offered = built.files(bundle.part_of(extension)).values()
+    nodes = [node for node in offered if owners.get(node.path, node.origin) == node.origin]
     components, packages, origins = [], {}, set()
     for driver in drivers:
         facts = built.facts["drivers"][driver.name]

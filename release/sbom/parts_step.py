@@ -62,7 +62,10 @@ def build(step: guest.Step) -> None:
         by_path = {file.path: file for each in overlays if each.is_dir() for file in _files(each)}
         files = tuple(sorted(by_path.values()))
         part = documents.of_part(whole, name, f"extension {name}")
-        drivers = kernel_modules.describe(step, brand, whole.version, distribution, name)
+        owners = dict.fromkeys(by_path, collect.BRAND)
+        drivers = kernel_modules.describe(
+            step, brand, whole.version, distribution, name, owners=owners
+        )
         components = (
             replace(own(name, brand.licence), files=tuple(sorted((*files, *drivers.other_files)))),
             *([distribution] if distribution and drivers.packages else []),

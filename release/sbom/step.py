@@ -59,7 +59,8 @@ def build(step: guest.Step) -> None:
     archive = step.inputs["tree"] / "root.tar"
     added = images.origins(tree)
     distribution = collect.distribution(package_info)
-    drivers = kernel_modules.describe(step, brand, str(version), distribution)
+    owners = {node["path"]: node["origin"] for node in tree}
+    drivers = kernel_modules.describe(step, brand, str(version), distribution, owners=owners)
     files = collect.files_of(tree, archive, (*package_info, *added, *drivers.origins))
     source = _source(step)
     listed = list(collect.packages(package_info, locked, files))
