@@ -124,11 +124,16 @@ class _Scope:
     def catalogue(self) -> Catalogue:
         return self.origin.for_architecture(self.architecture)
 
+    @property
+    def module_tools(self) -> Sequence[LockedPackage]:
+        """The base's packages that the locks of kernel modules extend."""
+        return self.base.subset(module_lock.BASE_SET) if self.with_modules else ()
+
     @functools.cached_property
     def states(self) -> list[dict[str, Stanza]]:
         """The control fields of the base's packages, and then of each brand's image and modules."""
         images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
-        modules = (module_lock.load(brand).packages for brand in self.with_modules)
+        modules = ((*self.module_tools, *module_lock.load(e).packages) for e in self.with_modules)
         return [_controls(each, self.catalogue) for each in (self.base.packages, *images, *modules)]
 
 
@@ -204,9 +209,9 @@ def _select(
     }:
         required |= more
     if frozen_base:
-        image = {each.name for each in base.subset("image")}
-        added = {name for state in states for name in state} - image
-        if fixed := sorted(image & {*named, *required} if named & added else named):
+        of_base = {each.name for each in (*base.subset("image"), *scope.module_tools)}
+        added = {name for state in states for name in state} - of_base
+        if fixed := sorted(of_base & {*named, *required} if named & added else named):
             raise BumpError(
                 f"a product cannot update {', '.join(fixed)}",
                 _BASE_HINT,

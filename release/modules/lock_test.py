@@ -2,6 +2,7 @@
 
 import pytest
 
+from release.bump.errors import BumpError
 from release.bump.testkit import copy_world, make_world
 from release.modules import lock as module_lock
 from release.repository import Store
@@ -22,11 +23,11 @@ def template(tmp_path_factory):
             world = make_world(tmp_path_factory.mktemp("world"), key)
             for version, each in (("1", world.old), ("2", world.new)):
                 each.add("fan-dkms", version=version, depends="gcc, libfan")
-                each.add("libfan", version=version)
+                each.add("libfan", version=version, depends=f"libc6 (= {version})")
                 each.add_source("fan-dkms", version)
                 each.publish(key)
             with commands.package_list_path(world.tree.root).open("a") as file:
-                file.write('[sets.dkms.packages]\ngcc = ""\n')
+                file.write('[sets.dkms.packages]\ngcc = ""\nlibc6 = ""\n')
             brand_with(world.tree.brand.directory, TABLE)
             world.tree.git("commit", "-qam", "Add a module")
             world.mirror = world.old
@@ -58,6 +59,23 @@ def test_an_update_of_one_package_keeps_the_others(world):
     assert world.bump("fan-dkms").report.subject() == "Update fan-dkms"
     assert locked(world) == {"fan-dkms": "2", "gcc": "1", "libfan": "1"}
     assert not module_lock.is_stale(world.tree.brand)
+
+
+@pytest.mark.parametrize("name", ["curl", "libfan"])
+def test_packages_move_with_those_of_the_base_that_they_are_tied_to(world, name):
+    world.bump(name)
+    assert (locked(world)["libfan"], world.versions()["libc6"]) == ("2", "2")
+
+
+@pytest.mark.parametrize("name", ["gcc", "libfan"])
+def test_a_product_cannot_update_the_tools_of_its_base(world, name):
+    with pytest.raises(BumpError, match="a product cannot update"):
+        world.bump(name, frozen_base=True)
+
+
+def test_a_product_updates_its_dkms_package(world):
+    world.bump("fan-dkms", frozen_base=True)
+    assert locked(world) == {"fan-dkms": "2", "gcc": "1", "libfan": "1"}
 
 
 def test_an_unknown_package_makes_the_lock_stale_and_is_named(world):
