@@ -132,7 +132,7 @@ def _update_build_file(brand: Brand) -> None:
     arguments += [f"flavors={json.dumps(brand.flavors)}"] if brand.flavors else []
     arguments += [f"architectures={json.dumps(brand.architectures)}"] if brand.architectures else []
     arguments += modules.arguments(brand)
-    modules.create_extensions(brand)
+    modules.update_extensions(brand)
     call = f"brand_image({', '.join(arguments)})"
     before = textfile.read(path)
     if (after := _PLAIN_CALL.sub(call, before)) != before:

@@ -99,3 +99,44 @@ def test_a_dkms_package_needs_no_lock_for_packages_of_the_brand(tree, monkeypatc
     lock_packages(tree.root, tree.root, tree.brand, print)
     assert "module_packages=True" in (tree.root / BRAND / "BUILD").read_text()
     assert find_inconsistencies(tree.root, tree.brand) == []
+
+
+def test_a_driver_that_is_a_git_submodule_is_not_cut(tree):
+    tree.git("rm", "-qr", "--cached", f"{BRAND}/modules/fan")
+    tree.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},{BRAND}/modules/fan")
+    tree.git("commit", "-qm", "Link the driver's repository")
+    with pytest.raises(CutError, match="modules/fan is a git repository of its own"):
+        cut(tree.request(), compiling(tree, lambda: b"fan"))
+
+
+def test_a_file_that_is_built_but_that_git_ignores_is_not_cut(tree):
+    tree.write(f"{BRAND}/modules/fan/.gitignore", "*.o\n*.ko\n.*.cmd\n*.symvers\n.vscode\n")
+    tree.git("add", "-A")
+    tree.git("commit", "-qm", "Ignore what make writes")
+    for name in ("fan.o", ".fan.o.cmd", "fan.ko", "Module.symvers", ".vscode/tasks.json"):
+        tree.write(f"{BRAND}/modules/fan/{name}", "left by make or an editor")
+    assert find_inconsistencies(tree.root, tree.brand) == []
+    tree.write(f"{BRAND}/modules/fan/lib/blob.o", "compiled by the vendor")
+    with pytest.raises(CutError, match=r"git ignores modules/fan/lib/blob\.o, "):
+        cut(tree.request(), compiling(tree, lambda: b"fan"))
+
+
+def test_a_driver_may_be_a_symlink_to_shared_sources(tree):
+    (tree.root / BRAND / "modules/fan").rename(tree.root / "os/fan")
+    (tree.root / BRAND / "modules/fan").symlink_to("../../../fan")
+    assert find_inconsistencies(tree.root, tree.brand) == []
+
+
+def test_locking_removes_the_empty_extension_of_a_removed_driver(tree):
+    path = tree.brand.directory / "brand.toml"
+    before = path.read_text()
+    lock_packages(tree.root, tree.root, brand_with(path.parent, 'extension = "fans"\n'), print)
+    assert find_inconsistencies(tree.root, tree.brand) == []
+    path.write_text(before)
+    lock_packages(tree.root, tree.root, tree.brand, print)
+    assert find_inconsistencies(tree.root, tree.brand) == []
+    own = tree.brand.directory / "extensions/tools/overlay"
+    for name in (".gitkeep", "usr/bin/tool"):
+        tree.write(str((own / name).relative_to(tree.root)), "")
+    lock_packages(tree.root, tree.root, tree.brand, print)
+    assert (own / "usr/bin/tool").exists()

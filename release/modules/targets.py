@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
+from release.git import GitError, WorkTree
 from release.modules import lock
 from tools.brand import Brand
-from tools.modules import settings
+from tools.modules import settings, sources
+
+_PLACEHOLDER = ".gitkeep"
 
 
 def arguments(brand: Brand) -> list[str]:
@@ -14,13 +19,21 @@ def arguments(brand: Brand) -> list[str]:
     return [f"{name}=True" for name, is_needed in _flags(brand).items() if is_needed]
 
 
-def create_extensions(brand: Brand) -> None:
-    """Give each extension that only a `[[kernel_module]]` table names an empty overlay."""
+def update_extensions(brand: Brand) -> None:
+    """Give each extension that only a `[[kernel_module]]` table names an empty overlay.
+
+    Remove such an overlay when brand.toml no longer names its extension.
+    """
     for name in settings.extensions(brand.kernel_modules):
         overlay = brand.directory / "extensions" / name / "overlay"
         if not overlay.exists():
             overlay.mkdir(parents=True)
-            (overlay / ".gitkeep").touch()
+            (overlay / _PLACEHOLDER).touch()
+    for placeholder in sorted(brand.directory.glob(f"extensions/*/overlay/{_PLACEHOLDER}")):
+        folder = placeholder.parents[1]
+        is_empty = {*folder.rglob("*")} == {placeholder.parent, placeholder}
+        if is_empty and folder.name not in brand.extensions:
+            shutil.rmtree(folder)
 
 
 def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
@@ -37,6 +50,8 @@ def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
     for path, name in listed.items():
         if not (brand.directory / path).exists():
             yield f"the kernel module {name} is listed, but there is no {path}"
+        else:
+            yield from _outside_of_git(brand.directory, path)
     # A brand without modules may use this directory for something else, such as its Containerfile.
     patterns = (
         "*.deb",
@@ -48,6 +63,42 @@ def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
     found = (path.relative_to(folder).parts[0] for each in patterns for path in folder.glob(each))
     for path in sorted({settings.DIRECTORY / name for name in found} - listed.keys()):
         yield f"{path} exists, but brand.toml has no [[{settings.TABLE}]] for it"
+
+
+def _outside_of_git(top: Path, driver: Path) -> Iterator[str]:
+    """Report sources that the build reads but a commit lacks, so nobody else could build them."""
+    try:
+        known = {top / name for name in WorkTree(top).files()}
+    except GitError:
+        return  # There are no commits to compare with.
+    if top / "brand.toml" not in known or (top / driver).resolve() != top.resolve() / driver:
+        return  # The brand is in no commit, or a symlink leads out of its directory.
+    paths = sorted([top / driver, *(top / driver).rglob("*")])
+    folders = [path for path in paths if path.is_dir() and not path.is_symlink()]
+    if nested := [path.relative_to(top) for path in folders if path in known]:
+        yield (
+            f"{nested[0]} is a git repository of its own, so a release would lack its sources: "
+            "run git rm --cached on it, remove its .git, and add its files"
+        )
+    elif ignored := [
+        path.relative_to(top)
+        for path in paths
+        if path.is_file() and path not in known and _is_input(path.relative_to(top), top)
+    ]:
+        more = f" and {len(ignored) - 1} more" if len(ignored) > 1 else ""
+        yield (
+            f"git ignores {ignored[0]}{more}, which the build reads: "
+            "run git add --force on each such file, or remove it"
+        )
+
+
+def _is_input(path: Path, top: Path) -> bool:
+    """Return False for hidden files, and for what a build by hand or an editor leaves behind."""
+    return not (
+        any(part.startswith(".") or part == "__pycache__" for part in path.parts)
+        or any(map(path.match, (*sources.LEFTOVERS, "Module.symvers")))
+        or (top / path).with_name(f".{path.name}.cmd").exists()  # Kbuild made it.
+    )
 
 
 def _flags(brand: Brand) -> dict[str, bool]:

@@ -21,7 +21,7 @@ from tools.modules.settings import Driver, module_name
 DKMS_CONF = "dkms.conf"
 
 _MAKEFILES = ("Kbuild", "Makefile")
-_LEFTOVERS = ("*.ko", ".*.cmd", "*.mod", "*.mod.c", "modules.order", ".git", "*~", ".*.sw?")
+LEFTOVERS = ("*.ko", ".*.cmd", "*.mod", "*.mod.c", "modules.order", ".git", "*~", ".*.sw?")
 """What a build by hand or an editor leaves behind. Without its .cmd file, an object is remade."""
 _NOTICE = re.compile(r"(?i)(copying|copyright|licen[cs]e|notice)([._-](?![ch]$).*)?")
 _SHIPPED = re.compile(r"(?:etc|usr/lib)/((?:modprobe\.d|udev|firmware)/.+)")
@@ -59,7 +59,7 @@ def from_source_directory(driver: Driver, source: Path, scratch: Path, epoch: in
             f"{driver.name}: {source} has no {DKMS_CONF}, Kbuild or Makefile",
             "put the sources there, or set package in its [[kernel_module]] table",
         )
-    shutil.copytree(source, scratch, ignore=shutil.ignore_patterns(*_LEFTOVERS))
+    shutil.copytree(source, scratch, ignore=shutil.ignore_patterns(*LEFTOVERS))
     # A patch that dkms.conf names may expect the makefiles as they are.
     for name in names[:1] if DKMS_CONF in names else names:
         (scratch / name).write_bytes(_with_plain_line_ends(source / name))
