@@ -304,6 +304,23 @@ def test_notes_list_changes_and_packages(tree: FakeTree) -> None:
     )
 
 
+def test_notes_list_the_packages_and_drivers_of_the_brand(tree: FakeTree) -> None:
+    lock = json.loads((tree.root / LOCK).read_text())
+    (bash,) = lock["packages"]
+
+    def write(path, *packages):
+        rows = [{**bash, "name": n, "version": v, "sets": [s]} for n, v, s in packages]
+        tree.write(f"os/brands/strake/{path}", json.dumps(lock | {"packages": rows}))
+
+    write("modules/packages.lock", ("cam-dkms", "1", "modules"), ("flex", "1", "module-tools"))
+    commit(tree, notes.first_cut_subject(tree.brand))
+    write("modules/packages.lock", ("cam-dkms", "2", "modules"))
+    write("packages.lock", ("tree", "3", "brand"))
+    commit(tree, "Take a newer driver")
+    text = notes.notes(WorkTree(tree.root), tree.brand, Version(331, 0, 0))
+    assert text.endswith("## Packages\n\n- tree 3 (new)\n- cam-dkms 1 -> 2\n")
+
+
 def test_the_initial_version_of_a_tree_is_not_a_release(tree: FakeTree) -> None:
     commit(tree, "Work for a month")
     versions.record(tree.root, Version(351, 0, 0))

@@ -8,6 +8,7 @@ pages instead. The notes depend only on the git history, so every clone generate
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from release.artifacts import BRANDS
@@ -19,6 +20,8 @@ from tools.brand import Brand
 from tools.debian import lock
 
 LOCK = Path("os/packages/packages.lock")
+_BRAND_LOCKS = {"packages.lock": "brand", "modules/packages.lock": "modules"}
+"""The locks in a brand's directory, and the set of each that a release ships."""
 _CUT, _FIX = "Cut ", "Fix "
 _SECURITY = "-security"
 
@@ -28,19 +31,30 @@ def notes(tree: WorkTree, brand: Brand, version: Version) -> str:
     tree.require_full_history()
     start = previous(tree, brand, version)
     commits = tree.log(f"{start}..HEAD" if start else "HEAD")
-    now = lock.parse(tree.read("HEAD", LOCK), str(LOCK))
-    before = lock.parse(tree.read(start, LOCK), str(LOCK)) if start else None
-    from_security_suite = {
-        package.name for package in now.packages if package.suite.endswith(_SECURITY)
-    }
     fixes: list[str] = []
     packages: list[str] = []
-    for change in lock.changes(before, now) if before else ():
-        if not change.sets or "image" in change.sets:
-            fixed = change.name in from_security_suite and change.before not in ("", change.after)
-            (fixes if fixed else packages).append(str(change))
+    for change, is_fix in _package_changes(tree, brand, start) if start else ():
+        (fixes if is_fix else packages).append(change)
     own = [each for each in commits if not _mentions_base_brand(each.subject, brand)]
     return render(brand.pretty_name(version), own, packages, bool(start), fixes)
+
+
+def _package_changes(tree: WorkTree, brand: Brand, start: str) -> Iterator[tuple[str, bool]]:
+    """Yield each change of a package since the commit `start`, and whether it is a security fix."""
+    directory = BRANDS / brand.directory.name
+    shipped = {LOCK: "image", **{directory / path: name for path, name in _BRAND_LOCKS.items()}}
+    for path, set_name in shipped.items():
+        before, now = (_locked_set(tree, commit, path, set_name) for commit in (start, "HEAD"))
+        urgent = {package.name for package in now.packages if package.suite.endswith(_SECURITY)}
+        for change in lock.changes(before, now):
+            yield str(change), change.name in urgent and change.before not in ("", change.after)
+
+
+def _locked_set(tree: WorkTree, commit: str, path: Path, set_name: str) -> lock.Lock:
+    if not tree.has_path(commit, path):
+        return lock.Lock(0, (), (), {})
+    found = lock.parse(tree.read(commit, path), str(path))
+    return replace(found, packages=tuple(p for p in found.packages if set_name in p.sets))
 
 
 def _mentions_base_brand(subject: str, brand: Brand) -> bool:
