@@ -201,6 +201,8 @@ class MergedTree:
         for each, path in self._merged_files():
             if each not in names and each != VERSION:
                 path.unlink()
+                with suppress(OSError):  # The first directory that is not empty ends this.
+                    os.removedirs(path.parent)
         for each in names:
             in_product, in_merged = self.product.root / each, self._merged_path(each)
             before, after = _stat(in_product), _stat(in_merged)

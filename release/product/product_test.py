@@ -222,6 +222,17 @@ def test_the_base_is_read_only(tmp_path: Path, base: FakeTree) -> None:
     assert {name for name in writable if not name.startswith("os/brands/acme/")} == {VERSION}
 
 
+def test_a_deleted_directory_leaves_the_merged_tree(tmp_path: Path, base: FakeTree) -> None:
+    root = product(tmp_path, base)
+    (root / "extensions/cam/overlay").mkdir(parents=True)
+    (root / "extensions/cam/overlay/.gitkeep").touch()
+    copy = synced(root, tmp_path, base).merged.root / "os/brands/acme/extensions"
+    assert copy.is_dir()
+    shutil.rmtree(root / "extensions")
+    synced(root, tmp_path, base)
+    assert not copy.exists()
+
+
 def test_partly_cleared_cache_deletes_no_product_file(tmp_path: Path, base: FakeTree) -> None:
     root = product(tmp_path, base)
     shutil.rmtree(synced(root, tmp_path, base).merged.root / "os")
