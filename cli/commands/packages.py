@@ -96,7 +96,7 @@ def _lock(names: tuple[str, ...], as_json: bool) -> None:
 def _check(names: tuple[str, ...], as_json: bool) -> None:
     with download_bar("check") as (_, progress):
         found = commands.check(repo_root(), store_dir(), progress, names=names)
-    edited = (each.id for each in _brands_with_packages() if lock_is_stale(repo_root(), each))
+    edited = (each.id for each in _brands() if _has_stale_lock(each))
     found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
     if as_json:
         gone = [f"{package.name} {package.version}" for package in found.missing]
@@ -113,9 +113,14 @@ def _check(names: tuple[str, ...], as_json: bool) -> None:
     sys.exit(found.exit_code)
 
 
-def _brands_with_packages() -> list[Brand]:
-    found = (load_brand(brand_dir(name)) for name in brand_names(repo_root()))
-    return [brand for brand in found if brand.packages]
+def _brands() -> list[Brand]:
+    return [load_brand(brand_dir(name)) for name in brand_names(repo_root())]
+
+
+def _has_stale_lock(brand: Brand) -> bool:
+    if brand.packages and lock_is_stale(repo_root(), brand):
+        return True
+    return module_lock.is_needed(brand) and module_lock.is_stale(brand)
 
 
 def _lock_python() -> None:
@@ -149,11 +154,11 @@ def sync(directory: Path, as_json: bool) -> None:
     """
     with download_bar("sync") as (_, progress):
         done = commands.sync(repo_root(), store_dir(), directory, progress)
-        for brand in _brands_with_packages():
-            for own in (load_brand_lock(brand, each) for each in debian_architectures(brand)):
+        for brand in _brands():
+            for each in debian_architectures(brand) if brand.packages else ():
+                own = load_brand_lock(brand, each)
                 done += sync_packages(own.packages, directory, store_dir(), progress)
-        for name in brand_names(repo_root()):
-            if for_modules := module_lock.load(load_brand(brand_dir(name))).packages:
+            if for_modules := module_lock.load(brand).packages:
                 done += sync_packages(for_modules, directory, store_dir(), progress)
     if as_json:
         click.echo(json.dumps(dataclasses.asdict(done), indent=2))
