@@ -24,8 +24,10 @@ def of_machine(machine: MachineRecord, report: Report) -> str:
 @lru_cache(maxsize=256)
 def named(board: str, reported: str = "") -> str:
     """Return the architecture in a board such as `aarch64-metal` or `amd64-usr`, or `reported`."""
-    found = architectures.find(board) or architectures.find(board.rpartition("-")[0])
-    return (found or architectures.named(reported or _DEFAULT)).name
+    prefix, _, suffix = board.rpartition("-")
+    found = architectures.find(board) or architectures.find(prefix)
+    fallback = prefix if prefix and suffix == "usr" else _DEFAULT
+    return (found or architectures.named(reported or fallback)).name
 
 
 def wait(catalog: Catalog, source: str, version: str, architecture: str) -> Wait | None:

@@ -19,6 +19,8 @@ ARM = {"board": "aarch64-metal"}
         ("aarch64-metal", "aarch64", "arm64"),
         ("my-board", "arm64", "arm64"),
         ("my-board", "riscv64", "riscv64"),
+        ("riscv64-usr", "", "riscv64"),
+        ("acme-usr", "x64", "x86-64"),
     ],
 )
 def test_the_architecture_of_a_request(board, reported, expected):
