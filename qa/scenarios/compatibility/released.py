@@ -39,4 +39,5 @@ def run(context: Context, samples: Path, *, machines: bool) -> None:
         image = context.subject.outputs(IMAGE)
         with published(image, context.keys, context.programs, context.work) as target:
             checks = suite.machine_checks(samples, target)
-            run_checks(checks, min(len(checks), len(os.sched_getaffinity(0))))
+            # Two cores for each guest: the old agent fails if it needs over 90 seconds to start.
+            run_checks(checks, min(len(checks), max(1, len(os.sched_getaffinity(0)) // 2)))
