@@ -165,4 +165,4 @@ def test_the_udev_rules_of_an_extension_see_the_devices_that_are_present(machine
     assert not log.exists()
     machine.ship("extension-pool", {"pool": ()})
     assert machine.boot() == 0
-    assert log.read_text().splitlines() == ["control --reload", "trigger --action=add"]
+    assert log.read_text() == "control --reload\ntrigger --action=add\nsettle --timeout=30\n"
