@@ -445,6 +445,7 @@ def test_lock_is_removed_with_the_last_package(tmp_path: Path) -> None:
     [
         ("\ufeff# not packages=True\r\nbrand_image(\r\n    kernel = False,\r\n)\r\n", []),
         ("brand_image(kernel = True)\n", ["BUILD sets kernel=True"]),
+        ("brand_image(\nflavors=[] + MORE)", ["BUILD, line 2: cannot compare flavors=[] + MORE"]),
         ("\nbrand_image(kernel=True\n", ["BUILD, line 2: "]),
     ],
 )

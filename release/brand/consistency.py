@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import json
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -46,15 +45,19 @@ def find_inconsistencies(root: Path, brand: Brand) -> list[str]:
 
 
 def _macro_arguments(build_file: str) -> dict[str, Any] | None:
-    """Return the literal arguments of `brand_image`, or None without a call. Raises SyntaxError."""
+    """Return the arguments of `brand_image`, or None without a call. Raises SyntaxError."""
     for node in ast.walk(ast.parse(build_file)):
         if isinstance(node, ast.Call) and ast.unparse(node.func) == "brand_image":
-            arguments = {}
-            for keyword in node.keywords:
-                with suppress(ValueError):
-                    arguments[keyword.arg or ""] = ast.literal_eval(keyword.value)
-            return arguments
+            return {each.arg or "": _value(each) for each in node.keywords if each.arg != "debs"}
     return None
+
+
+def _value(keyword: ast.keyword) -> object:
+    try:
+        return ast.literal_eval(keyword.value)
+    except ValueError:
+        message = f"cannot compare {ast.unparse(keyword)} with brand.toml: write the value out"
+        raise SyntaxError(message, ("BUILD", keyword.lineno, None, None)) from None
 
 
 def _names(arguments: Mapping[str, Any], key: str) -> set[str]:
