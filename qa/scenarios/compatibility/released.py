@@ -39,5 +39,5 @@ def run(context: Context, samples: Path, *, machines: bool) -> None:
         image = context.subject.outputs(IMAGE)
         with published(image, context.keys, context.programs, context.work) as target:
             checks = suite.machine_checks(samples, target)
-            # Two cores for each guest: the old agent fails if it needs over 90 seconds to start.
+            # Two cores for each guest: released units have time limits that we cannot raise.
             run_checks(checks, min(len(checks), max(1, len(os.sched_getaffinity(0)) // 2)))
