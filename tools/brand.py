@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
-from services.lib import architectures, flavors, textfile, toml, variants
+from services.lib import architectures, extension_names, flavors, textfile, toml, variants
 from services.lib.errors import StrakeError
 from services.lib.toml import StringFormat, Table
 from services.lib.variants import Variant
@@ -381,7 +381,7 @@ def render_files(brand: Brand, version: Version, flavor: str = flavors.DEFAULT) 
     }
     if brand.extensions:
         names = "".join(f"{name}\n" for name in brand.extensions)
-        files["usr/lib/strake/published-extensions"] = names.encode()
+        files[extension_names.PUBLISHED.lstrip("/")] = names.encode()
     return files
 
 

@@ -18,6 +18,7 @@ The layers, from top to bottom:
     problems                           how a service adds to the machine's list of problems
     rebuilders                         the owner's demand for rebuilders, and their public keys
     notices                            the archives of copyright notices
+    extension_names                    the extensions that a release publishes
     variants                           the bootable systems of a release, and their names
     architectures                      the names of CPU architectures, and this machine's
     version, flavors, debian_changelog, debian_version   releases, and what an update changes

@@ -41,6 +41,18 @@ kill -SEGV 1
 The script first lowers the watchdog timeout from one minute to five seconds.
 """
 
+ADD_EXTENSION = """
+mkdir -p /var/lib/extensions/own/usr/lib && cd /var/lib/extensions/own/usr/lib
+mkdir -p extension-release.d sysctl.d udev/rules.d
+echo ID=_any >extension-release.d/extension-release.own
+echo vm.swappiness=17 >sysctl.d/90-own.conf
+echo 'KERNEL=="null", SYMLINK+="own"' >udev/rules.d/90-own.rules
+systemctl restart systemd-sysext
+systemctl start strake-extensions-apply
+"""
+"""Script that adds an extension with files that are read before extensions are merged."""
+EXTENSION_EFFECTS = "sh -c 'sysctl -n vm.swappiness; readlink /dev/own'"
+
 
 @pytest.fixture(scope="module")
 def machine(boot: Boot, raw: Path) -> Iterator[VirtualMachine]:
@@ -212,7 +224,18 @@ def test_the_docker_socket(machine: VirtualMachine, tiny: str) -> None:
 
 
 @pytest.fixture(scope="module")
-def before(machine: VirtualMachine) -> dict[str, str]:
+def extension(machine: VirtualMachine) -> str:
+    """Add an extension, and return its effects."""
+    machine.ssh("sudo sh -e", stdin=ADD_EXTENSION.encode())
+    return root(machine, EXTENSION_EFFECTS)
+
+
+def test_an_extension_applies_its_settings(extension: str) -> None:
+    assert extension.split() == ["17", "null"]
+
+
+@pytest.fixture(scope="module")
+def before(machine: VirtualMachine, extension: str) -> dict[str, str]:
     """Reboot the machine, and return its boot ID and host key from before the reboot."""
     root(machine, "sh -c 'echo kept >/etc/kept && echo kept >/var/kept'")
     facts = {path: root(machine, f"cat {path}") for path in (BOOT_ID, HOST_KEY)}
@@ -227,6 +250,13 @@ def test_state_persists_across_reboot(machine: VirtualMachine, before: dict[str,
     assert root(machine, f"cat {BOOT_ID}") != before[BOOT_ID]
     assert root(machine, f"cat {HOST_KEY}") == before[HOST_KEY]
     assert root(machine, "cat /etc/kept /var/kept").split() == ["kept", "kept"]
+
+
+def test_an_extension_applies_its_settings_at_boot(
+    machine: VirtualMachine, before: dict[str, str]
+) -> None:
+    assert root(machine, EXTENSION_EFFECTS).split() == ["17", "null"]
+    root(machine, "sh -ec 'rm -r /var/lib/extensions/own; systemd-sysext refresh'")
 
 
 @pytest.fixture(scope="module")

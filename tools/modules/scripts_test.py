@@ -39,7 +39,7 @@ class Machine:
             moved = re.sub(r"(?<![\w}*/])/(?=(etc|proc|run|sys|usr|var)/)", f"{top}/", text)
             self.write(f"usr/lib/strake/{name}", moved)
         self.write("bin/modprobe", MODPROBE.format(top=top))
-        self.write("bin/udevadm", f'#!/bin/sh\necho "$*" >>{top}/udevadm.log\n')
+        self.write("bin/udevadm", "#!/bin/sh\n")
         self.write("proc/keys", KEY_LINE)
         self.write("proc/sys/kernel/osrelease", f"{RELEASE}\n")
         self.write("sys/bus/pci/devices/0/uevent", "DRIVER=\nMODALIAS=pci:v00001AF4d01\n")
@@ -157,12 +157,3 @@ def test_an_update_is_rolled_back_only_if_it_takes_a_loaded_module_away(machine)
     assert (machine.boot(), machine.run(CHECK)) == (0, 0)
     trial.touch()
     assert (machine.boot(), machine.run(CHECK)) == (0, 0)
-
-
-def test_the_udev_rules_of_an_extension_see_the_devices_that_are_present(machine):
-    log = machine.top / "udevadm.log"
-    assert machine.boot() == 0
-    assert not log.exists()
-    machine.ship("extension-pool", {"pool": ()})
-    assert machine.boot() == 0
-    assert log.read_text() == "control --reload\ntrigger --action=add\nsettle --timeout=30\n"

@@ -9,12 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from services.config.apply.steps import Run
+from services.lib import extension_names
 
 EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
-EXTENSION_LISTS = ("/etc/flatcar/enabled-sysext.conf", "/etc/strake/extensions.conf")
-"""The files that name the published extensions to install. A later one overrides an earlier one."""
-OWN_EXTENSIONS = "/usr/lib/strake/published-extensions"
-"""The file that names the extensions which the brand publishes besides the standard ones."""
 
 UNIT_SOURCES = (
     "/etc/systemd/system",
@@ -48,8 +45,9 @@ _COMMANDS = {
         "/usr/local/share/ca-certificates/",
     ),
     "systemctl daemon-reload": UNIT_SOURCES,
-    "systemctl restart strake-extensions-select.service": EXTENSION_LISTS,
-    "systemctl --no-block start strake-extensions.service": EXTENSION_LISTS,
+    "systemctl restart strake-extensions-apply.service": EXTENSION_DIRECTORIES,
+    "systemctl restart strake-extensions-select.service": extension_names.LISTS,
+    "systemctl --no-block start strake-extensions.service": extension_names.LISTS,
     f"{_RESTART} systemd-networkd.service": ("/etc/systemd/network", "/run/systemd/network"),
     f"{_RESTART} systemd-journald.service": (
         "/etc/systemd/journald.conf",

@@ -9,11 +9,11 @@ from pathlib import PurePosixPath
 
 from services.config import writable_paths
 from services.config.apply import quadlets
-from services.config.apply.reloads import EXTENSION_LISTS, OWN_EXTENSIONS
 from services.config.predict import rebuilders
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
-from services.config.predict.setup import STANDARD_EXTENSIONS, ProvisionedMachine
+from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES
+from services.lib import extension_names
 
 _TIME = "systemd-timesyncd sets the time; use /etc/systemd/timesyncd.conf"
 _TIMER = "use a timer unit"
@@ -197,8 +197,8 @@ def _homes(setup: ProvisionedMachine) -> Iterator[Notice]:
 
 
 def _extensions(setup: ProvisionedMachine) -> Iterator[Notice]:
-    published = (*STANDARD_EXTENSIONS, *setup.machine.text(OWN_EXTENSIONS).split())
-    for path in (path for path in EXTENSION_LISTS if path in setup.texts):
+    published = (*extension_names.STANDARD, *setup.machine.text(extension_names.PUBLISHED).split())
+    for path in (path for path in extension_names.LISTS if path in setup.texts):
         for name in sorted(setup.extensions.difference(published)):
             if name in setup.texts[path]:
                 advice = did_you_mean(misspelling_of(name, published))

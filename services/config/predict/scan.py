@@ -10,11 +10,11 @@ import tarfile
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
-from services.config.apply.reloads import OWN_EXTENSIONS
 from services.config.machine import Node
 from services.config.predict import directives
 from services.config.predict.accounts import Accounts
 from services.config.predict.inventory import UNLISTED, Inventory
+from services.lib import extension_names
 from services.lib.systemd import unit_file
 
 _LISTED = re.compile(
@@ -97,8 +97,8 @@ def add_overlay(inventory: Inventory, overlay: Path) -> None:
 
 def add_extensions(inventory: Inventory, names: Iterable[str]) -> None:
     """Record the names of the extensions that a brand publishes."""
-    _add_parents(inventory, OWN_EXTENSIONS)
-    inventory.add(OWN_EXTENSIONS, Node("file", 0o644), content="\n".join(names).encode())
+    _add_parents(inventory, extension_names.PUBLISHED)
+    inventory.add(extension_names.PUBLISHED, Node("file", 0o644), content="\n".join(names).encode())
 
 
 def add_modules(inventory: Inventory, root_tar: Path) -> None:

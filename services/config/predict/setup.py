@@ -6,11 +6,12 @@ import re
 from functools import cached_property
 from pathlib import PurePosixPath
 
-from services.config.apply.reloads import EXTENSION_DIRECTORIES, EXTENSION_LISTS
+from services.config.apply.reloads import EXTENSION_DIRECTORIES
 from services.config.predict.intent import Intent
 from services.config.predict.inventory import UNKNOWN
 from services.config.predict.simulation import Simulation
 from services.config.predict.unit_files import UnitFiles
+from services.lib import extension_names
 
 _MAX_TEXTS = 4 << 20
 """The total size of the texts that are examined, which bounds the time of a check."""
@@ -25,7 +26,6 @@ _USE = re.compile(
 """Text that needs something to exist, and so does not create it."""
 _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|\bunzip\s")
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
-STANDARD_EXTENSIONS = ("cockpit", "docker", "kubernetes")
 """The extensions that every brand publishes."""
 _FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
 _FROM_KUBERNETES = re.compile(r"containerd.*|conntrack|ctr|ethtool|kubelet\.service|runc")
@@ -113,7 +113,7 @@ class ProvisionedMachine:
     def extensions(self) -> set[str]:
         """The names of the published extensions that the machine is to install."""
         names: set[str] = set()
-        for path in EXTENSION_LISTS:
+        for path in extension_names.LISTS:
             for word in re.sub("#.*", "", self.machine.text(path)).split():
                 name = "docker" if word.lstrip("-") in _DOCKER_NAMES else word.lstrip("-")
                 (names.discard if word.startswith("-") else names.add)(name)
@@ -139,7 +139,7 @@ class ProvisionedMachine:
         """Whether the machine gets an extension whose contents cannot be known in advance."""
         names = self.extensions | {image.removesuffix(".raw") for image in self._images}
         # An image named kubernetes usually comes from Flatcar's bakery, and has other contents.
-        others = names.difference(STANDARD_EXTENSIONS) or "kubernetes.raw" in self._images
+        others = names.difference(extension_names.STANDARD) or "kubernetes.raw" in self._images
         return bool(others) or any(d.rstrip("/") in self.everything for d in EXTENSION_DIRECTORIES)
 
     def extension_may_have(self, name: str) -> bool:

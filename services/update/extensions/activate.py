@@ -20,6 +20,7 @@ from services.update.extensions.store import ExtensionStore
 
 _CHECK = "/usr/lib/strake/check-extensions"
 _SERVICE, _SOCKET = "docker.service", "docker.socket"
+_APPLY = "strake-extensions-apply.service"
 _MODULES = "kernel-modules.service"
 """Loads the vendor's kernel modules. Only an image with such modules has it."""
 _CONSOLE = "cockpit.socket"
@@ -98,6 +99,7 @@ def _merge(host: ExtensionHost) -> None:
     for (name, program), old in zip(_SETUP, before, strict=True):
         if new := set(host.path(f"/usr/lib/{name}").glob("*.conf")) - old:
             host.run(*program, *sorted(path.name for path in new), check=False)
+    host.systemctl("restart", _APPLY, check=False)
     if host.path(f"/usr/lib/systemd/system/{_MODULES}").exists():
         host.systemctl("restart", _MODULES, check=False)
 

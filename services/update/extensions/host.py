@@ -7,14 +7,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import proc, release, textfile
+from services.lib import extension_names, proc, release, textfile
 from services.lib.systemd import systemctl
 from services.lib.version import Version, parse_version
 from services.update.errors import UpdateError
 
 RUN = "/run/strake/extensions"
 """The flags of this boot, which the shell scripts in /usr/lib/strake read."""
-COCKPIT, DOCKER, KUBERNETES = "cockpit", "docker", "kubernetes"
+COCKPIT, DOCKER, KUBERNETES = extension_names.STANDARD
 
 
 class ExtensionError(UpdateError):

@@ -11,22 +11,18 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from services.lib import files, textfile
+from services.lib import extension_names, files, textfile
 from services.update.extensions.host import (
-    COCKPIT,
     DOCKER,
-    KUBERNETES,
     ExtensionError,
     ExtensionHost,
 )
 
 ADOPTED = "/var/lib/strake/extensions/adopted.conf"
 """Adopted extensions are not listed in /etc, where a config may replace the file at each boot."""
-OWN = "/etc/strake/extensions.conf"
-FILES = ("/usr/lib/strake/extensions.conf", ADOPTED, "/etc/flatcar/enabled-sysext.conf", OWN)
+OWN = extension_names.OWNER_LIST
+FILES = ("/usr/lib/strake/extensions.conf", ADOPTED, *extension_names.LISTS)
 """In order of increasing precedence."""
-PUBLISHED = "/usr/lib/strake/published-extensions"
-"""The names of the extensions that the brand publishes in addition to the standard ones."""
 BUILT_IN = frozenset({"podman", "python"})
 """Extensions of Flatcar whose programs are part of this image."""
 
@@ -87,7 +83,7 @@ def load(host: ExtensionHost) -> EnabledLists:
 
 def published(host: ExtensionHost) -> frozenset[str]:
     """Return the names of the extensions that were built with the running release."""
-    return frozenset({COCKPIT, DOCKER, KUBERNETES, *host.text(PUBLISHED).split()})
+    return frozenset({*extension_names.STANDARD, *host.text(extension_names.PUBLISHED).split()})
 
 
 def add(host: ExtensionHost, name: str, path: str = OWN) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 SCRIPTS = Path(__file__).resolve().parents[3] / "os/rootfs/overlay/usr/lib/strake"
+NAMES = "select-extensions check-extensions apply-extensions await-docker start-docker".split()
 RELEASE = "var/lib/strake/extensions/325.0.0"
 TRIAL = "sys/firmware/efi/efivars/LoaderBootCountPath-4a67"
 
@@ -17,7 +18,7 @@ class Root:
 
     def __init__(self, top):
         self.top = top
-        for name in ("select-extensions", "check-extensions", "await-docker", "start-docker"):
+        for name in NAMES:
             text = (SCRIPTS / name).read_text()
             moved = re.sub(r"(?<![\w}*/])/(?=(etc|proc|run|sys|usr|var)/)", f"{top}/", text)
             self.write(f"usr/lib/strake/{name}", moved)
@@ -119,3 +120,24 @@ def test_the_engine_starts_at_boot_only_if_it_has_containers(root):
     assert root.run("start-docker") == (0, [])
     root.write("var/lib/docker/containers/3f9a/config.v2.json")
     assert root.run("start-docker") == (0, ["start --no-block docker.service"])
+
+
+def test_only_new_files_of_extensions_are_applied(root):
+    for program in ("bin/systemctl", "bin/udevadm", "usr/lib/systemd/systemd-modules-load"):
+        root.write(program, f'#!/bin/sh\necho "${{0##*/}}" $1 >>{root.top}/log')
+    root.write("proc/modules")
+    root.write("usr/lib/udev/rules.d/60-image.rules", "a")
+    root.write("bin/unshare", f"#!/bin/sh\ncksum {root.top}/usr/lib/$5/*-image.*")
+    assert root.run("apply-extensions") == (0, [])
+    udev = ["udevadm control", "udevadm trigger", "udevadm settle"]
+    for path, text, calls in (
+        ("udev/rules.d/90-pool.rules", "a", udev),
+        ("udev/rules.d/90-pool.rules", "a", []),
+        ("udev/rules.d/90-pool.rules", "b", udev),
+        ("sysctl.d/90-pool.conf", "a", ["systemctl try-restart"]),
+        ("modules-load.d/pool.conf", "a", ["systemd-modules-load"]),
+    ):
+        root.write(f"usr/lib/{path}", text)
+        assert root.run("apply-extensions") == (0, calls)
+    (root.top / "usr/lib/udev/rules.d/90-pool.rules").unlink()
+    assert root.run("apply-extensions") == (0, [])
