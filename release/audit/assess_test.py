@@ -17,8 +17,10 @@ from release.audit.testkit import (
     kernel_inputs,
     open_feeds,
     tracker,
+    with_driver,
     write_release,
 )
+from release.sbom.model import Role
 from tools.kernel import inputs
 
 TODAY = datetime.date(2027, 1, 10)
@@ -390,3 +392,19 @@ def test_using_more_files_never_closes_a_vulnerability(audit):
         assert before < applying
         before = applying
     assert len(before) == len(records)
+
+
+def test_drivers_that_are_not_from_debian_are_named_as_gaps(tmp_path):
+    metal = with_driver(cyclonedx(PACKAGES), "fan", "acme-kernel-module-fan", "400.0.0")
+    video = with_driver(cyclonedx([], ""), "cam", "cam-dkms", "2.1")
+    video = with_driver(video, "loop", "v4l2loopback-dkms", "0.15.0-2", Role.PACKAGE)
+    files = SYSTEM | {
+        "-metal.root": ("metal-slot", b""),
+        "-metal.cdx.json": ("metal-sbom-cyclonedx", metal),
+        "-extension-video.cdx.json": ("sysext-cyclonedx", video),
+    }
+    default, metal = contents.of_directory(write_release(tmp_path, files))
+    text = "These kernel modules are not from Debian, so they are not audited: "
+    assert f"{text}cam." in default.gaps
+    assert f"{text}cam, fan." in metal.gaps
+    assert "v4l2loopback-dkms" in {each.name for each in metal.sources}

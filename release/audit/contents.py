@@ -48,7 +48,7 @@ class _Package(NamedTuple):
 
 @dataclass(slots=True)
 class _Sbom:
-    """What an audit needs of an SBOM. `foreign` names the components that no feed covers."""
+    """What an audit needs of an SBOM. No feed covers `foreign` components and `drivers`."""
 
     lists_static: bool
     debian: str = ""
@@ -56,6 +56,7 @@ class _Sbom:
     kernel_sha256: str = ""
     debian_kernel: bool = False
     foreign: list[str] = field(default_factory=list)
+    drivers: list[str] = field(default_factory=list)
     images: list[str] = field(default_factory=list)
 
 
@@ -158,6 +159,11 @@ class _Release:
             )
         if system.foreign:
             yield f"No feed covers these packages: {', '.join(sorted(system.foreign))}."
+        if drivers := sorted({name for sbom in (system, *parts.values()) for name in sbom.drivers}):
+            yield (
+                "These kernel modules are not from Debian, so they are not audited: "
+                f"{', '.join(drivers)}."
+            )
         carried = {name: sbom for (kind, name), sbom in parts.items() if kind == _CARRIED}
         if system.images and not carried:
             yield f"The packages in these container images are unknown: {', '.join(system.images)}."
@@ -216,6 +222,8 @@ def _parse(document: Any, source_versions: Callable[[], Mapping[str, str]]) -> _
             sbom.debian = str(int(component["version"]))
         elif role == "image" and "@" not in component["name"]:
             sbom.images.append(str(component["name"]))
+        elif role == "own":
+            sbom.drivers += cyclonedx.drivers(component)
         elif role in ("package", "kernel", "wheel") and not _PURL.fullmatch(purl):
             sbom.foreign.append(str(component["name"]))
         elif role == "kernel":

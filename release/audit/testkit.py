@@ -17,7 +17,7 @@ from release.manifest import Artifact, Manifest
 from release.sbom import collect, debs
 from release.sbom import cyclonedx as renderer
 from release.sbom.copyright import Licences
-from release.sbom.model import Bom, Component, Role
+from release.sbom.model import Bom, Component, File, Role
 from services.lib.version import parse_version
 
 KERNEL = "6.12.50-1"
@@ -52,6 +52,20 @@ def cyclonedx(
         components.append(replace(linux, summary=summary, hashes=(KERNEL_SHA256,), source=source))
     bom = Bom("acme", "Acme", "1.0.0", "Acme", "https://example.org", 1, tuple(components))
     return renderer.render(bom).encode()
+
+
+def with_driver(
+    sbom: bytes, driver: str, name: str, version: str, role: Role = Role.OWN, module: bytes = b""
+) -> bytes:
+    """Add the component `name` to an SBOM, with the kernel module of a brand's driver."""
+    path = f"usr/lib/modules/6.12.50-amd64/updates/{driver}/{driver}.ko"
+    files = (File(path, hashlib.sha256(module).hexdigest(), ""),)
+    purl = f"pkg:deb/debian/{name}@{version}" if role is Role.PACKAGE else ""
+    components = (Component(name, version, role, purl, files=files),)
+    bom = Bom("acme", "Acme", "1.0.0", "Acme", "https://example.org", 1, components)
+    document = json.loads(sbom)
+    document["components"] += json.loads(renderer.render(bom))["components"]
+    return json.dumps(document).encode()
 
 
 def kernel_inputs(

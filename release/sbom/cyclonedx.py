@@ -5,7 +5,9 @@ from __future__ import annotations
 import datetime
 import hashlib
 import json
+import re
 from collections.abc import Iterator
+from typing import Any
 from uuid import UUID
 
 from release.sbom.model import Bom, Component, Role
@@ -14,6 +16,7 @@ SOURCE_NAME, SOURCE_VERSION = "aquasecurity:trivy:SrcName", "aquasecurity:trivy:
 LISTS_STATIC = "sbom:static-code"
 """The document's property which says that it lists statically linked code."""
 
+_DRIVER_FILE = re.compile(r"usr/lib/modules/[^/]+/updates/([^/]+)/.+")
 _TYPES = {
     Role.STATIC: "library",
     Role.DISTRIBUTION: "operating-system",
@@ -67,6 +70,15 @@ def render(bom: Bom) -> str:
     content = hashlib.sha256(json.dumps(document, sort_keys=True).encode()).digest()
     document["serialNumber"] = f"urn:uuid:{UUID(bytes=content[:16], version=4)}"
     return json.dumps(document, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
+
+
+def drivers(component: Any) -> dict[str, list[str]]:
+    """Return the brand's drivers in a rendered component, with the digests of their modules."""
+    found: dict[str, list[str]] = {}
+    for file in component.get("components", ()):
+        if match := _DRIVER_FILE.fullmatch(file["name"]):
+            found.setdefault(match[1], []).append(file["hashes"][0]["content"])
+    return found
 
 
 def _component(component: Component, ref: str) -> dict[str, object]:
