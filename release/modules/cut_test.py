@@ -1,5 +1,6 @@
 """Cuts of a brand with a kernel module, with a fake build."""
 
+import datetime
 import hashlib
 import json
 from dataclasses import replace
@@ -14,8 +15,11 @@ from release.cut import CutError, cut
 from release.cut.secureboot import load_certificate
 from release.cut.testkit import assert_nothing_published, make_tree
 from release.errors import ReleaseError
+from release.git import WorkTree
 from release.modules import lock
+from release.provenance.build_info import gather
 from services.lib.errors import StrakeError
+from tools.debian import lock as locks
 from tools.image.boot import signatures
 from tools.modules.testkit import brand_with
 
@@ -140,3 +144,18 @@ def test_locking_removes_the_empty_extension_of_a_removed_driver(tree):
         tree.write(str((own / name).relative_to(tree.root)), "")
     lock_packages(tree.root, tree.root, tree.brand, print)
     assert (own / "usr/bin/tool").exists()
+
+
+def test_the_provenance_has_the_brands_locks_and_their_packages(tree):
+    base = locks.load(tree.root / "os/packages/packages.lock")
+    names = {"packages.lock": "tree", "modules/packages.lock": "zfs-dkms"}
+    for path, name in names.items():
+        package = replace(
+            base.packages[0], name=name, sha256=hashlib.sha256(name.encode()).hexdigest()
+        )
+        tree.write(f"{BRAND}/{path}", locks.dump(replace(base, packages=(package,))))
+    now = datetime.datetime.now(datetime.UTC)
+    info = gather(WorkTree(tree.root), tree.brand, {}, (), now, now)
+    listed = {each.uri.partition("@")[0] for each in info.dependencies}
+    for path, name in names.items():
+        assert {f"file:{BRAND}/{path}", f"pkg:deb/debian/{name}"} <= listed

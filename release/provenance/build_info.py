@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import quote
 
+from release.artifacts import BRANDS
 from release.canonical import Json
 from release.git import WorkTree
 from release.provenance.statement import BuildInfo, Dependency
@@ -18,6 +19,7 @@ from services.lib import architectures, textfile, toml
 from services.lib.files import sha256
 from tools.brand import Brand
 from tools.debian import lock
+from tools.modules import settings as modules
 
 LOCKS = ("os/packages/packages.lock", "3rdparty/python/*.lock", "build-support/*.lock")
 _PACKAGES = Path("os/packages/packages.lock")
@@ -37,10 +39,7 @@ def gather(
 ) -> BuildInfo:
     """Return the provenance data for a build of HEAD of `tree`. Raises GitError, LockError."""
     source = source_uri(tree.origin()) or f"{brand.urls.home}/source"
-    others = [
-        lock.for_architecture(_PACKAGES, architectures.named(name).debian)
-        for name in brand.architectures
-    ]
+    others = _other_locks(tree.root, brand)
     internal: dict[str, Json] = {
         "targets": list(targets),
         "machine": platform.machine(),
@@ -78,6 +77,23 @@ def builder_id(brand: Brand, env: Mapping[str, str] = os.environ) -> str:
     return env.get(BUILDER) or f"{brand.urls.home}/builders/unnamed"
 
 
+def _other_locks(root: Path, brand: Brand) -> list[Path]:
+    """Return the package locks of further architectures, and those in the brand's directory."""
+    names = [architectures.named(name).debian for name in brand.architectures]
+    directory = BRANDS / brand.directory.name
+    own = [
+        *(
+            lock.for_architecture(directory / _PACKAGES.name, name)
+            for name in (lock.NATIVE, *names)
+        ),
+        directory / modules.DIRECTORY / _PACKAGES.name,
+    ]
+    return [
+        *(lock.for_architecture(_PACKAGES, name) for name in names),
+        *(path for path in own if (root / path).is_file()),
+    ]
+
+
 def _locks(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
     for pattern in (*LOCKS, *map(str, others)):
         for path in sorted(root.glob(pattern)):
@@ -87,7 +103,7 @@ def _locks(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
 
 
 def _packages(root: Path, others: Sequence[Path]) -> Iterator[Dependency]:
-    """Yield the packages of the lock, and of the `others` for further architectures, once each."""
+    """Yield the packages of the base's lock and of the `others`, once each."""
     locks = (lock.load(root / path) for path in (_PACKAGES, *others))
     for package in {each.sha256: each for found in locks for each in found.packages}.values():
         uri = f"pkg:deb/debian/{quote(package.name)}@{quote(package.version, safe='')}"
