@@ -84,4 +84,5 @@ def test_the_update_server_reads_the_file_of_each_architecture(work, tmp_path):
     package = contents.packages[str(NEW)]
     assert package.name.endswith(f".strake_{NEW}.root")
     assert package.offers["alpha"].architectures["arm64"].name.endswith(f"{NEW}-arm64.root")
+    assert package.offers["alpha"].flavors["metal"].name.endswith(f"{NEW}-metal.root")
     assert contents.served == {("alpha", str(OLD)), ("alpha", str(NEW))}

@@ -93,10 +93,11 @@ def _update_check(
     if package is None or (wait and decision.staged and not app.staged_version):
         return omaha.UpdateCheck(poll_interval_s=answer.interval, reason=reason)
     size = str(package.metadata_size or "")
+    file = omaha.Package(package.name, package.size, package.sha1, _hex_sha256(package))
     return omaha.UpdateCheck(
         package.version,
         (f"{repository_url}/{package.url}" if package.offers else package.url,),
-        (omaha.Package(package.name, package.size, package.sha1, _hex_sha256(package)),),
+        () if package.offers and not package.name else (file,),
         omaha.Action(package.sha256, package.metadata_signature, size),
         poll_interval_s=answer.interval,
         reason=reason,

@@ -30,7 +30,7 @@ class Application:
 
 @dataclass(frozen=True, slots=True)
 class SlotFile:
-    """The root slot image of a release for one architecture. `sha256` is in base64."""
+    """The root slot image of a release for one variant. `sha256` is in base64."""
 
     name: str
     size: int
@@ -46,12 +46,14 @@ class Offer:
         floor: the oldest version that can update to it directly.
         withdrawn: the reason for its withdrawal, or None.
         architectures: the files for architectures other than x86-64, whose file is the package's.
+        flavors: the files for the flavors of x86-64 other than the default one.
     """
 
     percent: int = 100
     floor: str | None = None
     withdrawn: str | None = None
     architectures: dict[str, SlotFile] = field(default_factory=dict)
+    flavors: dict[str, SlotFile] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Gives a machine only the releases, and only the files, that are for its architecture.
+"""Gives a machine only the releases of its architecture, and only the files of its variant.
 
 Packages that an operator uploads have no architecture, and go to every machine of their group.
 """
@@ -8,12 +8,13 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import lru_cache
 
-from services.lib import architectures
-from services.update_server.model import MachineRecord, Package, Reason, Report
+from services.lib import architectures, flavors
+from services.update_server.model import MachineRecord, Package, Reason, Report, SlotFile
 from services.update_server.policy.catalog import Catalog
 from services.update_server.policy.waits import Wait
 
 _DEFAULT = architectures.DEFAULT.name
+_NO_FILE = SlotFile("", 0, "")
 
 
 def of_machine(machine: MachineRecord, report: Report) -> str:
@@ -39,10 +40,19 @@ def wait(catalog: Catalog, source: str, version: str, architecture: str) -> Wait
     return Wait(Reason.ARCHITECTURE, f"{version} has no build for {architecture}")
 
 
-def package(catalog: Catalog, source: str, version: str, architecture: str) -> Package:
-    """Return a version's package, with the file for an architecture that it has."""
-    found = catalog.packages[version]
-    if architecture == _DEFAULT or not catalog.application.signed:
+def package(catalog: Catalog, source: str, version: str, architecture: str, board: str) -> Package:
+    """Return a version's package, with the file for the board's flavor on an architecture it has.
+
+    A version without that flavor has no file. It is still offered, because the board names only
+    the running flavor, and the machine may be set to switch to another.
+    """
+    found, offer = catalog.packages[version], catalog.offer(source, version)
+    if not catalog.application.signed:
         return found
-    file = catalog.offer(source, version).architectures[architecture]
+    if architecture != _DEFAULT:
+        file = offer.architectures[architecture]
+    elif board.endswith(f"-{flavors.METAL}"):
+        file = offer.flavors.get(flavors.METAL, _NO_FILE)
+    else:
+        return found
     return replace(found, name=file.name, size=file.size, sha256=file.sha256, sha1="")

@@ -1,5 +1,10 @@
+from dataclasses import replace
+
 import pytest
 
+from services.lib import omaha
+from services.update_server.checks import messages
+from services.update_server.checks.transaction import Answer
 from services.update_server.model import RolloutState, SlotFile
 from services.update_server.policy import architecture
 from services.update_server.policy.testkit import NEW, NEWEST, World
@@ -32,9 +37,33 @@ def test_each_machine_is_offered_the_file_of_its_architecture():
     world.sign(NEW, architectures=FILES)
     assert world.check("graviton", **ARM) == NEW
     assert (world.last.package.name, world.last.package.size) == ("os-arm64.root", 7)
-    assert world.check("pc", board="x86_64-metal") == NEW
+    assert world.check("pc", board="x86_64-default") == NEW
     assert world.last.package == world.state.catalog.packages[NEW]
     assert world.check("other", architecture="riscv64") == "architecture"
+
+
+def test_a_metal_machine_is_never_offered_the_default_flavors_file():
+    world = World()
+    world.sign(NEW, architectures=FILES, flavors={"metal": SlotFile("os-metal.root", 9, "BBBB")})
+    for machine, board, name in (
+        ("server", "x86_64-metal", "os-metal.root"),
+        ("graviton", "aarch64-metal", "os-arm64.root"),
+    ):
+        assert world.check(machine, board=board) == NEW
+        assert world.last.package.name == name
+
+
+def test_a_release_without_the_flavor_is_offered_without_a_file():
+    """The machine may be about to switch to the default flavor."""
+    world = World()
+    packages = world.state.catalog.packages
+    packages[NEW] = replace(packages[NEW], name="os.root", size=5, sha256="AAAA", sha1="AAAA")
+    assert world.check("server", board="x86_64-metal") == NEW
+    request = omaha.AppRequest("os", update_check=True)
+    response = messages.to_response(request, Answer(world.last, 0), "http://server")
+    (app,) = omaha.parse_response(omaha.render_response(omaha.Response((response,), 0))).apps
+    assert (app.update_check.version, app.update_check.packages) == (NEW, ())
+    assert b"AAAA" not in omaha.render_response(omaha.Response((response,), 0))
 
 
 def test_a_rollout_without_an_architecture_finishes_without_its_machines():

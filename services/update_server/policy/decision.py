@@ -106,7 +106,7 @@ def decide(state: GroupState, machine: MachineRecord, report: Report, now: float
     if lacking := architecture.wait(state.catalog, source, version, own):
         return Decision(wait=lacking)
 
-    package = architecture.package(state.catalog, source, version, own)
+    package = architecture.package(state.catalog, source, version, own, machine.board)
     staged = _is_staged(machine, report, version)
     rollout = state.rollout if state.rollout and state.rollout.version == wanted else None
     if ordered:

@@ -186,7 +186,9 @@ def _packages(channels: list[trust.Channel]) -> dict[str, Package]:
         for offer in channel.offers:
             version, floor = str(offer.version), str(offer.floor) if offer.floor else None
             others = {each.architecture.name: _slot_file(each.slot) for each in offer.architectures}
-            offers.setdefault(version, {})[channel.name] = Offer(offer.rollout, floor, None, others)
+            flavors = {each.flavor: _slot_file(each.slot) for each in offer.flavors}
+            signed = Offer(offer.rollout, floor, None, others, flavors)
+            offers.setdefault(version, {})[channel.name] = signed
             packages.setdefault(version, _package(channel.name, offer))
     return {
         version: replace(packages.get(version) or Package(OS_APP_ID, version), offers=by_channel)
@@ -200,7 +202,7 @@ def _slot_file(slot: trust.Blob) -> SlotFile:
 
 
 def _package(channel: str, offer: trust.Offer) -> Package:
-    """Return a release as Omaha describes it: by its root slot image for x86-64."""
+    """Return a release as Omaha describes it: by the root slot image of its default variant."""
     file = _slot_file(offer.slot)
     return Package(
         OS_APP_ID,
