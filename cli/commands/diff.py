@@ -70,7 +70,7 @@ def diff(
 
     The diff covers the download size of the update, security fixes listed in changelogs, packages,
     kernel options, hardening, enabled units, library symbols, files (with line diffs of small text
-    files) and sizes.
+    files) and sizes. On x86-64, it covers the default flavor and the brand's kernel modules.
 
     \b
     ./strake diff                      show what the next release would change
@@ -118,9 +118,12 @@ def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
     version = load(root).version
     built = artifact_set(root, brand, version)
     artifacts = [built.by_kind(kind) for kind in differences.kinds(variant)]
-    run_build(*dict.fromkeys(each.address for each in artifacts))
+    has_drivers = variant.is_x86 and bool(brand.kernel_modules)
+    sboms = [each for each in built.specs if has_drivers and each.kind in differences.DRIVER_KINDS]
+    run_build(*dict.fromkeys(each.address for each in (*artifacts, *sboms)))
     files = {each.kind: each.path(root) for each in artifacts}
-    return differences.from_build(f"{brand.name}, not yet released", version, files, variant)
+    title, paths = f"{brand.name}, not yet released", [each.path(root) for each in sboms]
+    return differences.from_build(title, version, files, variant, paths)
 
 
 def _is_directory(text: str) -> bool:

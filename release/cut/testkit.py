@@ -225,6 +225,7 @@ class FakeTree:
             "symbols": {"usr/lib/libc.so.6": ["puts"]},
             "sbom-spdx": spdx,
             "sbom-cyclonedx": {"components": [{"name": "bash"}, {"name": "linux"}]},
+            "sysext-cyclonedx": {"components": []},
         }
         for kind, changes in self.overrides.items():
             facts[kind] = {**facts[kind], **changes} if isinstance(changes, dict) else changes

@@ -15,6 +15,7 @@ from release.diff.download import download_size
 from release.diff.html import render_page, render_summary
 from release.diff.line_diffs import SlotReader, with_line_diffs
 from release.diff.load import (
+    DRIVER_KINDS,
     KINDS,
     ReleaseContents,
     find,
@@ -28,6 +29,7 @@ from release.diff.text import DEFAULT_LIMIT, render
 from release.slot_files import read_slot
 
 __all__ = [
+    "DRIVER_KINDS",
     "KINDS",
     "DEFAULT_LIMIT",
     "Change",

@@ -30,6 +30,7 @@ def compare(
     sections = (
         ("security", "Security fixes", _fixes(before, after)),
         ("packages", "Packages", _packages(before, after)),
+        ("modules", "Kernel modules", _diff_mappings(before.drivers, after.drivers, str)),
         ("kernel", "Kernel options", _diff_mappings(before.kernel, after.kernel, str)),
         ("elf", "Hardening and required libraries", _elf(before, after)),
         ("units", "Enabled units", _diff_mappings(_units(before), _units(after), str)),

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from release.audit.testkit import cyclonedx, with_driver
 from release.cut.testkit import write_tar
 from release.diff import (
     Change,
@@ -190,7 +191,7 @@ def test_text_output_is_truncated_with_a_notice() -> None:
     assert "Kernel options (103)" in lines
     assert "  - EXT4_FS: y" in lines
     assert lines[-3] == "  … 93 more, shown with --all"
-    assert lines[-1].startswith("unchanged: security fixes, packages, hardening and ")
+    assert lines[-1].startswith("unchanged: security fixes, packages, kernel modules, hardening")
     assert "more, shown" not in render(many(), None)
 
 
@@ -288,7 +289,7 @@ def test_json_has_every_section() -> None:
     assert document["packages"] == []
 
 
-def write(directory: Path, damaged: bool = False) -> Path:
+def write(directory: Path, damaged: bool = False, sboms: Any = ()) -> Path:
     directory.mkdir()
     files: dict[str, Any] = {
         "packages": {"packages": {"a": package("1")}},
@@ -301,6 +302,9 @@ def write(directory: Path, damaged: bool = False) -> Path:
     for kind, content in files.items():
         (directory / f"{kind}.json").write_text(json.dumps(content))
         artifacts.append(describe_file(directory / f"{kind}.json", kind))
+    for name, kind, data in sboms:
+        (directory / name).write_bytes(data)
+        artifacts.append(describe_file(directory / name, kind))
     manifest = Manifest(Version(1, 0, 0), tuple(artifacts), {"name": "Acme"})
     (directory / MANIFEST).write_bytes(manifest.encode())
     if damaged:
@@ -313,6 +317,26 @@ def test_a_directory_is_read(tmp_path: Path) -> None:
     assert found.name == "Acme 1.0.0"
     assert found.kernel == {"A": "y"}
     assert found.symbols == {"l.so": ("x",)}
+
+
+def test_a_brands_kernel_modules_are_compared(tmp_path: Path) -> None:
+    def release(name: str, fan: bytes, cam: str) -> ReleaseContents:
+        metal = with_driver(cyclonedx([]), "fan", "acme-kernel-module-fan", "1.0.0", module=fan)
+        metal = with_driver(metal, "led", "acme-kernel-module-led", "1.0.0")
+        video = with_driver(cyclonedx([], ""), "cam", "cam-dkms", cam)
+        sboms = [("metal", "metal-sbom-cyclonedx", metal), ("video", "sysext-cyclonedx", video)]
+        return from_directory(write(tmp_path / name, sboms=sboms))
+
+    old, new = release("old", b"one", "2.1"), release("new", b"two", "2.2")
+    found = compare(old, new)
+    cam, fan = found.section("modules").changes
+    assert (cam.name, cam.before[:5], cam.after[:5]) == ("cam", "2.1, ", "2.2, ")
+    assert (fan.name, fan.kind) == ("fan", "changed")
+    assert "1.0.0" not in fan.after, "the release's version would make it change every time"
+    assert "Kernel modules (2)" in render(found)
+    assert "cam (changed), fan (changed)" in [row.text for row in summary(found)]
+    without = compare(new, from_directory(write(tmp_path / "none")))
+    assert [each.kind for each in without.section("modules").changes] == ["removed"] * 3
 
 
 def payload(directory: Path, version: Version, blocks: bytes) -> Payload:

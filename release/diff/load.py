@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from release.errors import ReleaseError
 from release.manifest import Artifact, Kind, Manifest, describe_file, load_manifest, parse_manifest
 from release.repository import Payload, Repository, State
 from release.repository.documents import file_target, location
+from release.sbom import cyclonedx
 from services.lib import variants
 from services.lib.trust.layout import Blob, delta_flavor, parse_delta, release_role
 from services.lib.variants import Variant
@@ -22,6 +23,9 @@ from services.lib.version import Version
 KINDS = ("packages", "files", "kernel-facts", "elf", "symbols", "slot", "uki")
 """The kinds of artifacts that a comparison reads."""
 _KERNEL_CONFIG = "kernel-config"
+_METAL_SBOM = variants.METAL.kind("sbom-cyclonedx")
+DRIVER_KINDS = (_METAL_SBOM, "sysext-cyclonedx")
+"""The kinds of the SBOMs that list a brand's kernel modules."""
 
 
 class DiffError(ReleaseError):
@@ -41,6 +45,7 @@ class ReleaseContents:
         symbols: the symbols that each library defines.
         payload: the paths of the root slot and the UKI, if the release has them.
         deltas: the size in bytes of each delta to this release, by source version.
+        drivers: the version and a digest of each of the brand's drivers, by name.
     """
 
     name: str
@@ -52,6 +57,7 @@ class ReleaseContents:
     symbols: Mapping[str, tuple[str, ...]]
     payload: Payload | None = None
     deltas: Mapping[Version, int] = field(default_factory=dict)
+    drivers: Mapping[str, str] = field(default_factory=dict)
 
 
 def kinds(variant: Variant) -> tuple[str, ...]:
@@ -70,9 +76,15 @@ def from_directory(directory: Path, variant: Variant = variants.DEFAULT) -> Rele
 
 
 def from_build(
-    name: str, version: Version, files: Mapping[str, Path], variant: Variant = variants.DEFAULT
+    name: str,
+    version: Version,
+    files: Mapping[str, Path],
+    variant: Variant = variants.DEFAULT,
+    sboms: Iterable[Path] = (),
 ) -> ReleaseContents:
     """Load an unreleased build. `files` maps each of `kinds` to a build output.
+
+    `sboms` are the outputs of the `DRIVER_KINDS`, if the brand has kernel modules.
 
     Raises:
         OSError, DiffError: a file is missing or damaged.
@@ -80,7 +92,8 @@ def from_build(
     artifacts = tuple(describe_file(path, kind) for kind, path in files.items())
     manifest = Manifest(version, artifacts)
     found = _contents(manifest, lambda artifact: files[variant.kind(artifact.kind)], variant)
-    return replace(found, name=name)
+    documents = (_json(describe_file(path, "sbom"), path) for path in sboms)
+    return replace(found, name=name, drivers=_drivers(documents, version))
 
 
 def from_targets(
@@ -168,6 +181,8 @@ def _contents(
         config = manifest.by_kind(_KERNEL_CONFIG)
         text = _checked(config, locate(config)).decode(errors="replace")
         kernel = dict(re.findall(r"^CONFIG_(\w+)=(.*)$", text, re.MULTILINE))
+    has_metal = _METAL_SBOM in sizes  # No other flavor can have drivers.
+    sboms = (each for each in manifest.artifacts if has_metal and each.kind in DRIVER_KINDS)
     symbols, title = read("symbols"), "" if variant.is_x86 else f" for {architecture}"
     return ReleaseContents(
         name=f"{manifest.fields.get('name', '')} {manifest.version}{title}".strip(),
@@ -178,7 +193,20 @@ def _contents(
         elf=read("elf")["files"],
         symbols={path: tuple(names) for path, names in symbols.items()},
         payload=_payload(manifest, locate),
+        drivers=_drivers((_json(each, locate(each)) for each in sboms), manifest.version),
     )
+
+
+def _drivers(sboms: Iterable[Any], release: Version) -> dict[str, str]:
+    """Describe each driver. The digest shows a change of its sources that kept the version."""
+    found = {}
+    for component in (each for sbom in sboms for each in sbom.get("components", ())):
+        for name, digests in cyclonedx.drivers(component).items():
+            digest = hashlib.sha256("".join(digests).encode()).hexdigest()[:12]
+            # A driver without a version of its own has the release's.
+            version = "" if component["version"] == str(release) else f"{component['version']}, "
+            found[name] = f"{version}build {digest}"
+    return found
 
 
 def _payload(manifest: Manifest, locate: Callable[[Artifact], Path]) -> Payload | None:

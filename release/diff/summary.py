@@ -22,10 +22,14 @@ class SummaryRow:
 
 
 def summary(diff: ReleaseDiff) -> tuple[SummaryRow, ...]:
-    """Return one row each for security fixes, packages, kernel options, hardening and units."""
+    """Return one row each for security fixes, packages, kernel options, hardening and units.
+
+    Few brands have kernel modules, so those get a row only if they changed.
+    """
     categories: tuple[tuple[str, str, Callable[[Sequence[Change]], str]], ...] = (
         ("security", "Security fixes", _fixes),
         ("packages", "Packages", _versions),
+        ("modules", "Kernel modules", _names),
         ("kernel", "Kernel options", _names),
         ("elf", "Hardening", _names),
         ("units", "Units", _names),
@@ -33,6 +37,8 @@ def summary(diff: ReleaseDiff) -> tuple[SummaryRow, ...]:
     rows = []
     for key, title, describe in categories:
         changes = diff.section(key).changes
+        if key == "modules" and not changes:
+            continue
         if key == "elf":
             changes = tuple(change for change in changes if not change.name.endswith(" needs"))
         none = "none" if key == "security" else UNCHANGED
