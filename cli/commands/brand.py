@@ -179,13 +179,16 @@ def lock_brand(selected: Brand, as_json: bool = False) -> None:
 def check(selected: Brand) -> None:
     """Build brand NAME and check that no trace of the base brand is left.
 
-    Searches each flavor's image and artifacts for the words in [clean] of brand.toml. Exits with
-    status 1 if a word is found, or if brand.toml disagrees with the brand's other files.
+    If brand.toml disagrees with the brand's other files, lists the problems and builds nothing.
+    Otherwise, builds every image, which can take many minutes, and searches it and its artifacts
+    for the words in [clean] of brand.toml. Exits with status 1 if it finds a problem.
     """
     root = repo_root()
     mismatches = find_inconsistencies(root, selected)
     for line in mismatches:
         click.echo(line)
+    _exit_if_any(len(mismatches), selected)
+    click.echo(f"building the images of {selected.name}, which can take many minutes", err=True)
     built = artifact_set(root, selected, load(root).version)
     clean = allow_internal_names(selected.clean, root)
     traces: set[str] = set()
@@ -200,11 +203,15 @@ def check(selected: Brand) -> None:
             if trace not in traces:
                 traces.add(trace)
                 click.echo(trace)
-    if count := len(traces) + len(mismatches):
-        click.echo(f"error: {counted(count, 'problem')} in {selected.name}", err=True)
-        sys.exit(1)
+    _exit_if_any(len(traces), selected)
     words = ", ".join(selected.clean.words) or "anything, because [clean] lists no words"
     click.echo(f"{selected.name} has no trace of {words}")
+
+
+def _exit_if_any(problems: int, selected: Brand) -> None:
+    if problems:
+        click.echo(f"error: {counted(problems, 'problem')} in {selected.name}", err=True)
+        sys.exit(1)
 
 
 def _commit_hint(selected: Brand, message: str) -> str:

@@ -12,6 +12,7 @@ import pytest
 
 from cli.rebuilders import rebuilders, release_signers
 from cli.testkit import call, small_tree
+from release.audit.testkit import cyclonedx, with_driver
 from release.cut.testkit import NOW, FakeTree
 from release.keys.source import generate
 from release.reproduce import Store, report, statement
@@ -20,6 +21,7 @@ from release.serve.testkit import serving
 from release.signing import KeySigner
 from release.versions import load
 from services.lib.errors import StrakeError
+from tools.modules.testkit import brand_with
 
 
 @pytest.fixture
@@ -65,6 +67,14 @@ def test_a_rebuild_shows_in_the_status(tree: FakeTree, tmp_path: Path) -> None:
     assert done.exit_code == 0, done.output
     assert "1 of 1 required" in done.stdout
     assert call("reproduce", "324.0.0", "--status", "--threshold", "2").exit_code == 1
+
+
+def test_diff_shows_an_unreleased_driver(tree: FakeTree) -> None:
+    assert call("cut", "alpha").exception is None
+    brand_with(tree.brand.directory, '[[kernel_module]]\nname = "fan"\n')
+    tree.overrides["sbom-cyclonedx"] = with_driver(cyclonedx([]), "fan", "fan-dkms", "2.1")
+    done = call("diff")
+    assert "Kernel modules (1)\n  + fan: 2.1, " in done.stdout, done.exception
 
 
 def test_diff_of_two_cuts(tree: FakeTree, tmp_path: Path) -> None:
@@ -143,7 +153,8 @@ def test_a_brand_is_checked(tree: FakeTree, monkeypatch: pytest.MonkeyPatch) -> 
     left = call("brand", "check", "acme")
     assert left.exit_code == 1
     assert left.stdout == "/etc/issue: …Strake inside…\n"
-    assert left.stderr == "error: 1 problem in Acme\n"
+    assert left.stderr.startswith("building the images of Acme")
+    assert left.stderr.endswith("\nerror: 1 problem in Acme\n")
 
 
 def _more_packages(folder: Path) -> None:
@@ -203,7 +214,7 @@ def test_an_inconsistent_brand_is_rejected(
 ) -> None:
     call("brand", "new", "acme")
     change(tree.root / "os/brands/acme")
-    monkeypatch.setattr("cli.commands.brand.run_build", acme_builds(tree, "Acme"))
+    monkeypatch.setattr("cli.commands.brand.run_build", lambda *_: pytest.fail("it builds"))
     done = call("brand", "check", "acme")
     assert done.exit_code == 1
     assert fault in done.stdout
