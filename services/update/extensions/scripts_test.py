@@ -141,3 +141,11 @@ def test_only_new_files_of_extensions_are_applied(root):
         assert root.run("apply-extensions") == (0, calls)
     (root.top / "usr/lib/udev/rules.d/90-pool.rules").unlink()
     assert root.run("apply-extensions") == (0, [])
+
+
+def test_files_that_were_not_applied_are_tried_again(root):
+    root.write("bin/unshare", "#!/bin/sh")
+    root.write("usr/lib/sysctl.d/90-pool.conf", "a")
+    for status in (1, 0):
+        root.write("bin/systemctl", f"#!/bin/sh\necho $1 >>{root.top}/log; exit {status}")
+        assert root.run("apply-extensions") == (status, ["try-restart"])
