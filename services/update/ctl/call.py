@@ -26,6 +26,8 @@ _ERRORS = {
         "check the log: journalctl -u update-engine",
     ),
 }
+_START_FAILED = "startup job failed"
+"""How dbus-broker ends its error if systemd tried to start the service."""
 
 
 class CallError(UpdateError):
@@ -112,6 +114,12 @@ def _to_call_error(reply: Message) -> CallError:
         return CallError(*texts)
     if name in _ERRORS:
         return CallError(*_ERRORS[name])
+    if any(text.endswith(_START_FAILED) for text in texts):
+        return CallError(
+            "the update service failed to start",
+            "look for the cause, such as a full STATE",
+            command="strakectl health",
+        )
     return CallError(
         f"the update service is unavailable: {' '.join(texts) or name}",
         "check whether it is masked, or has a condition that is not met",

@@ -70,8 +70,13 @@ def test_call_is_retried_during_shutdown() -> None:
             "check whether it is masked, or has a condition that is not met:"
             " systemctl status update-engine",
         ),
+        (
+            ("org.freedesktop.DBus.Error.NameHasNoOwner", "Could not activate: startup job failed"),
+            "the update service failed to start",
+            "look for the cause, such as a full STATE: strakectl health",
+        ),
     ],
-    ids=["refused", "not root", "masked"],
+    ids=["refused", "not root", "masked", "failed"],
 )
 def test_error_messages(reply: tuple[str, ...], message: str, hint: str) -> None:
     with pytest.raises(CallError) as caught:
