@@ -38,7 +38,7 @@ kill -SEGV 1
 """
 """Script that crashes systemd, which then freezes and stops pinging the watchdog.
 
-The script first lowers the watchdog timeout from one minute to five seconds.
+The script first lowers the watchdog timeout from three minutes to five seconds.
 """
 
 ADD_EXTENSION = """
@@ -271,7 +271,7 @@ def digest(machine: VirtualMachine, tiny: str) -> list[str]:
     digest = machine.ssh("cksum <data").text.split()
     root(machine, "podman create --name kept big sh -c 'echo whole'")
     machine.ssh("sudo sh", stdin=WAIT_FOR_FLUSH.encode())
-    assert root(machine, "systemctl show -P RuntimeWatchdogUSec") == "1min"
+    assert root(machine, "systemctl show -P RuntimeWatchdogUSec") == "3min"
     mark = machine.console.mark()
     with suppress(ProgramTimeout):  # The reset may come before the session has been closed.
         machine.ssh("sudo sh -e", stdin=HANG.encode(), check=False, timeout=60)
