@@ -56,12 +56,12 @@ lock() {
 }
 
 # find_python MINOR CANDIDATE: print the real path of a CPython 3.MINOR with a complete standard
-# library. Each candidate is executed, because pyenv has shims even for inactive versions.
+# library. Each candidate is executed, because pyenv has shims even for inactive versions. The
+# distribution's comes first: it is built with profile-guided optimisation, and pyenv's is not.
 find_python() {
   local minor=$1 candidate
-  for candidate in "$2" \
-    "${PYENV_ROOT:-$HOME/.pyenv}/versions/3.$minor".*/bin/python3."$minor" \
-    python3."$minor" /usr/local/bin/python3."$minor" /usr/bin/python3."$minor"; do
+  for candidate in "$2" {/usr/bin/,/usr/local/bin/,}python3."$minor" \
+    "${PYENV_ROOT:-$HOME/.pyenv}/versions/3.$minor".*/bin/python3."$minor"; do
     [[ -n $candidate ]] || continue
     "$candidate" -I - "$minor" 2>/dev/null <<'PY' && return 0
 import ctypes, ensurepip, lzma, os, platform, sqlite3, ssl, sys, venv, zlib
