@@ -1,14 +1,15 @@
 """Summarise the JUnit reports of a test run: `python -m tools.testing.report [DIRECTORY]`.
 
-Pants writes one report per batch of files. This prints the slowest batches, the VM tests that were
-retried (see tests/machines.py), and finally the numbers of passed, failed and skipped tests. The
-exit status is 1 if a test failed or none ran.
+Pants writes one report per batch of files. This prints the slowest batches, the files that used the
+most CPU time, the VM tests that were retried (see tests/machines.py), and finally the numbers of
+passed, failed and skipped tests. The exit status is 1 if a test failed or none ran.
 """
 
 from __future__ import annotations
 
 import sys
 import xml.etree.ElementTree as ET
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,7 +17,9 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 
 REPORTS = Path("dist/test/reports")
+CPU_PROPERTY = "cpu-seconds"
 _SLOWEST = 5
+_COSTLIEST = 10
 
 
 class ReportError(StrakeError):
@@ -32,6 +35,8 @@ class Counts:
     skipped: int = 0
     seconds: float = 0.0
     retries: tuple[str, ...] = ()
+    cpu_seconds: tuple[tuple[str, float], ...] = ()
+    """The module and the CPU time of each test."""
 
     def __add__(self, other: Counts) -> Counts:
         return Counts(
@@ -40,6 +45,7 @@ class Counts:
             self.skipped + other.skipped,
             self.seconds + other.seconds,
             self.retries + other.retries,
+            self.cpu_seconds + other.cpu_seconds,
         )
 
     def __str__(self) -> str:
@@ -64,12 +70,30 @@ def _suite(suite: ET.Element) -> Counts:
     failed = counts["failures"] + counts["errors"]
     passed = max(0, counts["tests"] - failed - counts["skipped"])
     retries = tuple(
-        f"{case.get('classname')}.{case.get('name')}: {entry.get('value')}"
+        f"{case.get('classname')}.{case.get('name')}: {value}"
+        for case, value in _properties(suite, "second-try")
+    )
+    cpu = tuple(
+        (case.get("classname", ""), float(value))
+        for case, value in _properties(suite, CPU_PROPERTY)
+    )
+    return Counts(passed, failed, counts["skipped"], float(suite.get("time", "0")), retries, cpu)
+
+
+def _properties(suite: ET.Element, name: str) -> list[tuple[ET.Element, str]]:
+    return [
+        (case, entry.get("value", ""))
         for case in suite.iter("testcase")
         for entry in case.iter("property")
-        if entry.get("name") == "second-try"
-    )
-    return Counts(passed, failed, counts["skipped"], float(suite.get("time", "0")), retries)
+        if entry.get("name") == name
+    ]
+
+
+def _cpu_by_module(counts: Counts) -> list[tuple[str, float]]:
+    totals: defaultdict[str, float] = defaultdict(float)
+    for module, seconds in counts.cpu_seconds:
+        totals[module] += seconds
+    return sorted(totals.items(), key=lambda item: -item[1])
 
 
 def read(files: Iterable[Path]) -> dict[str, Counts]:
@@ -97,6 +121,8 @@ def main(argv: Sequence[str]) -> int:
     for name, counts in slowest:
         print(f"{counts.seconds:8.1f} s  {name}")
     total = sum(reports.values(), Counts())
+    for module, seconds in _cpu_by_module(total)[:_COSTLIEST]:
+        print(f"{seconds:8.1f} s of CPU time  {module}")
     for entry in total.retries:
         print(f"retried: {entry}")
     print(total)

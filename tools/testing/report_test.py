@@ -1,9 +1,12 @@
 from __future__ import annotations
 
+import os
+import sys
 from pathlib import Path
 
 import pytest
 
+from services.lib.proc import run
 from tools.testing.report import Counts, ReportError, main, parse, read
 
 SUITE = '<testsuite errors="{e}" failures="{f}" skipped="{s}" tests="{t}" time="1.5"/>'
@@ -33,6 +36,25 @@ def test_retries_are_listed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) 
     (tmp_path / "x.xml").write_text(f'<testsuite tests="1" time="1">{case}</testsuite>')
     assert main([str(tmp_path)]) == 0
     assert "retried: a.b.t: call: no prompt" in capsys.readouterr().out.splitlines()
+
+
+def test_cpu_time_is_added_up_by_module_and_includes_child_processes(tmp_path, capsys):
+    burn = "import time\nwhile time.process_time() < 0.3: pass"
+    (tmp_path / "busy_test.py").write_text(
+        f"import subprocess, sys\ndef test_a(): subprocess.run([sys.executable, '-c', {burn!r}])\n"
+        "test_b = test_a\n"
+    )
+    (tmp_path / "idle_test.py").write_text("import time\ndef test_a(): time.sleep(0.6)\n")
+    path = os.pathsep.join(map(os.path.abspath, sys.path))
+    run(
+        [sys.executable, "-m", "pytest", "-p", "tools.testing.cpu_time", "--junitxml=x.xml"],
+        cwd=tmp_path,
+        env={"PYTHONPATH": path, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+    )
+    assert main([str(tmp_path)]) == 0
+    busy, idle = (line.split() for line in capsys.readouterr().out.splitlines() if "CPU" in line)
+    assert (busy[-1], idle[-1]) == ("busy_test", "idle_test")
+    assert float(busy[0]) > 0.5 > float(idle[0])
 
 
 def test_a_broken_report_names_its_file(tmp_path: Path) -> None:
