@@ -26,7 +26,6 @@ _USE = re.compile(
 """Text that needs something to exist, and so does not create it."""
 _INSTALLER = re.compile(r"\|[^|\n]{0,200}\b(?:ba)?sh\b|\btar\s+(?:-?\w*x|-C|--)|\bunzip\s")
 _DOCKER_NAMES = frozenset({"docker", "docker-flatcar", "containerd-flatcar"})
-"""The extensions that every brand publishes."""
 _FROM_COCKPIT = re.compile(r"cockpit(?:\.s(?:ocket|ervice)|-(?:bridge|session|tls|ws).*)")
 _FROM_KUBERNETES = re.compile(r"containerd.*|conntrack|ctr|ethtool|kubelet\.service|runc")
 _BUILT_IN = frozenset({"podman", "python"})
