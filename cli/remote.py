@@ -7,7 +7,6 @@ command, in any thread.
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -15,6 +14,7 @@ from typing import TYPE_CHECKING, TypeVar
 import click
 
 from cli.paths import resolve_from_caller
+from tools.buildsystem.interpreter import same_python
 from tools.workspace import cache_dir, repo_root
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def pants_options(endpoint: Endpoint) -> tuple[str, ...]:
     from tools.remote import client
 
     client.check(endpoint)
-    command = [sys.executable, "-P", "-s", "-B", "-m", _DISPATCHER, "--endpoint", endpoint.dump()]
+    command = [*same_python(), "-P", "-m", _DISPATCHER, "--endpoint", endpoint.dump()]
     env = {"PYTHONPATH": str(repo_root()), "XDG_CACHE_HOME": str(cache_dir().parent)}
     # Pants evaluates list and dict options as Python literals.
     return (f"--remote-steps-command={command!r}", f"--remote-steps-env={env!r}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from qa.scenarios.builds import modules as kernel_modules
 from qa.scenarios.builds import product_images as product
 from qa.subject import IMAGE
 from tools.buildsystem import pants
+from tools.buildsystem.interpreter import same_python
 from tools.remote.endpoint import Endpoint
 from tools.workspace import cache_dir, repo_root, store_dir
 
@@ -96,4 +96,4 @@ def remote(target: str | None) -> None:
             return take(pants.package(address, repo_root(), store_dir(), report, options=options))
 
     with scenario() as context:
-        run(context, [sys.executable, "-s", "-B", "-m", "cli"], take(run_build(address)), build)
+        run(context, [*same_python(), "-m", "cli"], take(run_build(address)), build)

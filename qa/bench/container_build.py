@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 import resource
 import statistics
-import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -20,6 +19,7 @@ from qa.bench import AS_LONG, Row
 from qa.scenarios.builds import container_build as scenario
 from services.lib import files, proc
 from services.lib.buildkit import Client
+from tools.buildsystem.interpreter import same_python
 
 TARGET = 1.1
 
@@ -65,7 +65,7 @@ def measure(
 
 
 def _ours(client: Client, root: Path, arguments: Sequence[str]) -> None:
-    argv = [sys.executable, "-m", "cli", "container", "build", f"--builder={client.address}"]
+    argv = [*same_python(), "-m", "cli", "container", "build", f"--builder={client.address}"]
     proc.run([*argv, "--network=host", *arguments], cwd=root, base=os.environ, timeout=None)
 
 

@@ -28,6 +28,7 @@ import uvloop
 from qa.bench import Display, Row
 from qa.bench.etcd.certificate import write_certificate
 from qa.bench.update_server_load import APP_ID, GROUP, NEW, OLD, LoadError, Machines
+from tools.buildsystem.interpreter import same_python
 from tools.testing.postgres import Postgres, postgres
 
 TARGET_MACHINES = 100_000
@@ -175,7 +176,7 @@ class _Run:
     @contextlib.contextmanager
     def _server(self, *flags: str) -> Iterator[_Server]:
         log = self._work / "server.log"
-        command = [sys.executable, "-m", "services.update_server", "--listen=127.0.0.1:0", *flags]
+        command = [*same_python(), "-m", "services.update_server", "--listen=127.0.0.1:0", *flags]
         environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
         with log.open("wb") as output:
             process = subprocess.Popen(

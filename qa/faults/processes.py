@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from qa.scenarios.frame import ScenarioError, expect, wait_until
+from tools.buildsystem.interpreter import same_python
 from tools.testing import ports
 
 _POLL = 0.02
@@ -39,8 +40,8 @@ class Program:
 
 def our_server() -> Program:
     """Return this repository's server, run with the current Python interpreter."""
-    env = {"PYTHONPATH": os.pathsep.join(filter(None, sys.path)), "PYTHONDONTWRITEBYTECODE": "1"}
-    return Program("strake", (sys.executable, "-m", "services.etcd.server"), env)
+    env = {"PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
+    return Program("strake", (*same_python(), "-m", "services.etcd.server"), env)
 
 
 def traceable(program: Program) -> Program:
@@ -54,7 +55,7 @@ def traceable(program: Program) -> Program:
 def from_work_tree() -> Program:
     """Return our server as `./strake run` starts it, with the generated modules available."""
     program = our_server()
-    argv = (sys.executable, "-s", "-B", "-m", "cli", "run", "etcd")
+    argv = (*same_python(), "-m", "cli", "run", "etcd")
     return Program("strake", argv, {**program.env, **_inherited_env("HOME", "XDG_CACHE_HOME")})
 
 

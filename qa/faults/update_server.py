@@ -14,7 +14,6 @@ import itertools
 import random
 import re
 import subprocess
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -32,6 +31,7 @@ from services.update_server.simulate.fleet import Fleet, Target
 from services.update_server.simulate.machine import Behavior, Life, SimulatedMachine
 from services.update_server.store import schema
 from services.update_server.store.database import FILE_NAME, Database
+from tools.buildsystem.interpreter import same_python
 from tools.testing.ports import reserve_one
 from tools.testing.postgres import Postgres, postgres
 from tools.workspace import repo_root
@@ -81,7 +81,7 @@ class _Replica:
         self.directory, port = directory, reserve_one()
         self.url = f"http://127.0.0.1:{port}"
         self.log = directory / "server.log"
-        self._command = [sys.executable, "-m", "services.update_server"]
+        self._command = [*same_python(), "-m", "services.update_server"]
         self._command += ["--listen", f"127.0.0.1:{port}", "--data-dir", str(directory)]
         self._command += ["--database", database or ""]
         self._process: subprocess.Popen[bytes] | None = None

@@ -11,7 +11,6 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -24,6 +23,7 @@ from qa.qualification.verdict import Verdict
 from release.git import GitError
 from release.keys.policy import FIELD
 from release.qualification.result import Outcome
+from tools.buildsystem.interpreter import same_python
 
 LOG = "output.log"
 EVIDENCE = "evidence"
@@ -103,7 +103,7 @@ def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[s
     def filled(words: Sequence[str]) -> list[str]:
         return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
 
-    row, python = job.row, [sys.executable, "-s", "-B", "-m"]
+    row, python = job.row, [*same_python(), "-m"]
     if job.own:
         return filled(job.own.command)
     if row.release_check and setting.subject:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import statistics
-import sys
 from pathlib import Path
 
 from qa.bench import Row
@@ -16,6 +15,7 @@ from release.repository.synthetic import VERSIONS, publish_all
 from services.lib.proc import run
 from services.lib.version import Version
 from services.update.machine.boot import utc_now
+from tools.buildsystem.interpreter import same_python
 from tools.workspace import repo_root
 
 UPDATE_KB, NO_UPDATE_KB, NO_UPDATE_MS = 50.0, 20.0, 1000.0
@@ -49,6 +49,6 @@ def _check(url: str, work: Path, running: Version) -> tuple[int, float]:
     argv = (url, work / "root.json", work / "trust", str(running))
     env = {"PYTHONPATH": str(repo_root())}
     size, seconds = json.loads(
-        run([sys.executable, "-m", check_probe.__name__, *argv], env=env).text
+        run([*same_python(), "-m", check_probe.__name__, *argv], env=env).text
     )
     return size, seconds

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,6 +14,7 @@ from qa.scenarios.releases.repository import CHANNEL
 from services.lib.omaha import OS_APP_ID
 from services.lib.version import Version
 from services.update_server.ctl.client import Client
+from tools.buildsystem.interpreter import same_python
 
 GROUP = f"apps/{OS_APP_ID}/groups/{CHANNEL}"
 """The route of the group that the server creates for the channel."""
@@ -64,7 +64,7 @@ class UpdateServer:
 def running(repository: Path, directory: Path, listen: str) -> Iterator[UpdateServer]:
     """Run `update-server` with its data and its log in `directory`."""
     log = directory / "update-server.log"
-    argv = [sys.executable, "-m", "services.update_server", "--repository", str(repository)]
+    argv = [*same_python(), "-m", "services.update_server", "--repository", str(repository)]
     argv += ["--data-dir", str(directory / "data"), "--listen", listen]
     with log.open("wb") as output:
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
