@@ -1,5 +1,7 @@
-"""Run Pants with two changes to its daemon that long builds on a busy host need."""
+"""Run Pants with changes that speed up its start, and that long builds on a busy host need."""
 
+import functools
+import gc
 import os
 import sys
 import threading
@@ -11,6 +13,8 @@ from pants.bin.pants_loader import main  # noqa: E402
 from pants.pantsd.process_manager import ProcessManager  # noqa: E402
 
 MIN_TIMEOUT_S = 600.0
+GC_THRESHOLD = 100_000
+"""Nearly all objects stay in the engine's graph, so frequent garbage collections free nothing."""
 
 # The daemon shrinks a large store every hour. During a run, that can delete a cached result which
 # the run has just looked up, and the run then fails with "Missing digest".
@@ -49,9 +53,40 @@ def _collect_between_runs():
     Collector._maybe_garbage_collect = _between_runs(Collector._maybe_garbage_collect)
 
 
+def _resolve_plugins_on_demand():
+    """Skip the second engine that Pants builds only to download plugins, unless there are any."""
+    from pants.init import options_initializer as module
+
+    create = module.create_bootstrap_scheduler
+
+    class LazyEngine:
+        def __init__(self, *arguments):
+            self._arguments = arguments
+
+        @functools.cached_property
+        def scheduler(self):
+            return create(*self._arguments).scheduler
+
+    class Resolver(module.PluginResolver):
+        def _resolve_plugins(self, bootstrapper, env, request):
+            if not bootstrapper.bootstrap_options.for_global_scope().plugins:
+                return ()
+            return super()._resolve_plugins(bootstrapper, env, request)
+
+    module.create_bootstrap_scheduler, module.PluginResolver = LazyEngine, Resolver
+
+
+def _runs_engine():
+    without_daemon = "--no-pantsd" in sys.argv or os.environ.get("PANTS_PANTSD") == "false"
+    return without_daemon or DAEMON_ENTRYPOINT in os.environ
+
+
 if __name__ == "__main__":
     ProcessManager.await_pid = _with_min_timeout(ProcessManager.await_pid)
     ProcessManager.await_socket = _with_min_timeout(ProcessManager.await_socket)
+    gc.set_threshold(GC_THRESHOLD)
+    if _runs_engine():
+        _resolve_plugins_on_demand()
     if DAEMON_ENTRYPOINT in os.environ:
         _collect_between_runs()
     main()
