@@ -358,7 +358,7 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
         ],
         payload=IMAGE_SERVICES,
         payload_wheels=IMAGE_WHEELS,
-        payload_machine=dict(MACHINES).get(architecture),
+        payload_machine=dict(MACHINES).get(architecture, "x86_64"),
         params=params or {},
         outputs=outputs,
     )

@@ -42,6 +42,7 @@ strake_step(
     ],
     payload=IMAGE_SERVICES,
     payload_wheels=IMAGE_WHEELS,
+    payload_machine="x86_64",
     sources=["overlay/**", "tree.toml", "setuid.toml"],
     outputs=["root.tar", "tree.json", "elf.json"],
 )

@@ -70,8 +70,8 @@ class StepPayloadWheelsField(StringSequenceField):
 class StepPayloadMachineField(StringField):
     alias = "payload_machine"
     help = (
-        "The CPU that `payload_wheels` are for, such as `aarch64`, if it is not the host's. Their "
-        "dependencies must then be listed too."
+        "The CPU that `payload_wheels` are for, such as `aarch64`. Their dependencies must then "
+        "be listed too. Without it, the whole lock is fetched for the host, which takes minutes."
     )
 
 

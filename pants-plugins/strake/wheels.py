@@ -44,7 +44,7 @@ _DEPTH = 3
 
 @dataclass(frozen=True)
 class WheelSourcesRequest:
-    """Names of packages in the lock of the default resolve, and their CPU if not the host's."""
+    """Names of packages in the lock of the default resolve, and optionally their CPU."""
 
     names: tuple[str, ...]
     machine: str | None = None
@@ -89,7 +89,7 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
     if request.machine:
         (locked,) = await Get(DigestContents, PathGlobs([lock.url]))
         pins = FileContent(_PINS, layout.pins(locked.content.decode(), request.names).encode())
-        foreign = await Get(
+        listed = await Get(
             Pex,
             PexRequest(
                 output_filename=_PEX,
@@ -101,7 +101,7 @@ async def unpack_wheels(request: WheelSourcesRequest, python: PythonSetup) -> Wh
                 description=f"Fetch {', '.join(request.names)} for {request.machine}",
             ),
         )
-        return WheelSources(await Get(Digest, MergeWheels(foreign.digest, _SHIPPED)))
+        return WheelSources(await Get(Digest, MergeWheels(listed.digest, _SHIPPED)))
     everything = await Get(
         Pex,
         PexRequest(
