@@ -430,11 +430,13 @@ class Connection:
                 window = value
             elif key == frames.MAX_FRAME_SIZE:
                 self.sender.set_frame_size(value)
+        # The ACK must precede the data that a larger window unblocks (6.5.3). Until it arrives,
+        # gRPC's C core enforces the old window, and a call that overruns it hangs.
+        self.sender.emit(frames.SETTINGS_ACK)
         if window >= 0:
             for _ in range(len(self.sender.streams) >> 8):
                 self._count_control_frame()
             self.sender.set_initial_window(window)
-        self.sender.emit(frames.SETTINGS_ACK)
 
     def _on_ping(self, flags: int, sid: int, payload: bytes) -> None:
         if sid:

@@ -190,8 +190,9 @@ def test_response_waits_for_the_stream_window() -> None:
     assert [(f.kind, f.payload) for f in got[1:]] == [(frames.DATA, b"\0\0\0")]
     assert [f.payload for f in client.send(frames.window_update(1, 4))] == [b"\0\x06ab"]
     got = client.send(frames.settings([(frames.INITIAL_WINDOW_SIZE, 100)]))
-    assert [f.kind for f in got] == [frames.DATA, frames.HEADERS, frames.SETTINGS]
-    assert got[0].payload == b"cdef"
+    # A client may enforce its old settings until it has the ACK.
+    assert [f.kind for f in got] == [frames.SETTINGS, frames.DATA, frames.HEADERS]
+    assert got[1].payload == b"cdef"
     assert client.connection.sender.queued == 0
 
 
