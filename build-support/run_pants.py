@@ -13,6 +13,8 @@ from pants.bin.pants_loader import main  # noqa: E402
 from pants.pantsd.process_manager import ProcessManager  # noqa: E402
 
 MIN_TIMEOUT_S = 600.0
+LEASE_INTERVAL_S = 900.0
+"""Leases last two hours. Extending them takes seconds of CPU time, by default every 72 s."""
 GC_THRESHOLD = 100_000
 """Nearly all objects stay in the engine's graph, so frequent garbage collections free nothing."""
 
@@ -44,13 +46,16 @@ def _between_runs(collect):
     return if_idle
 
 
-def _collect_between_runs():
+def _adjust_store_collector():
     # These modules load the whole engine, which would slow down every client.
     from pants.bin.daemon_pants_runner import DaemonPantsRunner as Runner
     from pants.pantsd.service.store_gc_service import StoreGCService as Collector
 
     Runner.single_daemonized_run = _using_store(Runner.single_daemonized_run)
     Collector._maybe_garbage_collect = _between_runs(Collector._maybe_garbage_collect)
+    Collector.__init__ = functools.partialmethod(
+        Collector.__init__, lease_extension_interval_secs=LEASE_INTERVAL_S
+    )
 
 
 def _resolve_plugins_on_demand():
@@ -88,5 +93,5 @@ if __name__ == "__main__":
     if _runs_engine():
         _resolve_plugins_on_demand()
     if DAEMON_ENTRYPOINT in os.environ:
-        _collect_between_runs()
+        _adjust_store_collector()
     main()
