@@ -1,3 +1,11 @@
 """For every test: its CPU time is recorded, it may not be skipped, and it has a time limit."""
 
+import os
+import sys
+
 pytest_plugins = ["tools.testing.cpu_time", "tools.testing.no_skips", "tools.testing.time_limit"]
+
+# Hypothesis takes seconds to compute its Unicode tables. Its default directory is in the sandbox,
+# so every batch would do that again. The virtual environment outlasts the sandboxes.
+if sys.prefix != sys.base_prefix:
+    os.environ.setdefault("HYPOTHESIS_STORAGE_DIRECTORY", os.path.join(sys.prefix, "hypothesis"))

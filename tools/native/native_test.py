@@ -14,7 +14,7 @@ from services.lib.proc import ProgramFailed
 from tools.native import Compiler, NativeError, build, install
 from tools.native.compiler import locked_compiler, locked_interpreters
 from tools.native.interpreters import installed_interpreter
-from tools.native.testkit import locked_packages
+from tools.testing.python import packages
 from tools.workspace import store_dir
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -58,9 +58,9 @@ print(things.sums.__name__, sums.__name__, *[name for name in sys.modules if "_s
 
 
 @pytest.fixture(scope="module")
-def mypyc(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def mypyc() -> Path:
     """Install the locked mypyc."""
-    return locked_packages(ROOT / "3rdparty/python/mypyc.lock", tmp_path_factory.mktemp("mypyc"))
+    return packages("mypyc")
 
 
 @pytest.fixture(scope="module")
