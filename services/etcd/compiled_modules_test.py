@@ -108,7 +108,7 @@ RAFT = (
 )
 def test_suite(python: Python, suite: tuple[str, ...]) -> None:
     ignored = [f"--ignore={module.replace('.', '/')}_test.py" for module in EXCLUDED]
-    options = ("-q", "-p", "no:cacheprovider", *ignored)
+    options = ("-q", "--disable-warnings", "-p", "no:cacheprovider", *ignored)
     done = python("-m", "pytest", *options, *suite)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-2000:]
     assert " passed" in done.stdout and "skipped" not in done.stdout

@@ -1,3 +1,4 @@
+import builtins
 import importlib
 import sys
 
@@ -24,7 +25,7 @@ def loaded(tmp_path, monkeypatch):
 
 def test_a_module_loads_once_and_only_when_it_is_used(loaded):
     for _ in range(2):
-        package = __import__("put_off", fromlist=["inner"])  # pants: no-infer-dep
+        package = builtins.__import__("put_off", fromlist=["inner"])
     assert loaded == []
     assert (package.inner.VALUE, loaded) == ("inner", ["put_off.inner"])
     assert (package.VALUE, package.VALUE) == ("__init__", "__init__")
