@@ -36,6 +36,8 @@ def updated(situation: UpdateSetup, newer: Version) -> Iterator[VirtualMachine]:
     """Yield the machine after its first update."""
     with situation.machine(fresh=True) as machine:
         trial.wait_booted(machine)
+        # The timer must not start an update in the middle of a test.
+        assert "busctl" not in root(machine, "systemctl show -P ExecStart update-engine-check")
         trial.update(machine)
         trial.expect_version(trial.reboot(machine), newer)
         yield machine

@@ -55,6 +55,17 @@ class File:
         return f"f+~ {self.path} {self.mode} root root - {encoded}\n"
 
 
+_NO_PERIODIC_CHECKS = File(
+    "/etc/systemd/system/update-engine-check.service.d/scenario.conf",
+    "[Service]\nExecStart=\nExecStart=true\n",
+)
+_LOAD_DROP_IN = (
+    f"[ ! -e {_NO_PERIODIC_CHECKS.path} ] || systemctl show -P DropInPaths update-engine-check"
+    f" | grep -qF {_NO_PERIODIC_CHECKS.path} || sudo systemctl daemon-reload"
+)
+"""On the first boot, the drop-in is written after systemd has loaded the unit."""
+
+
 class Server(Protocol):
     """The one server on the host's loopback interface that a machine can reach."""
 
@@ -93,6 +104,8 @@ class UpdateSetup:
     """Further lines for update.conf."""
     automatic_reboots: bool = False
     """Whether the machine has the default reboot strategy. Otherwise the scenario reboots it."""
+    periodic_checks: bool = False
+    """Whether the machine updates by itself, at a random time 2 to 12 minutes after each boot."""
     on_launch: Callable[[str, VirtualMachine], None] = field(default=lambda _name, _machine: None)
     """A callback for each machine that is started, so that reports can include its console."""
 
@@ -120,6 +133,8 @@ class UpdateSetup:
         if not self.automatic_reboots:
             settings += "REBOOT_STRATEGY=off\n"
         lines = "".join(map(str, (File(UPDATE_CONF, settings), *self.files)))
+        if not self.periodic_checks:
+            lines += str(_NO_PERIODIC_CHECKS)
         if self.trusted_root is not None:
             lines += str(File(_TEST_ROOT, self.trusted_root.decode()))
             credentials = (Credential("fstab.extra", _MOUNT_TEST_ROOT.encode()), *credentials)
@@ -175,6 +190,7 @@ def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
     if state != HEALTHY:
         failed = machine.ssh("systemctl --failed --plain --no-legend", check=False).text
         raise ScenarioError(f"the system state is {state}: {' '.join(failed.split())}")
+    machine.ssh(_LOAD_DROP_IN)
     return version(machine)
 
 

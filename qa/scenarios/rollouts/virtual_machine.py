@@ -44,6 +44,7 @@ class VmRollouts:
             trusted_root=self.context.root_to_install(self.context.image()),
             files=(failing_health_check(bad.version),),
             automatic_reboots=True,
+            periodic_checks=True,
         )
         self.server.set_policy(follow=False, interval=_INTERVAL_S, hold_reboots=True)
         with setup.machine("rollout", fresh=True) as machine:

@@ -26,13 +26,6 @@ from tools.workspace import repo_root
 _SYSTEM_DISK_MIB = 4096
 """The image's own STATE partition is too small for two builds of the Docker extension."""
 _DATA_DISK_BYTES = 64 << 20
-_NO_UPDATE_CHECKS = r"""
-cd /etc/systemd/system
-mkdir -p update-engine-check.service.d
-printf '[Service]\nExecStart=\nExecStart=true\n' >update-engine-check.service.d/manual.conf
-systemctl daemon-reload
-"""
-"""The timer would otherwise install the next release and reboot in the middle of a step."""
 _START_S = 300.0
 """Containers and fleet units start some time after the boot has finished."""
 
@@ -52,7 +45,6 @@ class UsedMachine:
 
     def set_up(self, running: Generation, copied_extension: Path | None = None) -> None:
         """Set up and check the features. An earlier release needs the Docker extension's file."""
-        self.machine.ssh("sudo sh -e", stdin=_NO_UPDATE_CHECKS.encode())
         if copied_extension:
             self.machine.ssh("cat >/var/tmp/docker.raw", stdin=copied_extension.read_bytes())
         for feature in self.features:
