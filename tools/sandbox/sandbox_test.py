@@ -150,7 +150,8 @@ def test_another_user_gets_the_same_view(open_directory: Path) -> None:
     user = os.geteuid() or 65534
     entry = shutil.copy(enter.__file__, open_directory)
     command = Sandbox(HOST_AS_TREE, cwd="/").command(sh("id -u; touch /usr/x"))
-    command[0] = sys.executable if _readable(sys.executable) else "/usr/bin/python3"
+    python = os.path.realpath(sys.executable)
+    command[0] = python if _readable(python) else "/usr/bin/python3"
     command[command.index(str(Path(enter.__file__).resolve()))] = entry
     done = subprocess.run(command, capture_output=True, user=user, group=user, check=False)
     assert (done.stdout, b"Read-only" in done.stderr) == (b"0\n", True), done.stderr
