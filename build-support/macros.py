@@ -356,6 +356,8 @@ def tree_step(name, base, outputs, inputs=(), params=None, brand=":brand"):
             "os/selinux:policy",
             *inputs,
         ],
+        # A cut adds signatures twice, and each time the tree would be built again.
+        exclude_inputs=["brand/keys/secure-boot.json"],
         payload=IMAGE_SERVICES,
         payload_wheels=IMAGE_WHEELS,
         payload_machine=dict(MACHINES).get(architecture, "x86_64"),

@@ -63,6 +63,7 @@ from strake.remote import RemoteSteps
 from strake.target_types import (
     StepDebsField,
     StepDependenciesField,
+    StepExcludeField,
     StepKeySourcesField,
     StepOutputsField,
     StepParamsField,
@@ -94,6 +95,7 @@ class StepFieldSet(PackageFieldSet):
     site_packages: StepResolveField
     sources: StepSourcesField
     dependencies: StepDependenciesField
+    exclude: StepExcludeField
     params: StepParamsField
     outputs: StepOutputsField
     key_sources: StepKeySourcesField
@@ -257,6 +259,8 @@ async def run_step(request: StepRequest, remote: RemoteSteps) -> StepOutputs:
     merged = await Get(
         Digest, MergeDigests([own_digest, payload_tree, *(i.digest for i in inputs)])
     )
+    if excluded := [f"!{path}" for path in step.exclude.value]:
+        merged = await Get(Digest, DigestSubset(merged, PathGlobs(["**", *excluded])))
     input_tree = await Get(Digest, AddPrefix(merged, layout.INPUTS))
     declared = step.outputs.value or ()
     argv: tuple[str, ...] = layout.ARGV

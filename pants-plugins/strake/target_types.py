@@ -75,6 +75,13 @@ class StepPayloadMachineField(StringField):
     )
 
 
+class StepExcludeField(StringSequenceField):
+    alias = "exclude_inputs"
+    default = ()
+    value: tuple[str, ...]
+    help = "Paths below /in that the step does not get, so that a change to them does not rerun it."
+
+
 class StepResolveField(StringField):
     alias = "site_packages"
     help = (
@@ -143,6 +150,7 @@ class StrakeStep(Target):
         StepPayloadField,
         StepPayloadWheelsField,
         StepPayloadMachineField,
+        StepExcludeField,
         StepResolveField,
         StepSourcesField,
         StepParamsField,

@@ -59,6 +59,7 @@ FILES = {
         file(name="logo", source="logo.svg")
         """,
     "brand/brand.toml": "name = 'x'",
+    "brand/excluded.toml": "",
     "brand/logo.svg": "<svg/>",
     "demo/lock.json": json.dumps(LOCK),
     "demo/fragments/a": "A",
@@ -81,6 +82,7 @@ FILES = {
             program="tools.program",
             tools=":tools",
             dependencies=[":first", "brand", "brand:logo"],
+            exclude_inputs=["brand/excluded.toml"],
             payload=["service/main.py"],
             outputs=["record.json"],
         )
