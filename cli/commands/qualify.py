@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -67,7 +68,20 @@ class _Choice:
         chosen = plan.named(policy, self.only) if self.only else required
         covered = tuple(dict.fromkeys((*required, *chosen)))
         mine = plan.share(chosen, *self.shard) if self.shard else chosen
+        if self.shard and not mine:
+            click.echo("this share is empty, because there are more hosts than checks", err=True)
         return replace(request, jobs=covered), mine
+
+    def options(self, request: runs.Request) -> list[str]:
+        """Return the options that choose the same checks, directory and key, quoted for a shell."""
+        values = {
+            "--only": ",".join(self.only),
+            "--shard": "/".join(map(str, self.shard or ())),
+            "--output": shell_path(request.output) if request.output else "",
+            # Other URIs may contain a PIN.
+            "--key": shlex.quote(request.key) if request.key.startswith(("file:", "env:")) else "",
+        }
+        return [f"{option} {value}" for option, value in values.items() if value]
 
 
 def _parse_shard(
@@ -246,7 +260,9 @@ def _qualify_release(
     if ledger.unpublished:
         add = f"{again} --add {shell_path(run.directory)}"
         click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
-    _exit_unless_met(run, chosen, again)
+    if additions:
+        chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
+    _exit_unless_met(run, chosen, " ".join([again, *choice.options(request)]))
     required = plan.required(policy, channel)
     if left := sum(run.finding(job).blocks for job in required):
         suggest(f"{channel} requires {left} more", command=again, err=True)

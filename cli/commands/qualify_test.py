@@ -166,6 +166,50 @@ def test_a_brands_own_check_gets_the_published_files(tree, tmp_path):
     assert "update: missing" in _refused("promote", second, "alpha", "beta")
 
 
+def _add_check(tree, name, script):
+    command = json.dumps(["sh", "-c", script])
+    _add_to_keyring(tree, f'[[qualification.check]]\nname = "{name}"\ncommand = {command}\n')
+
+
+def test_a_check_that_writes_to_the_release_misleads_no_other(tree):
+    _add_check(tree, "write", "for file in {release}/*.efi; do echo scribble >>$file; done")
+    _add_check(tree, "read", "grep scribble {release}/*.efi; [ $? = 1 ]")
+    assert "the check write has changed" in _refused("cut", "beta")
+    _ok("cut", "alpha")
+    assert "later checks get new copies" in _ok("qualify", "--newest").stderr
+
+
+def test_a_changed_command_needs_a_new_pass_but_hides_no_failure(tree, tmp_path):
+    def change(old, new):
+        keyring = tmp_path / "keys/keyring.toml"
+        keyring.write_text(keyring.read_text().replace(old, new))
+
+    _add_check(tree, "till", "exit 0")
+    _ok("cut", "alpha")
+    _ok("qualify", FIRST)
+    change("exit 0", "exit 1")
+    assert "till: missing: its command has changed" in _refused("promote", FIRST, "alpha", "beta")
+    _refused("qualify", FIRST)
+    change("exit 1", "exit 0")
+    assert "till: failed" in _refused("promote", FIRST, "alpha", "beta")
+    _ok("qualify", FIRST, "--retry")
+    assert "passed after a retry: till" in _ok("promote", FIRST, "alpha", "beta").stderr
+
+
+def test_shares_that_are_empty_or_have_failed_can_be_added(tree, tmp_path):
+    _add_check(tree, "till", r"printf 'no <drawer>\001\377'; exit 1")
+    _ok("cut", "alpha")
+    empty, failed = (
+        ("--only", "till", "--shard", f"{host}/2", "--output", f"{tmp_path}/{host}")
+        for host in "21"
+    )
+    assert "this share is empty" in _ok("qualify", FIRST, *empty).stderr
+    _ok("qualify", FIRST, "--add", empty[-1])
+    assert "--only till --shard 1/2 --output " in _refused("qualify", FIRST, *failed)
+    assert "no <drawer>" in ET.parse(tmp_path / "1/junit.xml").findtext(".//failure")
+    assert "failed: till" in _refused("qualify", FIRST, "--add", failed[-1])
+
+
 def test_a_damaged_file_is_not_tested(tree, checks, tmp_path):
     _ok("cut", "alpha")
     next(tmp_path.glob(f"repository/targets/alpha/*/*_{FIRST}.root")).write_bytes(b"other")

@@ -4,6 +4,7 @@
 - `plan`: the checks that a policy requires, and the share of one host.
 - `subjects`: lays out the files under test: a published release, a staged one, or the work tree.
 - `execute`: runs one check as a process. `release_check` is that process for `keys` and `boot`.
+- `reaper`: ends the processes that a check leaves behind.
 - `verdict`: reads the exit status, JUnit XML and consoles that a check leaves.
 - `ledger`: the results so far, from which an interrupted run resumes.
 - `runner`: runs what has no result yet. `progress` shows it, and `report` writes it up.

@@ -6,6 +6,7 @@ A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and jour
 
 from __future__ import annotations
 
+import codecs
 import os
 import re
 import shutil
@@ -17,7 +18,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from qa.qualification import needs, verdict
+from qa.qualification import needs, reaper, verdict
 from qa.qualification.plan import Job
 from qa.qualification.verdict import Verdict
 from release.git import GitError
@@ -40,7 +41,6 @@ _PRIVATE_VARIABLES = (
 )
 _CLOUD_PREFIXES = ("AWS_", "AZURE_", "GOOGLE_", "STRAKE_INSTANCE_IDENTITY")
 _PANTS_REPORTS = "dist/test/qualify"
-_GRACE_S = 30
 _TAIL_BYTES = 8192
 _ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
@@ -68,6 +68,12 @@ class Setting:
     fields: Mapping[str, str] = field(default_factory=dict)
     secrets: tuple[str, ...] = ()
 
+    def file_states(self) -> set[tuple[Path, int, int]]:
+        """Return the path, size and modification time of each file under test."""
+        folders = filter(None, map(self.fields.get, ("release", "previous")))
+        paths = (path for folder in folders for path in Path(folder).rglob("*") if path.is_file())
+        return {(path, path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
+
 
 def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     """Run a check, and leave its output and its evidence in `directory`."""
@@ -87,8 +93,12 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
     try:
         process = _start(argv, cwd, _environment(job, setting, cwd, directory), log)
     except OSError as error:
-        return Verdict(Outcome.SKIPPED, "its program cannot be run", f"{argv[0]}: {error.strerror}")
-    status = _wait(process, 60 * job.limit_minutes, lambda: tick(_last_line(log)))
+        cause = f"{argv[0]}: {_script_problem(cwd / argv[0], error) or error.strerror}"
+        return Verdict(Outcome.SKIPPED, "its program cannot be run", cause)
+    # Our own checks may leave the daemon of Pants, which the next one uses.
+    marker = f"STRAKE_EVIDENCE={directory / EVIDENCE}" if job.own else ""
+    with reaper.watching(process.pid, marker):
+        status = _wait(process, 60 * job.limit_minutes, lambda: tick(_last_line(log)))
     excerpt = _last_line(log, prefer="error:")
     if status is None:
         found = Verdict(Outcome.FAILED, f"it took more than {job.limit_minutes} min", excerpt)
@@ -154,6 +164,22 @@ def _start(
         )
 
 
+def _script_problem(program: Path, error: OSError) -> str:
+    """Explain an error that the first line of a script has caused, or return an empty string."""
+    try:
+        with program.open("rb") as file:
+            first = file.readline(_TAIL_BYTES)
+    except OSError:
+        return ""
+    if first.startswith(codecs.BOM_UTF8):
+        return "it starts with a byte order mark"
+    if first.startswith(b"#!") and first.endswith(b"\r\n"):
+        return "it has Windows line endings"
+    if isinstance(error, FileNotFoundError) and first.startswith(b"#!"):
+        return "the interpreter in its first line does not exist"
+    return ""
+
+
 def _wait(process: subprocess.Popen[bytes], limit: float, tick: Callable[[], None]) -> int | None:
     """Return the exit status, or None after `limit` seconds. No process of the group survives."""
     deadline = time.monotonic() + limit
@@ -174,18 +200,23 @@ def _stop(process: subprocess.Popen[bytes]) -> None:
         if process.poll() is None:
             os.killpg(process.pid, signal.SIGTERM if is_ignored else signal.SIGINT)
             with suppress(subprocess.TimeoutExpired):
-                process.wait(_GRACE_S)
+                process.wait(reaper.GRACE_S)
     finally:
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
 
-def _last_line(log: Path, prefer: str = "") -> str:
-    """Return the last line of a log, or the last one near its end that starts with `prefer`."""
+def tail(log: Path) -> list[str]:
+    """Return the last lines of a log, without empty lines and control characters."""
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - _TAIL_BYTES))
         text = _ESCAPE.sub("", file.read().decode("utf-8", "replace"))
     lines = ["".join(filter(str.isprintable, line)).strip() for line in text.splitlines()]
-    lines = [line for line in lines if line]
+    return [line for line in lines if line]
+
+
+def _last_line(log: Path, prefer: str = "") -> str:
+    """Return the last line of a log, or the last one near its end that starts with `prefer`."""
+    lines = tail(log)
     return ([line for line in lines if line.startswith(prefer)] or lines or [""])[-1]

@@ -1,9 +1,12 @@
 import os
 import select
 import signal
+import subprocess
+import sys
 
 import pytest
 
+from qa.qualification import reaper
 from qa.qualification.execute import LOG, Setting, execute
 from qa.qualification.plan import Job
 from qa.qualification.table import Check, Tier
@@ -34,6 +37,12 @@ def _run(job, tmp_path, tick=lambda _: None, **more):
         (PANIC, ("panic",), Outcome.PASSED, ""),
         (f"{DENIAL}; exit 78", (), Outcome.FAILED, "an SELinux denial in a.console"),
         (DENIAL, ("denial",), Outcome.PASSED, ""),
+        (
+            DENIAL.replace("console", "journal"),
+            (),
+            Outcome.FAILED,
+            "an SELinux denial in a.journal",
+        ),
     ],
 )
 def test_the_status_and_the_consoles_decide(tmp_path, script, expects, outcome, detail):
@@ -67,7 +76,37 @@ def test_a_check_that_takes_too_long_fails(tmp_path):
     assert (found.outcome, found.detail) == (Outcome.FAILED, "it took more than 0 min")
 
 
-@pytest.mark.parametrize("ending", ["exit 0", "echo started; exec sleep 600"])
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
+        ("\ufeff#!/bin/sh\ntrue\n", "byte order mark"),
+        ("#!/bin/absent\n", "the interpreter in its first line"),
+    ],
+)
+def test_a_script_that_cannot_start_is_explained(tmp_path, text, cause):
+    (tmp_path / "a.sh").write_bytes(text.encode())
+    (tmp_path / "a.sh").chmod(0o755)
+    found = _run(Job(Check("a", Tier.BETA, ""), OwnCheck("a", ("./a.sh",), "", 1)), tmp_path)
+    assert found.outcome is Outcome.SKIPPED and cause in found.excerpt
+
+
+def test_a_check_ends_when_its_runner_is_killed():
+    with subprocess.Popen(["sleep", "600"], start_new_session=True) as check:
+        script = (
+            f"import os, reaper\nwith reaper.watching({check.pid}, ''): os.kill(os.getpid(), 9)"
+        )
+        try:
+            subprocess.run([sys.executable, "-Bc", script], cwd=os.path.dirname(reaper.__file__))
+            assert check.wait(60) == -signal.SIGTERM
+        finally:
+            check.kill()
+
+
+DAEMON = "mkfifo up never; setsid sh -c 'echo >up; read line <never' & read line <up"
+
+
+@pytest.mark.parametrize("ending", ["exit 0", "echo started; exec sleep 600", DAEMON])
 def test_no_process_of_a_check_survives(tmp_path, ending):
     def interrupt(line):
         if line == "started":

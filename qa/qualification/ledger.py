@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from qa.qualification.errors import QualifyError
+from qa.qualification.report import JUNIT
 from release.manifest import Manifest
 from release.qualification.decision import Results
 from release.qualification.evidence import RESULTS, read, weigh
@@ -106,14 +107,14 @@ class SignedLedger(Ledger):
         """Store the results of other hosts, all or none. A path is a file or a run's directory.
 
         Raises:
-            QualifyError: a directory has no results.
+            QualifyError: a directory has no results, and is not that of a run.
             SigningError: a result does not count.
         """
         found: list[Path] = []
         for path in paths:
             folder = path / FOLDER if (path / FOLDER).is_dir() else path
             listed = sorted(folder.glob(f"*{SUFFIX}")) if path.is_dir() else [path]
-            if not listed:
+            if not listed and not (path / JUNIT).is_file():  # A run may have had nothing to do.
                 raise QualifyError(f"{path} has no signed results", "pass a run's directory")
             found += listed
         contents = {str(path): path.read_bytes() for path in found}

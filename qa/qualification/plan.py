@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -36,7 +37,9 @@ class Job:
         """The check as the gate knows it."""
         words = self.own.command if self.own else self.row.command
         is_flag = not self.own and "--previous" in words
-        return Requirement(self.name, is_flag or any("{previous}" in word for word in words))
+        is_upgrade = is_flag or any("{previous}" in word for word in words)
+        command = hashlib.sha256("\0".join(words).encode()).hexdigest() if self.own else ""
+        return Requirement(self.name, is_upgrade, command)
 
     @property
     def tests_source(self) -> bool:

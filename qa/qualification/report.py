@@ -28,6 +28,8 @@ class Row:
     finding: Finding
     summary: str
     seconds: int
+    output: str = ""
+    """The end of a failed check's output."""
 
 
 def write(directory: Path, title: str, rows: Sequence[Row], theme: Theme) -> None:
@@ -46,7 +48,7 @@ def junit(title: str, rows: Sequence[Row]) -> bytes:
             suite, "testcase", classname="qualify", name=row.finding.name, time=str(row.seconds)
         )
         if status is Status.FAILED:
-            ET.SubElement(case, "failure", message=message)
+            ET.SubElement(case, "failure", message=message).text = row.output
         elif status is Status.RETRIED:
             properties = ET.SubElement(case, "properties")
             ET.SubElement(properties, "property", name=RETRY_PROPERTY, value=message)

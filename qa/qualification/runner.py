@@ -15,13 +15,13 @@ import hashlib
 import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from qa.qualification import progress, report
 from qa.qualification.errors import QualifyError
-from qa.qualification.execute import EVIDENCE, Setting, execute
+from qa.qualification.execute import EVIDENCE, LOG, Setting, execute, tail
 from qa.qualification.ledger import Ledger
 from qa.qualification.plan import Job
 from qa.qualification.verdict import Verdict
@@ -73,7 +73,7 @@ class Run:
         """Run the pending checks among `jobs`, and write the reports even if interrupted.
 
         Raises:
-            QualifyError: another run uses the directory.
+            QualifyError: another run uses the directory, or a check has changed a cut's files.
         """
         pending = self.pending(jobs, retry)
         with _locked(self.directory):
@@ -94,14 +94,26 @@ class Run:
         subject = self.directory / f"subject-{key[:12]}"
         for stale in set(self.directory.glob(f"subject-{'?' * 12}")) - {subject}:
             shutil.rmtree(stale)
-        with prepare(subject, pending) as setting:
+        with ExitStack() as prepared:
+            setting = None
             for number, job in enumerate(pending, 1):
+                setting = setting or prepared.enter_context(prepare(subject, pending))
+                before = setting.file_states()
                 self._run(job, setting, f"[{number}/{len(pending)}] {job.name}")
                 self._write_reports()
+                if changed := before - setting.file_states():
+                    problem = f"the check {job.name} has changed {min(changed)[0].name}"
+                    if not all(path.is_relative_to(subject) for path, _, _ in changed):
+                        hint = "let it work on a copy, because a cut publishes these files"
+                        raise QualifyError(problem, hint)
+                    progress.log(f"{problem}, so later checks get new copies")
+                    prepared.close()
+                    shutil.rmtree(subject)
+                    setting = None
         shutil.rmtree(subject, ignore_errors=True)
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
-        started, directory = time.monotonic(), self._next_try(job)
+        started, directory = time.monotonic(), self._try_directory(job, after_last=1)
         if job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
@@ -133,6 +145,7 @@ class Run:
             detail=found.detail,
             previous=self.previous if job.requirement.upgrade else "",
             environment=self.environment,
+            command=job.requirement.command,
         )
         if failures and found.outcome in (Outcome.PASSED, Outcome.RETRIED):
             times = "once" if len(failures) == 1 else f"{len(failures)} times"
@@ -143,17 +156,19 @@ class Run:
             self.ledger.add(result)  # A timer would otherwise add the same skip every day.
         return result
 
-    def _next_try(self, job: Job) -> Path:
+    def _try_directory(self, job: Job, after_last: int = 0) -> Path:
         parent = self.directory / report.CHECKS / job.name
         tries = [int(path.name) for path in parent.glob("*") if path.name.isdigit()]
-        return parent / str(max(tries, default=0) + 1)
+        return parent / str(max(tries, default=0) + after_last)
 
     def _write_reports(self) -> None:
         rows = []
         for job in self.jobs:
             finding = self.finding(job)
             results = [self.ledger.results[digest] for digest in finding.results]
-            rows.append(report.Row(finding, job.row.summary, sum(each.seconds for each in results)))
+            seconds, log = sum(each.seconds for each in results), self._try_directory(job) / LOG
+            output = tail(log) if finding.status is Status.FAILED and log.is_file() else ()
+            rows.append(report.Row(finding, job.row.summary, seconds, "\n".join(output)))
         report.write(self.directory, self.title, rows, self.theme)
 
 

@@ -70,9 +70,9 @@ def of_tests(status: int, reports: Iterable[Path], excerpt: str) -> Verdict:
 
 
 def of_consoles(evidence: Path, expected: Collection[str]) -> Verdict | None:
-    """Return a failure if a console shows a panic or a denial that is not `expected`."""
+    """Return a failure if a console or journal shows a panic or denial that is not `expected`."""
     symptoms = [each for kind, each in _SYMPTOMS.items() if kind not in expected]
-    for path in sorted(evidence.rglob("*.console")):
+    for path in sorted((*evidence.rglob("*.console"), *evidence.rglob("*.journal"))):
         with path.open(encoding="utf-8", errors="replace") as console:
             for line in console:
                 for what, pattern in symptoms:

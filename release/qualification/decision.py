@@ -7,6 +7,7 @@ These always hold:
 - A failure stands until a pass names it as the run that it repeats. The check then shows as passed
   after a retry. The order in which results arrive, and the clocks of their hosts, do not matter.
 - An upgrade counts only if it started from the destination's current release.
+- If the command of a brand's own check changes, only its failures still count.
 - A waiver changes no status. It only lets an unmet requirement through.
 """
 
@@ -36,6 +37,8 @@ class Requirement:
 
     name: str
     upgrade: bool = False
+    command: str = ""
+    """For a brand's own check, the SHA-256 of its command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +66,12 @@ def relevant(requirement: Requirement, results: Results, previous: str) -> dict[
         for digest, result in sorted(results.items(), key=lambda item: (item[1].finished, item[0]))
         if result.check == requirement.name
         and (not requirement.upgrade or result.previous == previous)
+        and (result.outcome is Outcome.FAILED or not _ran_other_command(requirement, result))
     }
+
+
+def _ran_other_command(requirement: Requirement, result: Result) -> bool:
+    return bool(requirement.command) and result.command not in ("", requirement.command)
 
 
 def judge_check(requirement: Requirement, results: Results, previous: str) -> Finding:
@@ -89,8 +97,10 @@ def judge_check(requirement: Requirement, results: Results, previous: str) -> Fi
         return finding(Status.NOT_APPLICABLE, basis)
     if basis := having(Outcome.SKIPPED):
         return finding(Status.SKIPPED, basis)
-    is_stale = any(each.check == requirement.name for each in results.values())
-    detail = "it did not run against the channel's current release" if is_stale else ""
+    stale = [each for each in results.values() if each.check == requirement.name]
+    detail = "it did not run against the channel's current release" if stale else ""
+    if stale and all(_ran_other_command(requirement, each) for each in stale):
+        detail = "its command has changed since it ran"
     return Finding(requirement.name, Status.MISSING, detail)
 
 

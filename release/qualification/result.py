@@ -54,6 +54,7 @@ class Result:
         previous: for an upgrade, the SHA-256 of the manifest of the release that it started from.
         retries: the SHA-256 of each failed result that this run repeats.
         environment: facts about the run, such as the accelerator and the commit of the checks.
+        command: for a brand's own check, the SHA-256 of its command in the policy.
     """
 
     check: str
@@ -65,6 +66,7 @@ class Result:
     previous: str = ""
     retries: tuple[str, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
+    command: str = ""
 
 
 def statement(result: Result) -> bytes:
@@ -78,6 +80,8 @@ def statement(result: Result) -> bytes:
         "retries": list(result.retries),
         "environment": dict(result.environment),
     }
+    if result.command:
+        annotations["command"] = result.command
     check: Json = {
         "name": result.check,
         "uri": f"urn:check:{result.check}",
@@ -117,6 +121,7 @@ def parse_result(found: Statement, where: str) -> Result:
             previous=str(notes["previous"]),
             retries=tuple(map(str, notes["retries"])),
             environment={str(key): str(value) for key, value in notes["environment"].items()},
+            command=str(notes.get("command", "")),
         )
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError, StrakeError) as error:
         raise BundleError(f"{where}: malformed test result: {error!r}") from error
