@@ -40,6 +40,7 @@ from release.git import WorkTree
 from release.keys import open_signer
 from release.keys.keyring import QUALIFIERS
 from release.keys.policy import GATED, LONG, SHORT, QualificationPolicy
+from release.qualification.evidence import RESULTS
 from release.qualification.gate import TURN_ON
 from release.qualification.record import Status
 from release.repository import Store
@@ -238,10 +239,13 @@ def _qualify_release(
     version, channel = release.manifest.version, request.channel
     for text in ledger.rejected:
         click.echo(f"not counted: {text}", err=True)
+    store = None if choice.list_only else _writable_store(release.session, location)
+    if store or os.path.isdir(location):  # Like `promote`, do not rely on the index.
+        ledger.include(RESULTS.read(store or Store(Path(location)), version))
     if choice.list_only:
         _print(run, chosen, choice, str(version), channel)
         return
-    if store := _writable_store(release.session, location):
+    if store:
         ledger.publish_to(store)
     elif additions:
         raise QualifyError(

@@ -210,6 +210,30 @@ def test_shares_that_are_empty_or_have_failed_can_be_added(tree, tmp_path):
     assert "failed: till" in _refused("qualify", FIRST, "--add", failed[-1])
 
 
+def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
+    _ok("cut", "alpha")
+    copy = shutil.copytree(tmp_path / "repository", tmp_path / "copy")
+    one, two, three = (str(tmp_path / name) for name in "123")
+    checks.ends["boot"] = Verdict(Outcome.FAILED, "a hang")
+    _refused("qualify", FIRST, "--only", "boot", "--output", one)
+    (failure,) = (tmp_path / "repository/qualifications" / FIRST).glob("*.sigstore.json")
+    _ok("qualify", FIRST, "--repository", str(copy), "--output", two)
+
+    failure.with_name("index.json").write_text("")
+    assert "failed: a hang" in _ok("qualify", FIRST, "--list").stdout
+    assert "failed: boot" in _refused("qualify", FIRST, "--add", two, "--output", three)
+    assert failure.name in failure.with_name("index.json").read_text()
+
+    failure.write_text("")
+    assert "a test result is damaged" in _refused("promote", FIRST, "alpha", "beta")
+    _refused("qualify", FIRST, "--add", one)
+    assert "boot: failed: a hang" in _refused("promote", FIRST, "alpha", "beta")
+
+    failure.write_text("")
+    done = _ok("promote", FIRST, "alpha", "beta", "--waive", "all", "--why", "urgent")
+    assert f"not counted: {failure.name}" in done.stderr
+
+
 def test_a_damaged_file_is_not_tested(tree, checks, tmp_path):
     _ok("cut", "alpha")
     next(tmp_path.glob(f"repository/targets/alpha/*/*_{FIRST}.root")).write_bytes(b"other")

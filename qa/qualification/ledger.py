@@ -74,9 +74,8 @@ class SignedLedger(Ledger):
         self.folder, self.release = directory / FOLDER, manifest.digest
         self._version, self._qualifiers = manifest.version, qualifiers
         theirs = weigh(self.release, published, qualifiers)
-        ours = weigh(self.release, read_directory(self.folder), qualifiers)
-        self._results = {**theirs.results, **ours.results}
-        self.bundles = {**theirs.bundles, **ours.bundles}
+        self._results, self.bundles = dict(theirs.results), dict(theirs.bundles)
+        self.include(read_directory(self.folder))
         self.rejected = theirs.rejected
         self._published = set(theirs.bundles)
         self._signer: ArtifactSigner | None = None
@@ -86,6 +85,13 @@ class SignedLedger(Ledger):
     def unpublished(self) -> int:
         """The number of results that the repository lacks."""
         return len(self.bundles.keys() - self._published)
+
+    def include(self, found: Iterable[tuple[str, bytes]]) -> None:
+        """Count the valid results among files that the repository's index may not list."""
+        new = (each for each in found if hashlib.sha256(each[1]).hexdigest() not in self.bundles)
+        evidence = weigh(self.release, new, self._qualifiers)
+        self._results.update(evidence.results)
+        self.bundles.update(evidence.bundles)
 
     def sign_with(self, signer: ArtifactSigner) -> None:
         """Set the signer of new results."""

@@ -103,6 +103,8 @@ def approve(
     record, admit, settled = None, None, set()
     if gate:
         record, admit = gate.require(state, manifest, now), gate.admission(manifest, now)
+        for reason in gate.ignored(manifest):
+            log(f"not counted: {reason}")
         settled = {each.name for each in gate.requirements} - {KEYS.name}
     if guard and (gate or not repository.keys.keyring.gates(destination)):
         admit = guard.before(admit, destination, guard.published(state, source, offer))

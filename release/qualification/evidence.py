@@ -24,11 +24,13 @@ class Evidence:
         results: the results that count, by the SHA-256 of their files.
         bundles: the content of those files.
         rejected: why each other file does not count.
+        damaged: the names of those among them that have changed since they were stored.
     """
 
     results: Mapping[str, Result]
     bundles: Mapping[str, bytes]
     rejected: tuple[str, ...]
+    damaged: tuple[str, ...]
 
 
 def qualifiers(keys: KeyDirectory) -> Verifier:
@@ -38,17 +40,19 @@ def qualifiers(keys: KeyDirectory) -> Verifier:
 
 def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier) -> Evidence:
     """Verify files, given by name and content. `release` is the SHA-256 of the manifest."""
-    results, contents = {}, {}
+    results, contents, damaged = {}, {}, []
     rejected: dict[str, None] = {}
     for name, data in bundles:
         try:
             result = read(release, data, name, signers)
         except StrakeError as error:
             rejected[error.message] = None
+            if name != RESULTS.file_name(data):
+                damaged.append(name)
         else:
             digest = hashlib.sha256(data).hexdigest()
             results[digest], contents[digest] = result, data
-    return Evidence(results, contents, tuple(rejected))
+    return Evidence(results, contents, tuple(rejected), tuple(damaged))
 
 
 def read(release: str, data: bytes, where: str, signers: Verifier) -> Result:

@@ -88,14 +88,25 @@ class Gate:
         """Return the record that admits a release. `staged` has results that are not stored yet.
 
         Raises:
-            NotQualifiedError: a requirement is neither met nor waived.
+            NotQualifiedError: a requirement is neither met nor waived, or a result is damaged.
         """
         evidence = self._evidence(manifest, staged)
         findings = self._findings(state, manifest, evidence, now)
         record = Record(decision.with_waiver(findings, self.waiver), self._policy.checks)
         if record.blocking:
             raise self._refusal(manifest, record.blocking, evidence.rejected)
+        if evidence.damaged and not self.waiver.covers(policies.ALL):
+            paths = ", ".join(RESULTS.path(manifest.version, name) for name in evidence.damaged)
+            raise NotQualifiedError(
+                f"a test result is damaged, and may have been a failure: {paths}",
+                "delete it to go on without it, or restore it from its run's directory",
+                command=f"./strake qualify {manifest.version} --for {self.channel} --add DIRECTORY",
+            )
         return record
+
+    def ignored(self, manifest: Manifest) -> tuple[str, ...]:
+        """Return why each stored result that does not count was ignored."""
+        return self._evidence(manifest, ()).rejected
 
     def admission(
         self, manifest: Manifest, now: datetime.datetime, staged: Sequence[bytes] = ()
