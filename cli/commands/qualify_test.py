@@ -224,6 +224,8 @@ def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
     assert "failed: boot" in _refused("qualify", FIRST, "--add", two, "--output", three)
     assert failure.name in failure.with_name("index.json").read_text()
 
+    failure.unlink()
+    assert f"{failure.name} is missing" in _ok("qualify", FIRST, "--list").stderr
     failure.write_text("")
     assert "a test result is damaged" in _refused("promote", FIRST, "alpha", "beta")
     _refused("qualify", FIRST, "--add", one)

@@ -35,6 +35,8 @@ from services.lib.cli.durations import format_age
 Prepare = Callable[[Path, Sequence[Job]], AbstractContextManager[Setting]]
 """Lays out the subject in a directory, for the checks that are about to run."""
 
+_SUBJECTS = f"subject-{'?' * 12}"
+
 
 @dataclass(frozen=True, slots=True)
 class Run:
@@ -86,13 +88,15 @@ class Run:
                         f"{minutes} min" + (f"; {done} finished earlier" if done else "")
                     )
                     self._run_all(pending, prepare)
+                for copies in self.directory.glob(_SUBJECTS):
+                    shutil.rmtree(copies, ignore_errors=True)
             finally:
                 self._write_reports()
 
     def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
         key = hashlib.sha256(f"{self.ledger.release} {self.previous}".encode()).hexdigest()
         subject = self.directory / f"subject-{key[:12]}"
-        for stale in set(self.directory.glob(f"subject-{'?' * 12}")) - {subject}:
+        for stale in set(self.directory.glob(_SUBJECTS)) - {subject}:
             shutil.rmtree(stale)
         with ExitStack() as prepared:
             setting = None
@@ -110,7 +114,6 @@ class Run:
                     prepared.close()
                     shutil.rmtree(subject)
                     setting = None
-        shutil.rmtree(subject, ignore_errors=True)
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
         started, directory = time.monotonic(), self._try_directory(job, after_last=1)

@@ -23,8 +23,10 @@ from release.git import GitError, WorkTree
 from release.keys import KeyDirectory
 from release.manifest import Manifest
 from release.qualification.evidence import RESULTS, qualifiers
+from release.repository.statements import INDEX
 from release.site import theme
 from services.lib.trust import Session
+from services.lib.version import Version
 from tools.brand import Brand
 from tools.workspace import cache_dir
 
@@ -124,7 +126,7 @@ def _of_release(
     location: str,
 ) -> tuple[Run, SignedLedger, Prepare]:
     version, directory = manifest.version, request.directory(manifest.version)
-    published = RESULTS.fetch(version, session.unsigned) if session and location else ()
+    published = _listed_results(session, version) if session and location else ()
     ledger = SignedLedger(directory, manifest, published, qualifiers(request.keys))
     before = subjects.previous(session, request.channel, version) if session else None
 
@@ -149,6 +151,16 @@ def _of_release(
 
     previous = before.manifest.digest if before else ""
     return request.run(str(version), ledger, previous), ledger, prepare
+
+
+def _listed_results(session: Session, version: Version) -> Iterator[tuple[str, bytes]]:
+    def fetch(path: str, limit: int) -> bytes | None:
+        data = session.unsigned(path, limit)
+        if data is None and path != RESULTS.path(version, INDEX):
+            progress.log(f"warning: {path} is missing, and may have been a failure")
+        return data
+
+    return RESULTS.fetch(version, fetch)
 
 
 def _may_read_previous(job: Job) -> bool:
