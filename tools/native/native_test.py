@@ -128,16 +128,10 @@ def test_an_already_imported_module_is_rejected(tmp_path: Path) -> None:
     assert not any(str(tmp_path) in str(vars(finder)) for finder in sys.meta_path)
 
 
-def test_the_newer_interpreter_loads_its_own_library(
-    tree: Path, mypyc: Path, tmp_path: Path
-) -> None:
+def test_the_newer_interpreter_loads_its_own_library(tree: Path) -> None:
     _, newer = locked_interpreters(ROOT, store_dir())
-    pip = [mypyc.parents[2] / "bin/python", "-m", "pip", "install", "-qq", "--only-binary=:all:"]
-    pip += ["--no-deps", "--no-compile", f"--python-version={newer.version}", "--target=mypyc"]
-    lock = ROOT / "3rdparty/python/mypyc.lock"
-    subprocess.run([*pip, "-r", lock], cwd=tmp_path, check=True, timeout=300)
     compiler = locked_compiler(ROOT, store_dir(), newer)
-    build(tree, ["things.shapes", "things.sums"], tmp_path / "mypyc", compiler, tree)
+    build(tree, ["things.shapes", "things.sums"], packages("mypyc", newer.version), compiler, tree)
     env = {"PYTHONPATH": os.pathsep.join((str(tree), str(ROOT)))}
     output = subprocess.check_output([newer.program, "-Bc", USE, tree], env=env, timeout=60)
     assert b"/modules-3.13.so" in output
