@@ -71,6 +71,7 @@ def wait_login(
     console = machine.console
     retries = _MAX_RETRIES if machine.spec.accel is Accel.TCG else 0
     while True:
+        since = max(since, console.after_hang)  # Also if an earlier wait has reset the machine.
         lost = (TIMER_LOST,) if retries else ()
         try:
             found = wait_while_busy(machine, [*fatal, *lost, pattern], idle_timeout, since)
@@ -85,5 +86,5 @@ def wait_login(
                 raise VmError(f"{shown} instead of “{pattern}”", console.tail)
         _log.warning("resetting the emulated machine, which seems to hang: %s", console.tail)
         retries -= 1
-        since = console.mark()
+        console.after_hang = console.mark()
         machine.monitor.reset()

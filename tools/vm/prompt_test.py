@@ -79,6 +79,14 @@ def test_prompt_is_found(guests: list[Guest], boots: list[str], accel: Accel, re
     assert guest.resets == resets
 
 
+def test_a_second_wait_ignores_the_boot_that_hung(guests):
+    guest = Guest([STALLED, "box login: ", "box login: "])
+    guests.append(guest)
+    for _ in range(2):
+        wait_login(guest, idle_timeout=SOON)
+    assert guest.resets == 1
+
+
 def test_a_slow_machine_that_uses_its_disk_is_not_reset(guests: list[Guest]) -> None:
     guest = Guest([""], while_busy=["", "", "box login: \n", ""])
     guests.append(guest)

@@ -56,6 +56,8 @@ class Serial:
         self._power_on = power_on
         self._log = log
         self.copy = copy
+        self.after_hang = 0
+        """The position at which the machine was last reset because it hung."""
         self._tap = tap
         self._lines: list[Line] = []
         self._splitter = LineSplitter()
