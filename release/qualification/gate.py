@@ -99,8 +99,8 @@ class Gate:
             paths = ", ".join(RESULTS.path(manifest.version, name) for name in evidence.damaged)
             raise NotQualifiedError(
                 f"a test result is damaged, and may have been a failure: {paths}",
-                "delete it to go on without it, or restore it from its run's directory",
-                command=f"./strake qualify {manifest.version} --for {self.channel} --add DIRECTORY",
+                "delete it to go on without it, or restore it on the host that ran the check",
+                command=f"./strake qualify {manifest.version} --for {self.channel}",
             )
         return record
 
