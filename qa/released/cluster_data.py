@@ -24,8 +24,6 @@ from tools.workspace import repo_root
 
 _ETCD_USER = "root:rootpw"
 _FLEET_LISTS = ("list-machines", "list-units", "list-unit-files")
-_PATH_OF_TESTS = {"PANTS_PEX_EXECUTABLE_SEARCH_PATHS": "+[]"}
-"""Keeps the PATH of pants.toml. With the caller's, Pants would install the whole lock again."""
 
 
 def check_client_program(source: Path, work: Path) -> str:
@@ -38,8 +36,7 @@ def check_client_program(source: Path, work: Path) -> str:
     with tempfile.TemporaryDirectory(prefix="released_", dir=root) as folder, etcd(work) as member:
         copy = Path(shutil.copyfile(source, Path(folder, source.name)))
         copy.with_name("BUILD").write_text("python_sources()\n")
-        argv = (root / "pants", "run", copy.relative_to(root), "--", member.endpoint)
-        printed = output(*argv, env=_PATH_OF_TESTS)
+        printed = output(root / "pants", "run", copy.relative_to(root), "--", member.endpoint)
     expect_equal(printed, "unchanged\n", "the program's output")
     return "it runs unchanged"
 
