@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import shutil
 import subprocess
 import tomllib
 from pathlib import Path
@@ -493,8 +494,17 @@ def test_login_prompt_exits_on_eof(root: Path) -> None:
     assert not (root / "dev/ttyS0").exists()
 
 
-def test_ip_address_is_shown_when_the_network_is_up(root: Path) -> None:
+@pytest.mark.parametrize("loopback", ["127.0.0.1", "127.0.0.2"])
+@pytest.mark.parametrize("when", ["soon", "after minutes", "while the issue is printed"])
+def test_ip_address_is_shown_when_the_network_is_up(root: Path, loopback: str, when: str) -> None:
     script, environment = mock_console(root, routed=False)
+    (root / "address").write_text(loopback)
+    connect = shutil.copy(root / "bin/sleep", root / "connect")
+    if when == "after minutes":
+        count = f"echo >>{root}/sleeps; [ $(wc -l <{root}/sleeps) -lt 40 ]"
+        write_script(root / "bin/sleep", f"{count} || {connect}")
+    elif when == "while the issue is printed":
+        write_script(root / "bin/agetty", f"{(root / 'bin/agetty').read_text()}\n{connect}")
     argv = ["sh", "-c", script]
     pipe = subprocess.PIPE
     with subprocess.Popen(argv, env=environment, stdin=pipe, stdout=pipe, text=True) as process:
