@@ -4,6 +4,7 @@ import json
 import shutil
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
@@ -234,6 +235,14 @@ def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
     failure.write_text("")
     done = _ok("promote", FIRST, "alpha", "beta", "--waive", "all", "--why", "urgent")
     assert f"not counted: {failure.name}" in done.stderr
+    assert "WAIVED: damaged results (urgent)" in _ok("channels").stdout
+
+
+def test_a_full_disk_is_named(tree, monkeypatch, tmp_path):
+    _ok("cut", "alpha")
+    monkeypatch.setattr(runner, "execute", lambda *_: Path("/dev/full").write_text("x"))
+    output = str(tmp_path / "out")
+    assert f"the disk of {output} " in _refused("qualify", FIRST, "--output", output)
 
 
 def test_a_damaged_file_is_not_tested(tree, checks, tmp_path):

@@ -11,11 +11,12 @@ A check that is interrupted leaves no result, so the next run starts it again.
 from __future__ import annotations
 
 import datetime
+import errno
 import hashlib
 import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -75,10 +76,11 @@ class Run:
         """Run the pending checks among `jobs`, and write the reports even if interrupted.
 
         Raises:
-            QualifyError: another run uses the directory, or a check has changed a cut's files.
+            QualifyError: another run uses the directory, a disk is full, or a check has changed
+                a cut's files.
         """
         pending = self.pending(jobs, retry)
-        with _locked(self.directory):
+        with _explaining_full_disk(self.directory), _locked(self.directory):
             try:
                 if pending:
                     done = len(jobs) - len(pending)
@@ -173,6 +175,19 @@ class Run:
             output = tail(log) if finding.status is Status.FAILED and log.is_file() else ()
             rows.append(report.Row(finding, job.row.summary, seconds, "\n".join(output)))
         report.write(self.directory, self.title, rows, self.theme)
+
+
+@contextmanager
+def _explaining_full_disk(directory: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT) or error.filename:
+            raise
+        raise QualifyError(
+            f"the disk of {directory} or of the repository is full",
+            "free space, then run the command again to resume",
+        ) from error
 
 
 def _locked(directory: Path) -> AbstractContextManager[int]:

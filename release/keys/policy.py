@@ -122,13 +122,13 @@ def _own_check(row: Table, gated: Sequence[str]) -> OwnCheck:
     channel = StringFormat("|".join(gated), " or ".join(gated))
     check = OwnCheck(
         row.string("name", _NAME),
-        row.strings("command"),
+        row.strings("command", StringFormat(r"[^\0]*", "text without a null character")),
         row.string("channel", channel, default=GATED[0]),
         row.integer("timeout_minutes", minimum=1, default=60),
     )
     if check.name in RESERVED:
         row.fail(f"the name {check.name} is reserved for waivers", "choose another name")
-    if not check.command:
+    if not check.command or not check.command[0]:
         row.fail("command is empty", 'write it as ["program", "argument"]')
     for name in (name for word in check.command for name in FIELD.findall(word)):
         if name not in FIELDS:

@@ -7,7 +7,10 @@ from release.keys.policy import ChannelRules, OwnCheck, QualificationPolicy
 POLICY = QualificationPolicy(
     "long",
     {"beta": ChannelRules(("slots",), 2, 2), "stable": ChannelRules(("metal",), 0, 1)},
-    (OwnCheck("till", ("sh", "-c", 'a "${b}" {release}')), OwnCheck("soak", ("s",), "stable", 9)),
+    (
+        OwnCheck("till", ("sh", "-c", 'a "${b}" {release}')),
+        OwnCheck("soak", ("s", ""), "stable", 9),
+    ),
 )
 GATED = make_test_keyring(QualificationPolicy()).render()
 OWN = GATED + "[[qualification.check]]\n"
@@ -34,6 +37,7 @@ def test_stable_inherits_from_beta_except_for_days():
         (GATED.replace('["qualifiers"]', '["rebuilders"]'), "requires a key with the role"),
         (OWN + 'name = "days"\ncommand = ["x"]', "reserved"),
         (OWN + 'name = "x"\ncommand = []', "command is empty"),
+        (OWN + 'name = "x"\ncommand = ["", "x"]', "command is empty"),
         (OWN + 'name = "x"\ncommand = ["{relase}"]', "unknown field"),
     ],
     ids=lambda value: value if len(value) < 40 else "",

@@ -95,14 +95,17 @@ class Gate:
         record = Record(decision.with_waiver(findings, self.waiver), self._policy.checks)
         if record.blocking:
             raise self._refusal(manifest, record.blocking, evidence.rejected)
-        if evidence.damaged and not self.waiver.covers(policies.ALL):
-            paths = ", ".join(RESULTS.path(manifest.version, name) for name in evidence.damaged)
+        if not evidence.damaged:
+            return record
+        paths = ", ".join(RESULTS.path(manifest.version, name) for name in evidence.damaged)
+        if not self.waiver.covers(policies.ALL):
             raise NotQualifiedError(
                 f"a test result is damaged, and may have been a failure: {paths}",
                 "delete it to go on without it, or restore it on the host that ran the check",
                 command=f"./strake qualify {manifest.version} --for {self.channel}",
             )
-        return record
+        waived = Finding("damaged results", Status.MISSING, paths, waiver=self.waiver.reason)
+        return Record((*record.findings, waived), record.policy)
 
     def ignored(self, manifest: Manifest) -> tuple[str, ...]:
         """Return why each stored result that does not count was ignored."""
