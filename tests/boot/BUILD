@@ -1,6 +1,6 @@
 python_sources(sources=["__init__.py", "disks.py"])
 
-python_test_utils(name="test_utils", sources=["conftest.py", "updates.py"])
+python_test_utils(name="test_utils", sources=["conftest.py", "healthy.py", "updates.py"])
 
 python_tests(name="tests", sources=["disks_test.py"])
 

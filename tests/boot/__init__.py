@@ -1,7 +1,7 @@
 """End-to-end tests that boot the built image in VMs, or in containers where that is enough.
 
-- `start_test`, `system_test`: a healthy machine, including reboot and the watchdog.
-- `slots_test`, `update_test`: A/B slots, boot counting, updates and rollback.
+- `start_test`, `restart_test`, `system_test`: a healthy machine, including reboot and the watchdog.
+- `slots_test`, `update_test`, `update_pin_test`: A/B slots, boot counting, updates and rollback.
 - `state_test`, `screen_test`: factory reset, an unusable STATE partition, no serial port.
 - `config_test`, `clouds_test`, `vagrant_test`: provisioning.
 - `install_test`, `secure_boot_test`, `small_test`: coreos-install, Secure Boot, low memory.

@@ -1,21 +1,15 @@
-"""Updates from a repository: upgrade, and downgrade by pinning."""
+"""One update from a repository."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-import pytest
-
-from qa.scenarios.frame import machines as trial
-from qa.scenarios.frame.machines import UpdateSetup
 from qa.scenarios.frame.shell import denials
-from qa.scenarios.releases.derived import BootableRelease
 from services.lib.version import Version
 from tests.boot import updates
 from tests.boot.conftest import root
 from tools.vm import VirtualMachine
 
-newer, situation = updates.newer, updates.situation
+newer, situation, updated = updates.newer, updates.situation, updates.updated
+pytestmark = updates.TIME_LIMIT
 
 COMPILES = """
 import json.decoder
@@ -29,18 +23,6 @@ with bytecode.prepared(texts, Path("/run/strake/root"), work) as made:
 same = [code == Path(one.__cached__).read_bytes() for code, one in zip(codes, modules)]
 (work / "compiles").write_text(" ".join(map(str, same)))
 """
-
-
-@pytest.fixture(scope="module")
-def updated(situation: UpdateSetup, newer: Version) -> Iterator[VirtualMachine]:
-    """Yield the machine after its first update."""
-    with situation.machine(fresh=True) as machine:
-        trial.wait_booted(machine)
-        # The timer must not start an update in the middle of a test.
-        assert "busctl" not in root(machine, "systemctl show -P ExecStart update-engine-check")
-        trial.update(machine)
-        trial.expect_version(trial.reboot(machine), newer)
-        yield machine
 
 
 def test_newest_release_is_installed_and_marked_good(
@@ -82,13 +64,6 @@ def test_udev_watches_nothing_that_an_update_writes(updated: VirtualMachine) -> 
     labels = dict(line.partition(" ")[::2] for line in lines)
     found = sorted(label for device, label in labels.items() if f"b{device}" in watched)
     assert found == ["ESP", "OEM", "STATE"]
-
-
-def test_downgrade_by_pinning(updated: VirtualMachine, release: BootableRelease) -> None:
-    root(updated, f"strakectl pin {release.version}")
-    trial.update(updated)
-    trial.expect_version(trial.reboot(updated), release.version)
-    assert "pinned" in root(updated, "strakectl update")
 
 
 def test_selinux_has_denied_the_agent_nothing(updated: VirtualMachine) -> None:

@@ -1,4 +1,4 @@
-"""Fixtures for the tests of updates: a newer release, and a repository that offers it."""
+"""Fixtures for the tests of updates: a newer release, its repository, and an updated machine."""
 
 from __future__ import annotations
 
@@ -9,15 +9,19 @@ from pathlib import Path
 
 import pytest
 
+from qa.scenarios.frame import machines as trial
 from qa.scenarios.frame.machines import UpdateSetup
 from qa.scenarios.releases.derived import BootableRelease, adjacent_versions
 from qa.scenarios.releases.keys import root_to_install, signing_keys, trusted_root
 from qa.scenarios.releases.repository import publish
 from qa.scenarios.releases.serving import serve_repository
 from services.lib.version import Version
-from tests.boot.conftest import CPUS
-from tools.vm import Image, Programs
+from tests.boot.conftest import CPUS, root
+from tools.vm import Image, Programs, VirtualMachine
 from tools.vm.serial import Serial
+
+TIME_LIMIT = pytest.mark.time_limit(1800)
+"""For the tests that use `updated`. The first of them waits for two boots and an update."""
 
 
 @pytest.fixture(scope="module")
@@ -49,3 +53,15 @@ def situation(
             accel=os.environ.get("STRAKE_ACCEL", "auto"),
             on_launch=lambda name, machine: consoles.append((name, machine.console)),
         )
+
+
+@pytest.fixture(scope="module")
+def updated(situation: UpdateSetup, newer: Version) -> Iterator[VirtualMachine]:
+    """Yield the machine after its first update."""
+    with situation.machine(fresh=True) as machine:
+        trial.wait_booted(machine)
+        # The timer must not start an update in the middle of a test.
+        assert "busctl" not in root(machine, "systemctl show -P ExecStart update-engine-check")
+        trial.update(machine)
+        trial.expect_version(trial.reboot(machine), newer)
+        yield machine

@@ -1,4 +1,4 @@
-"""Planning and evaluation of power cuts. tests/boot/update_test.py performs real ones."""
+"""Planning and evaluation of power cuts. tests/boot/update_power_cuts_test.py has real ones."""
 
 from __future__ import annotations
 
