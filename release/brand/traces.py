@@ -9,7 +9,6 @@ could not be scanned.
 
 from __future__ import annotations
 
-import re
 import tarfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
@@ -95,10 +94,8 @@ def find_traces(
 class _Scanner:
     def __init__(self, clean: ScanRules) -> None:
         self.skipped: list[SkippedFile] = []
-        self._words = [word.lower() for word in _encoded(clean.words)]
-        self._word = re.compile(_any_of(clean.words), re.IGNORECASE)
-        phrases = sorted(clean.allow, key=len, reverse=True)
-        self._allowed = re.compile(_any_of(phrases)) if phrases else None
+        phrases = [*_encoded(clean.allow)]
+        self._words = [_Word(word.lower(), phrases) for word in _encoded(clean.words)]
 
     def image(self, tree: Path, prefix: str = "/") -> Iterator[Trace]:
         """Yield the first match in each path, symlink target and file of a tar archive."""
@@ -137,26 +134,37 @@ class _Scanner:
     def first_match(self, location: str, data: bytes) -> Iterator[Trace]:
         """Yield the first match in `data` that is not inside an allowed phrase, if there is any."""
         lowered = data.lower()
-        if not any(word in lowered for word in self._words):
-            return  # The common case. This test is 20 times faster than the regex.
-        allowed = self._spans(data)
-        for match in self._word.finditer(data):
-            if any(start <= match.start() and match.end() <= end for start, end in allowed):
-                continue
-            near = data[max(0, match.start() - _CONTEXT) : match.end() + _CONTEXT]
-            text = near.decode("utf-8", "replace").encode("unicode_escape").decode()
-            yield Trace(location, text)
-            return
-
-    def _spans(self, data: bytes) -> list[tuple[int, int]]:
-        if self._allowed is None:
-            return []
-        return [match.span() for match in self._allowed.finditer(data)]
+        spans = [span for word in self._words if (span := word.first_span(data, lowered))]
+        if spans:
+            start, end = min(spans)
+            near = data[max(0, start - _CONTEXT) : end + _CONTEXT]
+            yield Trace(location, near.decode("utf-8", "replace").encode("unicode_escape").decode())
 
 
-def _any_of(phrases: Iterable[str]) -> bytes:
-    """Return a regex that matches any of the phrases in UTF-8 or UTF-16, in order of preference."""
-    return b"|".join(map(re.escape, _encoded(phrases)))
+class _Word:
+    """A forbidden word in lower case, and the allowed phrases that contain it."""
+
+    def __init__(self, word: bytes, phrases: Iterable[bytes]) -> None:
+        self._word = word
+        self._phrases: dict[int, tuple[bytes, ...]] = {}  # by the word's offset in them
+        for phrase in phrases:
+            for offset in self._offsets(phrase.lower()):
+                self._phrases[offset] = (*self._phrases.get(offset, ()), phrase)
+
+    def first_span(self, data: bytes, lowered: bytes) -> tuple[int, int] | None:
+        """Return the start and end of the first occurrence outside the allowed phrases."""
+        for start in self._offsets(lowered):
+            if not any(
+                offset <= start and data.startswith(phrases, start - offset)
+                for offset, phrases in self._phrases.items()
+            ):
+                return start, start + len(self._word)
+        return None
+
+    def _offsets(self, lowered: bytes) -> Iterator[int]:
+        offset = -1
+        while (offset := lowered.find(self._word, offset + 1)) >= 0:
+            yield offset
 
 
 def _encoded(phrases: Iterable[str]) -> Iterator[bytes]:
