@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable
 
 from qa.scenarios.clusters.cluster import fleet_config, start, wait_for_fleet
+from qa.scenarios.frame import wait_until
 from services.lib.errors import StrakeError
 from tools.lab import Backend, Lab, System
 
-TIMEOUT_S = 600
+POLL_S = 2
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 UNIT = b"[Service]\nExecStart=/usr/bin/sleep infinity\n"
 # The hook records the lock's holders, the healthy members, and whether fleet's unit is still here.
@@ -39,18 +38,10 @@ def output(system: System, command: str) -> str:
         return ""
 
 
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    print(f"{time.strftime('%X')} waiting for {what}", flush=True)
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(1)
-
-
 def wait_for_status(system: System, text: str) -> None:
     """Wait until the status has a text. Only its files are polled, which costs far less CPU."""
     notices = "cat /run/strake/reboot-*.json"
-    wait_until(f"{system.name}: {text}", lambda: text in output(system, notices))
+    wait_until(lambda: text in output(system, notices), f"{system.name}: {text}", interval=POLL_S)
     assert text in output(system, "strakectl status")
 
 
@@ -75,12 +66,17 @@ def test_members_reboot_one_at_a_time(way: Backend) -> None:
         three.run("systemctl start etcd; locksmithctl send-need-reboot")
         for system in systems:
             wait_until(
-                f"{system.name} reboots",
                 lambda system=system: output(system, BOOT_ID) not in ("", boots[system.name]),
+                f"{system.name} reboots",
+                interval=POLL_S,
             )
         for system in systems:
             claims = "ls /var/lib/strake/locksmith && echo none"
-            wait_until("the release", lambda s=system, c=claims: output(s, c) == "none")
+            wait_until(
+                lambda s=system, c=claims: output(s, c) == "none",
+                f"{system.name} releases the lock",
+                interval=POLL_S,
+            )
         assert "Available: 1" in output(one, "locksmithctl status")
         for system in systems:
             assert output(system, "cat /var/at-reboot") == "1 3 inactive"
