@@ -18,6 +18,7 @@ def run(tree, *argv, status=0):
     # Under Pants, PATH starts with the test's own environment, and PYTHONPATH names its sandbox.
     env = {k: v for k, v in os.environ.items() if not k.startswith(("PEX", "PYTHON", "PYTEST"))}
     env |= {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_CONFIG_GLOBAL": os.devnull}
+    env["PANTS_PROCESS_EXECUTION_LOCAL_PARALLELISM"] = "2"  # Other tests' machines need CPU too.
     done = subprocess.run(argv, cwd=tree, env=env, input="", capture_output=True, text=True)
     assert done.returncode == status, f"{argv}\n{done.stdout[-5000:]}\n{done.stderr[-5000:]}"
     return done
