@@ -1,4 +1,7 @@
-"""For every test: its CPU time is recorded, it may not be skipped, and it has a time limit."""
+"""For every test: its CPU time is recorded, it may not be skipped, and it has a time limit.
+
+Every test depends on this file, so a change to it runs them all again.
+"""
 
 import os
 import sys
