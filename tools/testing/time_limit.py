@@ -11,6 +11,7 @@ process does not exit after the last test, the stacks are printed and the proces
 from __future__ import annotations
 
 import asyncio
+import atexit
 import faulthandler
 import gc
 import io
@@ -27,6 +28,8 @@ DEFAULT_S = 300.0
 _REPEAT_SHARE = 1 / 30
 """The interval between interruptions, as a share of the limit."""
 _GRACE_S = 120.0
+_EXIT_HANDLERS_S = 900.0
+"""At exit, pytest deletes the temporary files of all earlier runs, which can take minutes."""
 
 _STDERR = pytest.StashKey[int]()
 _STACKS = pytest.StashKey[str]()
@@ -76,7 +79,10 @@ pytest_runtest_setup = pytest_runtest_call = pytest_runtest_teardown = pytest.ho
 
 def pytest_unconfigure(config: pytest.Config) -> None:
     """End the process if a thread that a test left behind keeps it from exiting."""
-    faulthandler.dump_traceback_later(_GRACE_S, exit=True, file=config.stash[_STDERR])
+    stderr = config.stash[_STDERR]
+    faulthandler.dump_traceback_later(_GRACE_S, exit=True, file=stderr)
+    # This runs once the threads have ended, and before the handlers that were registered earlier.
+    atexit.register(faulthandler.dump_traceback_later, _EXIT_HANDLERS_S, exit=True, file=stderr)
 
 
 def _limit(item: pytest.Item) -> float:

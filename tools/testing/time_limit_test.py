@@ -74,6 +74,12 @@ def test_a_thread_that_never_ends_does_not_hold_the_process(tmp_path):
     assert "in forever" in done.stderr
 
 
+def test_a_slow_cleanup_at_exit_is_no_hang(tmp_path):
+    source = "import atexit\ndef test_it(): atexit.register(time.sleep, 11)"
+    done = run_suite(tmp_path, source, grace=10)
+    assert done.returncode == 0, done.stderr
+
+
 @pytest.mark.parametrize(
     "source",
     [
