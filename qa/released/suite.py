@@ -26,17 +26,24 @@ from tools.lab import Lab, System
 
 Check = tuple[Path, Callable[[Path], str]]
 """A sample, and a function that checks it in an empty work directory and returns a summary."""
+Result = tuple[Path, str | StrakeError]
+"""A sample, and its summary or its error."""
+
+
+def program_checks(samples: Path) -> list[Check]:
+    """Return the checks that write into the tree, and so must not run during a build."""
+    found = _find(samples, "client_program.py")
+    return [(sample, partial(cluster_data.check_client_program, sample)) for sample in found]
 
 
 def data_checks(samples: Path) -> list[Check]:
-    """Return the checks that need no image. Raises ScenarioError if a kind of sample is missing."""
+    """Return the checks that need no build. Raises ScenarioError if a kind of sample is missing."""
     expected_keys = samples / "etcd-data.expected.json"
 
     def check_etcd_data(archive: Path, work: Path) -> str:
         return cluster_data.check_etcd_data(archive, expected_keys, work)
 
     kinds: dict[str, Callable[[Path, Path], str]] = {
-        "client_program.py": cluster_data.check_client_program,
         "etcd-data.tar.xz": check_etcd_data,
         "*/fleet": cluster_data.check_fleet_registry,
         "**/repository": release_data.check_repository,
@@ -93,8 +100,8 @@ def machine_checks(samples: Path, target: machines.UpdateTarget) -> list[Check]:
     ]
 
 
-def run_checks(checks: list[Check], jobs: int = 1) -> Iterator[tuple[Path, str | StrakeError]]:
-    """Run all checks, `jobs` at a time, and yield each sample with its summary or its error."""
+def run_checks(checks: list[Check], jobs: int = 1) -> Iterator[Result]:
+    """Run all checks, `jobs` at a time, and yield their results."""
     if jobs == 1:  # In the main thread, Ctrl-C interrupts the check itself.
         yield from map(_run_check, checks)
         return
@@ -102,7 +109,18 @@ def run_checks(checks: list[Check], jobs: int = 1) -> Iterator[tuple[Path, str |
         yield from pool.map(_run_check, checks)
 
 
-def _run_check(check: Check) -> tuple[Path, str | StrakeError]:
+def run_side_by_side(first: list[Check], second: list[Check]) -> Iterator[Result]:
+    """Run two lists of checks at once, each in its order, and yield their results."""
+    pool = ThreadPoolExecutor(1)
+    try:
+        later = pool.map(_run_check, second)
+        yield from run_checks(first)
+        yield from later
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _run_check(check: Check) -> Result:
     sample, function = check
     with tempfile.TemporaryDirectory(prefix="strake-released-") as work:
         try:

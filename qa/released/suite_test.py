@@ -3,12 +3,14 @@ from threading import Barrier
 
 import pytest
 
-from qa.released.suite import data_checks, run_checks
+from qa.released.suite import data_checks, program_checks, run_checks, run_side_by_side
 from qa.scenarios.frame import ScenarioError
 
 
 def test_a_missing_sample_is_an_error_and_not_a_pass(tmp_path):
     with pytest.raises(ScenarioError, match="has no sample client_program.py"):
+        program_checks(tmp_path)
+    with pytest.raises(ScenarioError, match="has no sample etcd-data.tar.xz"):
         data_checks(tmp_path)
 
 
@@ -32,3 +34,17 @@ def test_parallel_checks_overlap_and_have_their_own_directories():
 
     results = dict(run_checks([(Path("a"), meet), (Path("b"), meet)], jobs=2))
     assert len(set(results.values())) == 2
+
+
+def test_two_lists_overlap_and_all_their_results_are_reported():
+    both, error = Barrier(2, timeout=60), ScenarioError("differs")
+
+    def meet(work):
+        both.wait()
+        return "met"
+
+    def fail(work):
+        raise error
+
+    results = run_side_by_side([("a", fail), ("b", meet)], [("c", meet), ("d", fail)])
+    assert list(results) == [("a", error), ("b", "met"), ("c", "met"), ("d", error)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from qa.released import suite
@@ -23,8 +24,8 @@ def require_same_brand(context: Context) -> None:
 def run(context: Context, samples: Path, *, machines: bool) -> None:
     """Check every sample in a directory, even after one has failed. `machines` boots the disks."""
 
-    def run_checks(checks: list[suite.Check], jobs: int = 1) -> None:
-        for sample, result in suite.run_checks(checks, jobs):
+    def report(results: Iterable[suite.Result]) -> None:
+        for sample, result in results:
             name = str(sample.relative_to(samples))
             if isinstance(result, StrakeError):
                 context.show(f"FAILED  {name}: {result.render()}")
@@ -32,12 +33,13 @@ def run(context: Context, samples: Path, *, machines: bool) -> None:
             else:
                 context.show(f"ok      {name}: {result}")
 
-    run_checks(suite.data_checks(samples))
-    run_checks(suite.lab_checks(samples, context.lab))
+    with_builds = suite.program_checks(samples) + suite.lab_checks(samples, context.lab)
+    report(suite.run_side_by_side(with_builds, suite.data_checks(samples)))
     if machines:
-        run_checks(suite.agent_checks(samples))
+        report(suite.run_checks(suite.agent_checks(samples)))
         image = context.subject.outputs(IMAGE)
         with published(image, context.keys, context.programs, context.work) as target:
             checks = suite.machine_checks(samples, target)
             # Two cores for each guest: released units have time limits that we cannot raise.
-            run_checks(checks, min(len(checks), max(1, len(os.sched_getaffinity(0)) // 2)))
+            jobs = min(len(checks), max(1, len(os.sched_getaffinity(0)) // 2))
+            report(suite.run_checks(checks, jobs))
