@@ -91,6 +91,11 @@ mount -aT /usr/lib/strake/preinit.state
 [ ! -x /usr/lib/strake/merge-etc ] || /usr/lib/strake/merge-etc
 exec /usr/lib/systemd/systemd
 """
+PODMAN_NETWORKS = (
+    "f /var/roothome/.config/containers/containers.conf.d/lab.conf - - - - "
+    "network.network_config_dir='/etc/containers/networks'\n"
+)
+"""A line of tmpfiles.d(5). In a user namespace, root's podman would ignore that directory."""
 
 
 class Config(TypedDict):
@@ -265,6 +270,10 @@ def set_up_root(config: Config, console: str) -> None:
     )
     for path, mode in (("/run", "755"), ("/tmp", "1777")):
         mount("tmpfs", new + path, "tmpfs", NOSUID_NODEV, "mode=" + mode)
+    if config["mappers"]:
+        os.mkdir(new + "/run/tmpfiles.d")
+        with open(new + "/run/tmpfiles.d/lab.conf", "w", encoding="ascii") as file:
+            file.write(PODMAN_NETWORKS)
     mount("/proc/self/fd/%d/." % state, new + "/state", None, MS_BIND)
     mount("proc", new + "/proc", "proc", NOSUID_NODEV | MS_NOEXEC)
     for path in ("/proc/sys", "/proc/sys/net"):
