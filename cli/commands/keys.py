@@ -205,7 +205,8 @@ def gate(directory: Path, checks: str | None, passphrase: bool) -> None:
     else:
         policy = QualificationPolicy(checks) if checks else _default_policy()
         secret = prompt_secret("passphrase for the new key") if passphrase else ""
-        if entry := add_policy(directory, policy, secret):
+        certified = KeyDirectory(directory, prompt_secret).known_keys()
+        if entry := add_policy(directory, policy, secret, certified):
             click.echo(f"added the key {entry.name}, {entry.uri}, which signs test results")
     click.echo(f"beta and stable require the {policy.checks} list of checks")
     key_directory = KeyDirectory(directory, prompt_secret)

@@ -6,7 +6,6 @@ The root and targets keys are not online keys. They stay where they are unless t
 from __future__ import annotations
 
 import dataclasses
-import itertools
 import re
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
@@ -27,7 +26,7 @@ from release.keys.keyring import (
     parse_keyring,
 )
 from release.keys.service import KeyType, ServiceUri, is_service_uri, provide_key
-from release.keys.setup import roles_of
+from release.keys.setup import next_name, roles_of
 from release.keys.signers import ServiceSigner
 from release.settings import rewrite
 from services.lib import textfile
@@ -95,7 +94,7 @@ def replace_keys(
     used = {key.keyval["public"].strip(): name for name, key in known.items()}
     done = []
     for old in entries:
-        name = _next_name(old.name, taken)
+        name = next_name(old.name, taken)
         taken.add(name)
         signer = _provide(uri.named(name) if is_prefix else uri, keys.path, log, create=is_prefix)
         if other := used.get(signer.public_key.keyval["public"].strip()):
@@ -157,12 +156,6 @@ def _retired(old: KeyEntry, public: Key | None) -> KeyEntry | None:
     if public is None or not roles:
         return None
     return KeyEntry(old.name, roles, public=f"{KEYS}/{public.keyid}.pem")
-
-
-def _next_name(name: str, taken: set[str]) -> str:
-    """Return `stable-2` for `stable-1`. The metadata remembers names, so none is used twice."""
-    stem = re.sub(r"-[0-9]+$", "", name)
-    return next(new for n in itertools.count(2) if (new := f"{stem}-{n}") not in taken)
 
 
 def _require_root_threshold(keys: KeyDirectory, entries: Sequence[KeyEntry]) -> None:

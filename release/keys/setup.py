@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import itertools
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from tuf.api.exceptions import RepositoryError
@@ -34,6 +36,12 @@ def roles_of(name: str) -> tuple[str, ...]:
     """Derive the roles of a key from its name. `online-N` signs snapshot and timestamp."""
     kind = name.rpartition("-")[0]
     return ("snapshot", "timestamp") if kind == "online" else (kind,)
+
+
+def next_name(name: str, taken: set[str]) -> str:
+    """Return `stable-2` for `stable-1`. The metadata remembers names, so none is used twice."""
+    stem = re.sub(r"-[0-9]+$", "", name)
+    return next(new for n in itertools.count(2) if (new := f"{stem}-{n}") not in taken)
 
 
 def make_test_keyring(policy: QualificationPolicy | None = None) -> Keyring:
@@ -80,19 +88,24 @@ def generate_keyring(
     return Keyring(entries, {"root": threshold}, qualification=policy, lines=tuple(lines))
 
 
-def add_policy(directory: Path, policy: QualificationPolicy, passphrase: str) -> KeyEntry | None:
+def add_policy(
+    directory: Path, policy: QualificationPolicy, passphrase: str, certified: Iterable[str]
+) -> KeyEntry | None:
     """Append a policy to a keyring that has none, and leave the rest of the file as it is.
 
     A keyring without a qualifier gets one, which is returned. Among test keys, it is one too.
+    `certified` are the names of all keys in the metadata, which may have had a qualifier before.
 
     Raises:
         KeysError: the keyring is missing or malformed, or the key file already exists.
     """
     keyring, entry = load_keyring(directory), None
     if not keyring.keys_for(QUALIFIERS):
-        entry = KeyEntry(QUALIFIER, (QUALIFIERS,), f"test:{QUALIFIER}")
+        taken = {*certified, *(key.name for key in keyring.keys)}
+        name = next_name(QUALIFIER, taken) if QUALIFIER in taken else QUALIFIER
+        entry = KeyEntry(name, (QUALIFIERS,), f"test:{name}")
         if has_own_keys(directory):
-            entry = _generate(directory, QUALIFIER, passphrase)
+            entry = _generate(directory, name, passphrase)
     _append(directory / FILE, [*(entry.render() if entry else ()), *policy.render()])
     return entry
 
