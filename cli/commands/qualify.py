@@ -253,6 +253,7 @@ def _qualify_release(
         )
     if additions:
         _add(ledger, additions)
+        run.add_logs(additions)
         chosen = ()
     elif run.pending(chosen, choice.retry):
         here = resolve_from_caller(Path())

@@ -1,6 +1,7 @@
 """Tests of `qualify` and of the gate in `promote` and `cut`, with fake builds and machines."""
 
 import json
+import re
 import shutil
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
@@ -208,7 +209,14 @@ def test_shares_that_are_empty_or_have_failed_can_be_added(tree, tmp_path):
     _ok("qualify", FIRST, "--add", empty[-1])
     assert "--only till --shard 1/2 --output " in _refused("qualify", FIRST, *failed)
     assert "no <drawer>" in ET.parse(tmp_path / "1/junit.xml").findtext(".//failure")
-    assert "failed: till" in _refused("qualify", FIRST, "--add", failed[-1])
+    (tmp_path / "1/checks/till/1/key").symlink_to(tmp_path / "keys/private/beta-1.pem")
+    (tmp_path / "1/checks/till/2").symlink_to(tmp_path / "keys/private")
+    output = tree.root / f"dist/qualification/strake_{FIRST}"
+    for added in (failed[-1], failed[-1], output, *(tmp_path / "1/results").glob("*")):
+        assert "failed: till" in _refused("qualify", FIRST, "--add", str(added))
+    assert "no <drawer>" in ET.parse(output / "junit.xml").findtext(".//failure")
+    links = re.findall(r'href="checks/(.*?)"', (output / "report.html").read_text())
+    assert links == ["till/1/output.log"]
 
 
 def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):
@@ -315,6 +323,18 @@ def test_an_older_keyring_warns_until_the_gate_is_on(ungated, tmp_path):
     _ok("qualify", FIRST)
     _ok("promote", FIRST, "beta", "stable")
     _ok("verify")
+
+
+def test_the_gate_can_be_turned_on_a_second_time(ungated, checks, tmp_path):
+    keyring = tmp_path / "keys/keyring.toml"
+    without_policy = keyring.read_text()
+    for name in ("qualifiers-1", "qualifiers-2"):
+        keyring.write_text(without_policy)
+        printed = _ok("keys", "gate", "--checks", "short").stdout
+        assert f"added the key {name}" in printed
+        assert "keys sign --key targets-1" in printed
+        _ok("keys", "sign", "--all")
+    _ok("cut", "beta")
 
 
 def test_a_new_brand_has_the_short_list_and_keeps_its_policy(ungated, monkeypatch):

@@ -9,6 +9,7 @@ from html import escape
 from pathlib import Path
 from urllib.parse import quote
 
+from qa.qualification import logs
 from qa.qualification.verdict import RETRY_PROPERTY
 from release.qualification.record import Finding, Record, Status
 from release.site.frame import banner, document
@@ -16,7 +17,7 @@ from release.site.theme import Theme
 from services.lib import files
 from services.lib.cli.durations import format_age
 
-JUNIT, PAGE, CHECKS = "junit.xml", "report.html", "checks"
+JUNIT, PAGE = "junit.xml", "report.html"
 
 _TONES = {Status.PASSED: "good", Status.FAILED: "bad", Status.SKIPPED: "bad"}
 
@@ -84,8 +85,7 @@ def page(directory: Path, title: str, rows: Sequence[Row], theme: Theme) -> str:
 
 
 def _links(directory: Path, check: str) -> Iterator[str]:
-    tries = (directory / CHECKS / check).glob("*")
-    for one in sorted(tries, key=lambda path: (len(path.name), path.name)):
+    for one in logs.tries(directory, check):
         links = [
             f'<a href="{quote(bytes(path.relative_to(directory)))}">{escape(path.name)}</a>'
             for path in sorted(one.rglob("*"))

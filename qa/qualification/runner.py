@@ -20,7 +20,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from qa.qualification import progress, report
+from qa.qualification import logs, progress, report
 from qa.qualification.errors import QualifyError
 from qa.qualification.execute import EVIDENCE, LOG, Setting, execute, tail
 from qa.qualification.ledger import Ledger
@@ -95,6 +95,16 @@ class Run:
             finally:
                 self._write_reports()
 
+    def add_logs(self, sources: Sequence[Path]) -> None:
+        """Copy the logs from the directories of other runs.
+
+        Raises:
+            QualifyError: another run uses the directory, or a disk is full.
+        """
+        with _explaining_full_disk(self.directory), _locked(self.directory):
+            for source in sources:
+                logs.copy(source, self.directory, (job.name for job in self.jobs))
+
     def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
         key = hashlib.sha256(f"{self.ledger.release} {self.previous}".encode()).hexdigest()
         subject = self.directory / f"subject-{key[:12]}"
@@ -118,7 +128,7 @@ class Run:
                     setting = None
 
     def _run(self, job: Job, setting: Setting, label: str) -> None:
-        started, directory = time.monotonic(), self._try_directory(job, after_last=1)
+        started, directory = time.monotonic(), logs.next_try(self.directory, job.name)
         if job.requirement.upgrade and not self.previous:
             found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
         else:
@@ -161,19 +171,18 @@ class Run:
             self.ledger.add(result)  # A timer would otherwise add the same skip every day.
         return result
 
-    def _try_directory(self, job: Job, after_last: int = 0) -> Path:
-        parent = self.directory / report.CHECKS / job.name
-        tries = [int(path.name) for path in parent.glob("*") if path.name.isdigit()]
-        return parent / str(max(tries, default=0) + after_last)
+    def _last_output(self, job: Job) -> str:
+        last = (one / LOG for one in logs.tries(self.directory, job.name)[-1:])
+        return "\n".join(line for log in last if log.is_file() for line in tail(log))
 
     def _write_reports(self) -> None:
         rows = []
         for job in self.jobs:
             finding = self.finding(job)
             results = [self.ledger.results[digest] for digest in finding.results]
-            seconds, log = sum(each.seconds for each in results), self._try_directory(job) / LOG
-            output = tail(log) if finding.status is Status.FAILED and log.is_file() else ()
-            rows.append(report.Row(finding, job.row.summary, seconds, "\n".join(output)))
+            seconds = sum(each.seconds for each in results)
+            output = self._last_output(job) if finding.status is Status.FAILED else ""
+            rows.append(report.Row(finding, job.row.summary, seconds, output))
         report.write(self.directory, self.title, rows, self.theme)
 
 

@@ -1,0 +1,50 @@
+"""Find the logs of each try in a run's directory, and copy those of another host into it."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from services.lib import files
+
+CHECKS = "checks"
+
+
+def tries(directory: Path, check: str) -> list[Path]:
+    """Return the directories of a check's tries, oldest first."""
+    found = (path for path in (directory / CHECKS / check).glob("*") if path.name.isdecimal())
+    return sorted(found, key=lambda path: int(path.name))
+
+
+def next_try(directory: Path, check: str) -> Path:
+    """Return the directory for a check's next try, without creating it."""
+    last = max((int(path.name) for path in tries(directory, check)), default=0)
+    return directory / CHECKS / check / str(last + 1)
+
+
+def copy(source: Path, directory: Path, checks: Iterable[str]) -> None:
+    """Add the tries of the run in `source` to `directory`, except those that it already has."""
+    source, directory = source.resolve(), directory.resolve()
+    for check in checks:
+        for one in tries(source, check):
+            contents = _contents(one)
+            if contents and contents not in map(_contents, tries(directory, check)):
+                _copy_try(one, contents, next_try(directory, check))
+
+
+def _contents(one: Path) -> dict[Path, str]:
+    # A symbolic link from another host could put one of this host's keys into the report.
+    regular = (path for path in one.rglob("*") if path.is_file() and path.resolve() == path)
+    return {path.relative_to(one): files.sha256(path) for path in regular}
+
+
+def _copy_try(source: Path, names: Iterable[Path], target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=target.parent) as work:
+        staged = Path(work, target.name)
+        for name in names:
+            (staged / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(source / name, staged / name)
+        staged.rename(target)
