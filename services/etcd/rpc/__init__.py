@@ -7,8 +7,8 @@
 - `calls`, `require_leader`: the interface of streaming calls, and their `hasleader` option.
 - `method_table`: the table of all methods and their HTTP routes.
 - `strict_methods`: who may call which of them under `--strict-cert-auth`.
-- `gateway`, `gateway_websocket`: the JSON gateway. `json_syntax` and `json_values` produce
-  upstream's error messages for invalid JSON.
+- `gateway`, `gateway_websocket`: the JSON gateway. `json_values` converts its requests, and
+  `json_syntax` produces upstream's error messages for invalid JSON.
 
 A server needs only `method_table` and the gateway modules:
 

@@ -17,14 +17,13 @@ import json
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from http import HTTPStatus
-from typing import Any, NoReturn, cast
+from typing import Any, NoReturn
 
-from google.protobuf.descriptor import Descriptor
-from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
+from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
 from services.etcd.rpc.json_syntax import syntax_error
-from services.etcd.rpc.json_values import check
+from services.etcd.rpc.json_values import to_message
 from services.etcd.rpc.method_table import Rpc, Services
 from services.etcd.state.requests import parser
 from services.lib.transport.calls import DEADLINE_MESSAGE
@@ -256,7 +255,7 @@ class _MessageReader:
                 await self._more()
                 continue
             self._text = self._text[end:]
-            return _message(self._rpc, value)
+            return to_message(self._rpc.request, value)
 
     async def _more(self) -> None:
         """Read more of the body, until a chunk contains `}` and may complete an object."""
@@ -272,16 +271,6 @@ class _MessageReader:
         else:
             self._ended = True
         self._text = "".join(pieces)
-
-
-def _message(rpc: Rpc, value: Any) -> Message:
-    message = rpc.request()
-    check(cast(Descriptor, rpc.request.DESCRIPTOR), value)
-    try:
-        ParseDict(value, message, ignore_unknown_fields=True)
-    except ParseError as error:
-        raise ValueError(str(error)) from None
-    return message
 
 
 def _timeout(headers: Headers) -> float | None:
