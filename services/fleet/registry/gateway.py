@@ -42,7 +42,9 @@ class GatewayStore:
         operations: list[Json] = []
         for change in changes:
             for key, value in change.puts:
-                put = {"key": self._key(key), "value": _base64(value), "lease": str(change.lease)}
+                put = {"key": self._key(key), "value": _base64(value)}
+                if change.lease:
+                    put["lease"] = str(change.lease)
                 operations.append({"request_put": put})
             operations += [{"request_delete_range": {"key": self._key(k)}} for k in change.deletes]
         request = {"compare": [self._compare(guard) for guard in guards], "success": operations}
