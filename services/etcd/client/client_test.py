@@ -199,7 +199,7 @@ def test_leases(one: TestCluster) -> None:
 
 def test_session_reports_a_lost_lease(one: TestCluster) -> None:
     async def work() -> None:
-        async with connect(one) as etcd, etcd.session(ttl=2) as session:
+        async with connect(one) as etcd, etcd.session(ttl=15) as session:
             session.check()
             await etcd.leases.revoke(session.lease_id)
             with pytest.raises(LeaseLostError):

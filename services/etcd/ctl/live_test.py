@@ -169,9 +169,10 @@ def test_an_interactive_watch(running: TestCluster) -> None:
 
 def test_keep_alive_runs_until_the_lease_is_revoked(running: TestCluster) -> None:
     endpoint = running[0].endpoint
-    lease = ctl(endpoint, "lease", "grant", "3").split()[1]
+    # The lease must last until the next process has started, also on a busy host.
+    lease = ctl(endpoint, "lease", "grant", "30").split()[1]
     with spawn(endpoint, "lease", "keep-alive", lease) as keeper:
-        assert lines(keeper, 2) == [f"lease {lease} keepalived with TTL(3)"] * 2
+        assert lines(keeper, 2) == [f"lease {lease} keepalived with TTL(30)"] * 2
         ctl(endpoint, "lease", "revoke", lease)
         assert keeper.communicate(timeout=TIMEOUT_S)[0].endswith(
             f"lease {lease} expired or revoked.\n"

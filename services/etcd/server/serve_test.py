@@ -121,7 +121,7 @@ def test_leases_expire_with_auth_enabled(one: LocalCluster) -> None:
     (member,) = one.members
     with grpc.insecure_channel(member.endpoint) as channel:
         auth, lease = rpc_pb2_grpc.AuthStub(channel), rpc_pb2_grpc.LeaseStub(channel)
-        granted = lease.LeaseGrant(rpc_pb2.LeaseGrantRequest(TTL=1), timeout=20).ID
+        granted = lease.LeaseGrant(rpc_pb2.LeaseGrantRequest(TTL=10), timeout=20).ID
         kv = rpc_pb2_grpc.KVStub(channel)
         kv.Put(rpc_pb2.PutRequest(key=b"k", value=b"v", lease=granted), timeout=20)
         auth.UserAdd(rpc_pb2.AuthUserAddRequest(name="root", password="r"), timeout=20)
