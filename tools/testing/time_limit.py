@@ -55,12 +55,14 @@ def _limited(item: pytest.Item) -> Generator[None, object, object]:
             item.stash[_STACKS] = _stacks(frame)
             # At once, in case the test never ends and so is never reported.
             os.write(stderr, f"\n{message}\n".encode())
+        # Not earlier: on a busy host, collecting the stacks can take longer than the interval.
+        signal.setitimer(signal.ITIMER_REAL, seconds * _REPEAT_SHARE)
         raise TimeLimitExceeded(message)
 
     previous = signal.signal(signal.SIGALRM, interrupt)
     last = seconds + _GRACE_S
     faulthandler.dump_traceback_later(last, exit=True, file=stderr)
-    signal.setitimer(signal.ITIMER_REAL, seconds, seconds * _REPEAT_SHARE)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
     try:
         return (yield)
     finally:

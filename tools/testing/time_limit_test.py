@@ -59,6 +59,13 @@ def test_hung_tests_fail_with_their_names_and_stacks_and_the_others_still_run(tm
     assert "in never_answered" in done.stdout
 
 
+def test_collecting_the_stacks_is_not_interrupted(tmp_path):
+    source = "from tools.testing import time_limit\n"
+    source += "time_limit._stacks = lambda frame: time.sleep(0.5) or 'slow stacks'\n"
+    done = run_suite(tmp_path, source + hanging("it", HANGS["sleep"]))
+    assert "exceeded its time limit of 2 s\nslow stacks" in done.stdout
+
+
 def test_a_test_that_cannot_be_interrupted_ends_the_process(tmp_path):
     body = "import signal\nsignal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM])\n"
     done = run_suite(tmp_path, hanging("deaf", f"{body}time.sleep(3600)"), grace=1)
