@@ -78,7 +78,7 @@ def test_the_originals_workflow(ctl, admin, tmp_path):
         assert ctl(f"rollout activate {group}") == "rollout activated\n"
     assert "linear over 10m0s, in steps of 1m0s" in ctl(f"rollout {group}")
     assert ctl(f"rollout deactivate {group}") == "rollout deactivated\n"
-    fake = "-clients-per-app 3 --min-sleep 0 --max-sleep 0.2 --duration 1 --verbose=false"
+    fake = "-clients-per-app 3 --min-sleep 0 --max-sleep 3 --duration 15 --verbose=false"
     assert ctl(f"instance fake {group} {fake} --json")["machines"] == 3
     assert len(rows(ctl(f"instance list-updates {group} --start 0 --end 0"))) == 3
     assert rows(ctl(f"instance list-app-versions {app} --start 1"))[0][1:] == ["g", "0.0.0", "3"]
