@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
 
 from services.fleet.engine.patterns import matches
 from services.fleet.engine.rollout import Rollout
@@ -24,9 +23,6 @@ UP = frozenset({"active", "reloading"})
 """The systemd active states in which a unit counts as running."""
 FULL_LOAD = 1000
 """The load of a fully used machine, relative to a load of 1 for each unit."""
-
-_shared_assignment = lru_cache(maxsize=1024)(Assignment)
-"""Instances of a template have equal assignments, which need not be built or stored twice."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -184,9 +180,7 @@ class Job:
     @property
     def assignment(self) -> Assignment:
         """The assignment that the unit's holder should have."""
-        return _shared_assignment(
-            self.unit.desired, self.unit.hash, self.unit.restarted, self.exclusive
-        )
+        return Assignment(self.unit.desired, self.unit.hash, self.unit.restarted, self.exclusive)
 
     def is_converged(self, machine_id: str) -> bool:
         """Return whether a machine reports the current version of the unit in its desired state."""
