@@ -216,7 +216,20 @@ def test_shares_that_are_empty_or_have_failed_can_be_added(tree, tmp_path):
         assert "failed: till" in _refused("qualify", FIRST, "--add", str(added))
     assert "no <drawer>" in ET.parse(output / "junit.xml").findtext(".//failure")
     links = re.findall(r'href="checks/(.*?)"', (output / "report.html").read_text())
-    assert links == ["till/1/output.log"]
+    assert links == ["till/1/failure.txt", "till/1/output.log"]
+
+
+def test_a_failure_is_not_shown_with_the_output_of_a_host_that_passed(tree, tmp_path):
+    _add_check(tree, "till", f"cat {tmp_path}/drawer")
+    _ok("cut", "alpha")
+    _ok("export", "oci", f"{tmp_path}/stick")
+    only = ("qualify", FIRST, "--only", "till")
+    _refused(*only)
+    (tmp_path / "drawer").write_text("all is well")
+    _ok(*only, "--repository", f"{tmp_path}/stick", "--output", f"{tmp_path}/other")
+    _refused("qualify", FIRST, "--add", f"{tmp_path}/other")
+    report = ET.parse(tree.root / f"dist/qualification/strake_{FIRST}/junit.xml")
+    assert "No such file" in report.findtext(".//failure")
 
 
 def test_damage_to_the_results_hides_no_failure(tree, checks, tmp_path):

@@ -10,6 +10,7 @@ from pathlib import Path
 from services.lib import files
 
 CHECKS = "checks"
+_FAILURE = "failure.txt"
 
 
 def tries(directory: Path, check: str) -> list[Path]:
@@ -22,6 +23,17 @@ def next_try(directory: Path, check: str) -> Path:
     """Return the directory for a check's next try, without creating it."""
     last = max((int(path.name) for path in tries(directory, check)), default=0)
     return directory / CHECKS / check / str(last + 1)
+
+
+def mark_failed(one: Path, cause: str) -> None:
+    """Record in a try's directory that it has failed, and why."""
+    one.mkdir(parents=True, exist_ok=True)
+    files.write(one / _FAILURE, f"{cause}\n".encode(errors="replace"))
+
+
+def failed_tries(directory: Path, check: str) -> list[Path]:
+    """Return the directories of a check's failed tries, oldest first."""
+    return [one for one in tries(directory, check) if (one / _FAILURE).is_file()]
 
 
 def copy(source: Path, directory: Path, checks: Iterable[str]) -> None:

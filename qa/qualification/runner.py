@@ -146,6 +146,7 @@ class Run:
         if found.excerpt:
             progress.log(f"  {found.excerpt}")
         if found.outcome is Outcome.FAILED:
+            logs.mark_failed(directory, found.detail)
             progress.log(f"  its output, consoles and journals are in {directory}")
 
     def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
@@ -171,8 +172,8 @@ class Run:
             self.ledger.add(result)  # A timer would otherwise add the same skip every day.
         return result
 
-    def _last_output(self, job: Job) -> str:
-        last = (one / LOG for one in logs.tries(self.directory, job.name)[-1:])
+    def _output_of_failure(self, job: Job) -> str:
+        last = (one / LOG for one in logs.failed_tries(self.directory, job.name)[-1:])
         return "\n".join(line for log in last if log.is_file() for line in tail(log))
 
     def _write_reports(self) -> None:
@@ -181,7 +182,7 @@ class Run:
             finding = self.finding(job)
             results = [self.ledger.results[digest] for digest in finding.results]
             seconds = sum(each.seconds for each in results)
-            output = self._last_output(job) if finding.status is Status.FAILED else ""
+            output = self._output_of_failure(job) if finding.status is Status.FAILED else ""
             rows.append(report.Row(finding, job.row.summary, seconds, output))
         report.write(self.directory, self.title, rows, self.theme)
 
