@@ -9,6 +9,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
+from elftools.elf.elffile import ELFFile
 
 from release.sbom import collect, debs, wheels
 from release.sbom.model import File, Role
@@ -122,3 +123,13 @@ def test_wheels_of_a_lock() -> None:
 def test_damaged_libraries_have_no_symbols() -> None:
     assert exported_symbols(build(Sample(soname="x"))) == []
     assert exported_symbols(b"\x7fELF") == []
+
+
+def test_symbols_are_those_that_a_real_library_defines() -> None:
+    mapped = Path("/proc/self/maps").read_text().split()
+    libc = Path(next(word for word in mapped if "/libc.so" in word))
+    with libc.open("rb") as file:
+        symbols = ELFFile(file).get_section_by_name(".dynsym").iter_symbols()
+        defined = {each.name for each in symbols if each["st_shndx"] != "SHN_UNDEF"}
+    assert "malloc" in defined
+    assert exported_symbols(libc.read_bytes()) == sorted(defined - {""})

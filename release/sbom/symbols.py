@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import io
 import tarfile
+from collections.abc import Iterator
 
 from elftools.common.exceptions import ELFError
+from elftools.common.utils import struct_parse
 from elftools.elf.dynamic import DynamicSegment
 from elftools.elf.elffile import ELFFile
 
 _ELF = b"\x7fELF"
 _LIBRARY = ".so"
+_EXPORTED = ("STB_GLOBAL", "STB_WEAK")
 
 
 def symbols_of(archive: tarfile.TarFile) -> dict[str, list[str]]:
@@ -30,16 +33,22 @@ def exported_symbols(data: bytes) -> list[str]:
     """Return the sorted names of an ELF file's exported symbols. A corrupt file has none."""
     try:
         elf = ELFFile(io.BytesIO(data))
-        return sorted(
-            {
-                symbol.name
-                for segment in elf.iter_segments()
-                if isinstance(segment, DynamicSegment)
-                for symbol in segment.iter_symbols()
-                if symbol["st_shndx"] != "SHN_UNDEF"
-                and symbol["st_info"]["bind"] in ("STB_GLOBAL", "STB_WEAK")
-                and symbol.name
-            }
-        )
+        segments = (each for each in elf.iter_segments() if isinstance(each, DynamicSegment))
+        return sorted({name for each in segments for name in _exported(each, data) if name})
     except (ELFError, ValueError, KeyError, AttributeError):
         return []
+
+
+def _exported(segment: DynamicSegment, data: bytes) -> Iterator[str]:
+    # `iter_symbols` searches the dynamic tags again for every symbol, which takes far longer.
+    _, table = segment.get_table_offset("DT_SYMTAB")
+    _, strings = segment.get_table_offset("DT_STRTAB")
+    if table is None or strings is None:
+        return
+    layout, stream = segment.elffile.structs.Elf_Sym, io.BytesIO(data)
+    stream.seek(table)
+    for _ in range(segment.num_symbols()):
+        symbol = struct_parse(layout, stream)
+        if symbol["st_shndx"] != "SHN_UNDEF" and symbol["st_info"]["bind"] in _EXPORTED:
+            start = strings + symbol["st_name"]
+            yield data[start : data.index(b"\0", start)].decode("utf-8", "replace")
