@@ -21,7 +21,7 @@ from __future__ import annotations
 import hashlib
 import json
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from services.lib import textfile
@@ -139,10 +139,8 @@ def ukify(
         (scratch / name).write_bytes(content)
     (scratch / "cmdline").write_text(line)
     (scratch / "os-release").write_text(release_text)
-    run(
+    _run_ukify(
         [
-            "ukify",
-            "build",
             f"--linux={kernel}",
             *([f"--initrd={initrd}"] if initrd.exists() else []),
             f"--cmdline=@{scratch / 'cmdline'}",
@@ -150,9 +148,15 @@ def ukify(
             f"--uname={uname}",
             *(f"--section={name}:@{scratch / name}" for name in sections or ()),
             f"--stub={stub}",
-            f"--output={target}",
-        ]
+        ],
+        target,
     )
+
+
+def _run_ukify(options: Sequence[str], target: Path) -> None:
+    # The tools tree has no bytecode, and compiling ukify's imports takes longer than its work.
+    cache = {"PYTHONPYCACHEPREFIX": str(target.with_name("bytecode"))}
+    run(["ukify", "build", *options, f"--output={target}"], env=cache)
 
 
 def _stub_with_room(plain: Path, scratch: Path) -> Path:
@@ -162,7 +166,7 @@ def _stub_with_room(plain: Path, scratch: Path) -> Path:
     with plain.open("rb") as image:  # without a kernel, ukify would put in an add-on's SBAT data
         sbat.write_bytes(pe.sections(image)[".sbat"].read(image).rstrip(b"\0"))
     sections = (f"--section={bios.SECTION}:@{room}", f"--sbat=@{sbat}")
-    run(["ukify", "build", f"--stub={plain}", *sections, f"--output={stub}"])
+    _run_ukify([f"--stub={plain}", *sections], stub)
     return stub
 
 
