@@ -3,6 +3,7 @@
 Every test depends on this file, so a change to it runs them all again.
 """
 
+import gc
 import os
 import sys
 
@@ -12,3 +13,8 @@ pytest_plugins = ["tools.testing.cpu_time", "tools.testing.no_skips", "tools.tes
 # so every batch would do that again. The virtual environment outlasts the sandboxes.
 if sys.prefix != sys.base_prefix:
     os.environ.setdefault("HYPOTHESIS_STORAGE_DIRECTORY", os.path.join(sys.prefix, "hypothesis"))
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from scanning the imported modules again and again."""
+    gc.freeze()
