@@ -15,6 +15,7 @@ from urllib.request import ProxyHandler, build_opener
 from services.lib import locks
 from tests.docs.manual import DOCS, PAGES, ROOT
 from tests.docs.terminal import Terminal
+from tests.source_tree import copy_source_tree
 from tools.workspace import cache_dir
 
 _COMMAND = re.compile(r"^[^\n]*<<'END'\n.*?^END$|^[^\n]+$", re.MULTILINE | re.DOTALL)
@@ -32,7 +33,7 @@ def clone(work: Path) -> Iterator[Path]:
 
     is_copy = (ROOT / "source-tree").is_dir()
     if is_copy:
-        shutil.copytree(ROOT / "source-tree", tree)
+        copy_source_tree(ROOT / "source-tree", tree)
         shutil.copytree(DOCS, tree / "docs", dirs_exist_ok=True)
         shutil.copy(ROOT / "README.md", tree)
         git("init", "--quiet", "--initial-branch=main")

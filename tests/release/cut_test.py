@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.source_tree import copy_source_tree
+
 pytestmark = pytest.mark.time_limit(3000)
 
 BRAND = ("--brand", "acme")
@@ -39,7 +41,7 @@ def add_extension(tree):
 def tree(tmp_path_factory):
     """Yield a clone with the brand Acme, whose first release is in alpha."""
     root = tmp_path_factory.mktemp("cut") / "tree"
-    shutil.copytree("source-tree", root)
+    copy_source_tree(Path("source-tree"), root)
     run(root, "git", "init", "--initial-branch=main")
     run(root, "git", "config", "user.name", "Acme releases")
     run(root, "git", "config", "user.email", "releases@acme.example.org")
