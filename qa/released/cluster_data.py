@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -20,7 +19,8 @@ from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from tools.workspace import repo_root
+from services.lib import locks
+from tools.workspace import cache_dir, repo_root
 
 _ETCD_USER = "root:rootpw"
 _FLEET_LISTS = ("list-machines", "list-units", "list-unit-files")
@@ -33,12 +33,28 @@ def check_client_program(source: Path, work: Path) -> str:
     one of ours.
     """
     root = repo_root()
-    with tempfile.TemporaryDirectory(prefix="released_", dir=root) as folder, etcd(work) as member:
-        copy = Path(shutil.copyfile(source, Path(folder, source.name)))
+    with _program_folder(root) as folder, etcd(work) as member:
+        copy = shutil.copyfile(source, folder / source.name)
         copy.with_name("BUILD").write_text("python_sources()\n")
         printed = output(root / "pants", "run", copy.relative_to(root), "--", member.endpoint)
     expect_equal(printed, "unchanged\n", "the program's output")
     return "it runs unchanged"
+
+
+@contextmanager
+def _program_folder(root: Path) -> Iterator[Path]:
+    """Yield a temporary folder in the tree.
+
+    Its name is fixed, because Pants installs the whole lock again for each module name that it
+    runs, and keeps every copy.
+    """
+    folder = root / "released_client_sample"
+    with locks.held(cache_dir() / "released-client.lock", create=0o644):
+        folder.mkdir(exist_ok=True)  # A killed run leaves it behind.
+        try:
+            yield folder
+        finally:
+            shutil.rmtree(folder)
 
 
 def check_etcd_data(archive: Path, expected_keys: Path, work: Path) -> str:
