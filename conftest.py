@@ -15,6 +15,12 @@ if sys.prefix != sys.base_prefix:
     os.environ.setdefault("HYPOTHESIS_STORAGE_DIRECTORY", os.path.join(sys.prefix, "hypothesis"))
 
 
+def pytest_sessionstart() -> None:
+    """Pause the garbage collector, which finds little to free while the tests are imported."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Keep the garbage collector from scanning the imported modules again and again."""
     gc.freeze()
+    gc.enable()

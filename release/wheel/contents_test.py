@@ -80,6 +80,14 @@ def wheel_path(wheel: Wheel, tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+@pytest.fixture(scope="module")
+def site(wheel_path: Path) -> Path:
+    """Unpack the wheel, as pip does."""
+    with zipfile.ZipFile(wheel_path) as archive:
+        archive.extractall(wheel_path.with_name("site"))
+    return wheel_path.with_name("site")
+
+
 def python(wheel_path: Path, program: str, *argv: str | Path) -> subprocess.CompletedProcess[str]:
     """Run Python code that can import the wheel and third-party packages, but not the sources."""
     return subprocess.run(
@@ -92,16 +100,16 @@ def python(wheel_path: Path, program: str, *argv: str | Path) -> subprocess.Comp
     )
 
 
-def test_every_module_can_be_imported(wheel_path: Path) -> None:
-    done = python(wheel_path, _ALL)
+def test_every_module_can_be_imported(site: Path) -> None:
+    done = python(site, _ALL)
     assert done.returncode == 0, done.stderr
     expected = {"strake.etcd.ops", "strake.buildkit.llb", "strake._services.fleet.ctl.help"}
     assert expected <= set(done.stdout.split())
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_programs_print_help(name: str, wheel_path: Path) -> None:
-    done = python(wheel_path, _MAIN, "run", name, "--help")
+def test_programs_print_help(name: str, site: Path) -> None:
+    done = python(site, _MAIN, "run", name, "--help")
     assert done.returncode == 0, done.stderr
     assert name in done.stdout and not done.stderr
 
@@ -129,14 +137,10 @@ def test_wheel_contains_no_tests(wheel_path: Path) -> None:
     assert not [name for name in done.stdout.split() if "_test.py" in name or "testkit" in name]
 
 
-def test_the_update_server_has_its_migrations_pages_and_drivers(
-    wheel_path: Path, tmp_path: Path
-) -> None:
-    with zipfile.ZipFile(wheel_path) as archive:
-        archive.extractall(tmp_path / "site")
-    done = python(tmp_path / "site", _UPDATE_SERVER)
+def test_the_update_server_has_its_migrations_pages_and_drivers(site: Path) -> None:
+    done = python(site, _UPDATE_SERVER)
     assert done.stdout.split() == ["200", "200", "401"], done.stderr
-    (metadata,) = tmp_path.glob("site/*.dist-info/METADATA")
+    (metadata,) = site.glob("*.dist-info/METADATA")
     for name in ("aiosqlite", "asyncpg", "greenlet", "httptools", "pyjwt"):
         assert f"Requires-Dist: {name}>=" in metadata.read_text()
 
