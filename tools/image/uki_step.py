@@ -154,7 +154,7 @@ def ukify(
 
 
 def _run_ukify(options: Sequence[str], target: Path) -> None:
-    # The tools tree has no bytecode, and compiling ukify's imports takes longer than its work.
+    # The tools tree has no bytecode. Without a cache, each call would compile ukify's imports.
     cache = {"PYTHONPYCACHEPREFIX": str(target.with_name("bytecode"))}
     run(["ukify", "build", *options, f"--output={target}"], env=cache)
 
