@@ -1,6 +1,6 @@
-python_sources()
+python_sources(sources=["__init__.py"])
 
-python_test_utils(name="test_utils")
+python_test_utils(name="test_utils", sources=["conftest.py", "new_brand.py"])
 
 FORMATS = [
     f"os/image/formats:{name}"
@@ -89,7 +89,7 @@ python_tests(
 # so that the copy finds them in the cache.
 python_tests(
     name="cut",
-    sources=["cut_test.py"],
+    sources=["cut_test.py", "cut_all_formats_test.py"],
     tags=["e2e"],
     runtime_package_dependencies=[
         "os/image:base",

@@ -1,83 +1,23 @@
-"""A real cut of a new brand, with the commands of the first-release tutorial and nothing faked."""
-
-import json
-import os
-import shutil
-import signal
-import subprocess
-from pathlib import Path
+"""A real cut of a new brand. `cut_all_formats_test` adds the formats that this leaves out."""
 
 import pytest
 
-from tests.source_tree import copy_source_tree
+from tests.release.new_brand import BRAND, assert_published_as_acme, first_release, releases, run
 
 pytestmark = pytest.mark.time_limit(3000)
 
-BRAND = ("--brand", "acme")
-STEPS_AT_ONCE = max(1, len(os.sched_getaffinity(0)) - 1)
-"""Leaves a core to the machine of the boot tests, which run at the same time."""
-
-
-def run(tree, *argv, status=0):
-    # Under Pants, PATH starts with the test's own environment, and PYTHONPATH names its sandbox.
-    env = {k: v for k, v in os.environ.items() if not k.startswith(("PEX", "PYTHON", "PYTEST"))}
-    env |= {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_CONFIG_GLOBAL": os.devnull}
-    env["PANTS_PROCESS_EXECUTION_LOCAL_PARALLELISM"] = str(STEPS_AT_ONCE)
-    done = subprocess.run(argv, cwd=tree, env=env, input="", capture_output=True, text=True)
-    assert done.returncode == status, f"{argv}\n{done.stdout[-5000:]}\n{done.stderr[-5000:]}"
-    return done
-
-
-def add_extension(tree):
-    """Add an extension with a file at an internal path, which is no trace of this brand."""
-    brand = tree / "os/brands/acme"
-    settings = brand / "brand.toml"
-    settings.write_text(settings.read_text().replace("extensions = []", 'extensions = ["tools"]'))
-    internal = brand / "extensions/tools/overlay/usr/lib/strake"
-    internal.mkdir(parents=True)
-    (internal / "tools.conf").write_text("colour=blue\n")
-    run(tree, "./strake", "brand", "lock", "acme")
+FURTHER_DISKS = ("azure", "gce", "gz", "ova", "vagrant", "vmdk")
+"""Each compresses the same disk again. Together, they take a third of a cut's time."""
 
 
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
-    """Yield a clone with the brand Acme, whose first release is in alpha."""
-    root = tmp_path_factory.mktemp("cut") / "tree"
-    copy_source_tree(Path("source-tree"), root)
-    run(root, "git", "init", "--initial-branch=main")
-    run(root, "git", "config", "user.name", "Acme releases")
-    run(root, "git", "config", "user.email", "releases@acme.example.org")
-    try:
-        title, domain = ("--title", "Acme OS"), ("--domain", "acme.example.org")
-        run(root, "./strake", "brand", "new", "acme", *title, *domain)
-        add_extension(root)
-        run(root, "./strake", "keys", "init", "--generate", *BRAND)
-        run(root, "./strake", "keys", "sign", "--all", *BRAND)
-        run(root, "./strake", "brand", "secure-boot", "acme")
-        run(root, "git", "add", "--all")
-        run(root, "git", "commit", "--quiet", "--message", "Add the Acme brand")
-        run(root, "./strake", "cut", "alpha", *BRAND)
+    with first_release(tmp_path_factory.mktemp("cut") / "tree", FURTHER_DISKS) as root:
         yield root
-    finally:
-        for file in root.glob(".pids/*/pantsd/pid"):
-            if Path("/proc", file.read_text().strip()).exists():
-                os.kill(int(file.read_text()), signal.SIGTERM)
-        shutil.rmtree(root, ignore_errors=True)
-
-
-def releases(tree, channel):
-    channels = json.loads(run(tree, "./strake", "channels", "--json", *BRAND).stdout)["channels"]
-    return [release["version"] for release in channels[channel]["releases"]]
 
 
 def test_the_release_is_published_whole_under_the_name_of_the_brand(tree):
-    (version,) = releases(tree, "alpha")
-    run(tree, "./strake", "verify", *BRAND)
-    published = [file.name for file in (tree / "dist/repository-acme/targets").rglob("*")]
-    parts = ("-cockpit.raw", "-tools.raw", "-toolbox.tar")
-    for end in (".raw.zst", ".efi", ".iso", ".qcow2", ".spdx.json", *parts):
-        assert any(name.endswith(f"acme_{version}{end}") for name in published), end
-    assert [name for name in published if "strake" in name] == []
+    assert_published_as_acme(tree)
 
 
 def test_it_does_not_reach_beta_without_qualification(tree):
