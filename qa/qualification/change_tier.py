@@ -15,7 +15,7 @@ import signal
 import subprocess
 import sys
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from pathlib import Path
 
@@ -49,8 +49,24 @@ def left_out(checks: Sequence[Check], lab: Mode) -> list[Check]:
 
 def exclusion(checks: Sequence[Check]) -> str:
     """Return the option of Pants that leaves out the test files of these checks."""
-    files = "|".join(re.escape(file) for check in checks for file in check.tests)
-    return f"--filter-address-regex=-^({files})"
+    return f"--filter-address-regex=-{_addresses(checks)}"
+
+
+def _addresses(checks: Sequence[Check]) -> str:
+    return "^(" + "|".join(re.escape(file) for check in checks for file in check.tests) + ")"
+
+
+def parts(checks: Sequence[Check], lab: Mode, cpus: int, *, kvm: bool) -> list[str]:
+    """Return the option for each run of Pants. Together, the runs are the change tier.
+
+    An emulated machine needs up to twice the CPU time on a core that it shares, and Pants starts
+    tests in no fixed order. So if the machines alone can occupy all cores, they run after the rest.
+    """
+    others = left_out(checks, lab)
+    machines = [check for check in checks if check not in others and "vm" in check.needs]
+    if kvm or cpus > len(machines):
+        return [exclusion(others)]
+    return [exclusion([*others, *machines]), f"--filter-address-regex=+{_addresses(machines)}"]
 
 
 def warning(checks: Sequence[Check], lab: Choice) -> str:
@@ -94,6 +110,31 @@ def _is_in_foreground() -> bool:
         return False
 
 
+def run_in_turn(
+    commands: Sequence[Sequence[str]], environment: Mapping[str, str]
+) -> tuple[int, int]:
+    """Run commands until one fails. Return its exit status, or 0, and how many did not start."""
+    for started, command in enumerate(commands, 1):
+        if status := _run(command, environment):
+            return status, len(commands) - started
+    return 0, 0
+
+
+def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
+    with subprocess.Popen(command, env=environment) as process:
+
+        def forward(number: int, frame: object) -> None:
+            # A terminal sends Ctrl-C to both processes, and Pants takes a second one as "kill".
+            if number != signal.SIGINT or not _is_in_foreground():
+                process.send_signal(number)
+
+        numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        before = {number: signal.signal(number, forward) for number in numbers}
+    for number, handler in before.items():
+        signal.signal(number, handler)
+    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+
+
 def main(argv: Sequence[str]) -> int:
     """Run Pants and return its exit status."""
     lab = mode.choose()
@@ -107,17 +148,15 @@ def main(argv: Sequence[str]) -> int:
     if text := warning(checks, lab):
         print(text, file=sys.stderr)
     others = left_out(checks, lab.mode)
-    with subprocess.Popen([*pants, exclusion(others), *arguments], env=environment) as process:
-
-        def forward(number: int, frame: object) -> None:
-            # A terminal sends Ctrl-C to both processes, and Pants takes a second one as "kill".
-            if number != signal.SIGINT or not _is_in_foreground():
-                process.send_signal(number)
-
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, forward)
+    options = [exclusion(others)]
+    if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
+        kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
+        options = parts(checks, lab.mode, len(os.sched_getaffinity(0)), kvm=kvm)
+    status, remaining = run_in_turn([[*pants, each, *arguments] for each in options], environment)
     print(f"\nThis was the change tier.\n{summary(others)}", file=sys.stderr)
-    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+    if remaining:
+        print("NOT RUN, because they come last: the tests that boot a machine", file=sys.stderr)
+    return status
 
 
 if __name__ == "__main__":

@@ -43,3 +43,31 @@ def test_a_host_without_namespaces_is_told_what_is_slow_and_what_did_not_run():
     slow = change_tier.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
     assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it$", slow)
     assert change_tier.warning(table.load(), Choice(Mode.USER_NAMESPACES)) == ""
+
+
+def selected(option):
+    sign, pattern = re.fullmatch("--filter-address-regex=([-+])(.*)", option).groups()
+    files = ["cli/main_test.py", *(file for check in table.load() for file in check.tests)]
+    return {file for file in files if bool(re.search(pattern, file)) == (sign == "+")}
+
+
+@pytest.mark.parametrize("lab", Mode)
+def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab):
+    (whole,) = change_tier.parts(table.load(), lab, 8, kvm=False)
+    assert change_tier.parts(table.load(), lab, 2, kvm=True) == [whole]
+    first, last = map(selected, change_tier.parts(table.load(), lab, 2, kvm=False))
+    assert last == {"tests/boot/start_test.py", "tests/boot/update_test.py"}
+    assert first == selected(whole) - last
+
+
+@pytest.mark.parametrize(
+    ("scripts", "expected"),
+    [
+        (("true", "true"), (0, 0)),
+        (("exit 3", "true"), (3, 1)),
+        (("true", "exit 3"), (3, 0)),
+        (("kill -KILL $$", "true"), (137, 1)),
+    ],
+)
+def test_a_failure_of_either_part_fails_the_run(scripts, expected):
+    assert change_tier.run_in_turn([["/bin/sh", "-c", each] for each in scripts], {}) == expected

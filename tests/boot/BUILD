@@ -71,8 +71,6 @@ python_tests(
     sources=["*_test.py", "!disks_test.py", *(f"!{file}" for file in LABS)],
     runtime_package_dependencies=[IMAGE],
     overrides={
-        # One after the other: an emulated machine needs up to twice the CPU time on a shared core.
-        ("start_test.py", "update_test.py"): {"batch_compatibility_tag": "change-machines"},
         "docker_test.py": {"runtime_package_dependencies": [IMAGE, "os/image:docker-sysext"]},
         "vagrant_test.py": {"runtime_package_dependencies": [IMAGE, "os/image/formats:vagrant"]},
         "metal_test.py": {

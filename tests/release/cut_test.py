@@ -7,7 +7,7 @@ from tests.release.new_brand import BRAND, assert_published_as_acme, first_relea
 pytestmark = pytest.mark.time_limit(3000)
 
 FURTHER_DISKS = ("azure", "gce", "gz", "ova", "vagrant", "vmdk")
-"""Each compresses the same disk again. Together, they take a third of a cut's time."""
+"""Each compresses the same disk again."""
 
 
 @pytest.fixture(scope="module")

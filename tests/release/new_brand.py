@@ -13,15 +13,12 @@ from pathlib import Path
 from tests.source_tree import copy_source_tree
 
 BRAND = ("--brand", "acme")
-STEPS_AT_ONCE = max(1, len(os.sched_getaffinity(0)) - 1)
-"""Leaves a core to the machine of the boot tests, which run at the same time."""
 
 
 def run(tree: Path, *argv: str, status: int = 0) -> subprocess.CompletedProcess[str]:
     # Under Pants, PATH starts with the test's own environment, and PYTHONPATH names its sandbox.
     env = {k: v for k, v in os.environ.items() if not k.startswith(("PEX", "PYTHON", "PYTEST"))}
     env |= {"PATH": "/usr/local/bin:/usr/bin:/bin", "GIT_CONFIG_GLOBAL": os.devnull}
-    env["PANTS_PROCESS_EXECUTION_LOCAL_PARALLELISM"] = str(STEPS_AT_ONCE)
     done = subprocess.run(argv, cwd=tree, env=env, input="", capture_output=True, text=True)
     assert done.returncode == status, f"{argv}\n{done.stdout[-5000:]}\n{done.stderr[-5000:]}"
     return done
