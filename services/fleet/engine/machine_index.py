@@ -129,9 +129,9 @@ class MachineIndex:
         def fits(index: int) -> Feasibility:
             if index in excluded:
                 return Feasibility.NOT_NOW
-            if hosts[index].infeasible_reason(scheduling_class) or any(
-                index in users for users in taken
-            ):
+            if hosts[index].infeasible_reason(scheduling_class):
+                return Feasibility.NO
+            if taken and any(index in users for users in taken):
                 return Feasibility.NO
             return Feasibility.YES
 

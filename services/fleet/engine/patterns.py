@@ -49,6 +49,8 @@ class Patterns:
         self._names.setdefault(stem, set()).add(name)
         same_template = self._patterns.get(stem, ()) if stem else ()
         candidates = (*same_template, *self._patterns[""])
+        if not candidates:
+            return ()
         return tuple(sorted(glob for glob in candidates if _compiled(glob).match(name)))
 
     def remove_name(self, name: str) -> None:

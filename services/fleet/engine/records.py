@@ -47,7 +47,10 @@ class SchedulingClass:
 
     def matches_metadata(self, metadata: Mapping[str, str]) -> bool:
         """Return whether a machine's metadata satisfies `MachineMetadata=`."""
-        return all(metadata.get(key) in values for key, values in self.metadata)
+        for key, values in self.metadata:  # noqa: SIM110  (`all` takes three times as long)
+            if metadata.get(key) not in values:
+                return False
+        return True
 
     def affinity_score(self, metadata: Mapping[str, str]) -> int:
         """Return the total weight of the affinities that a machine's metadata matches."""

@@ -98,7 +98,8 @@ class _Step:
 
     def enqueue(self, names: Iterable[str]) -> None:
         """Queue units for reconciliation later in this step."""
-        self.queue.extend(self.cluster.jobs[name] for name in names)
+        for name in names:
+            self.queue.append(self.cluster.jobs[name])
 
     # Events
 

@@ -122,7 +122,7 @@ class ClusterState:
             resources.cpu,
             resources.memory,
             resources.disk,
-            tuple(glob for glob in requirements.conflicts if is_glob(glob)),
+            tuple(filter(is_glob, requirements.conflicts)),
             job.matched,
             requirements.affinities,
             requirements.pack,
@@ -134,8 +134,9 @@ class ClusterState:
 
     def conflicting_jobs(self, job: Job) -> list[Job]:
         """Return the jobs that conflict with `job` by exact name, in either direction."""
-        name = job.unit.name
-        named = (*job.unit.requirements.conflicts,)
+        name, named = job.unit.name, job.unit.requirements.conflicts
+        if not named and name not in self._exact:
+            return []
         found = [self.jobs[other] for other in named if other in self.jobs and other != name]
         found += [self.jobs[other] for other in self._exact.get(name, ()) if other != name]
         return found
