@@ -18,6 +18,13 @@ RAFT = (
     "services/etcd/raft/sim/sim_test.py::test_seeds",
     "tests/conformance/raft/traces_test.py",
 )
+HTTP_AND_METRICS = (
+    "services/etcd/discovery",
+    "services/etcd/ports",
+    "services/etcd/proxy/http",
+    "services/etcd/v2/admin",
+    "services/lib/metrics_test.py",
+)
 
 
 @pytest.mark.time_limit(900)  # Each case runs hundreds of tests.
@@ -29,6 +36,7 @@ RAFT = (
         pytest.param(("services/etcd/api", "services/etcd/state", "services/etcd/rpc"), id="api"),
         pytest.param(("services/etcd/peers",), id="peers"),
         pytest.param(("services/etcd/v2/store", "services/etcd/v2/keys_api"), id="v2"),
+        pytest.param(HTTP_AND_METRICS, id="http"),
         pytest.param(RAFT, id="raft"),
     ],
 )

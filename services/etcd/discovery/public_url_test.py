@@ -1,14 +1,17 @@
+import asyncio
+
 import pytest
 
 from services.etcd.discovery.public_url import public_url
 from services.lib.transport.errors import HttpError
-from services.lib.transport.http import HttpRequest
+from services.lib.transport.http import Body, HttpRequest
 from services.lib.transport.peer import Peer
 
 
 def url(headers, tls=False):
     fields = tuple({"host": "10.0.0.1:8087", **headers}.items())
-    return public_url(HttpRequest("GET", "/new", fields, None, Peer("", tls), "1.1"))
+    body = Body(0, asyncio.Future, print)
+    return public_url(HttpRequest("GET", "/new", fields, body, Peer("", tls), "1.1"))
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,9 @@ SMALL_VARINTS: Final = tuple(
 )
 """Precomputed varint encodings of the integers below 2048."""
 
+_CONTINUED: Final = tuple(bytes((n | 128,)) for n in range(128))
+"""The encodings of seven bits that more bits follow."""
+
 _UINT64 = (1 << 64) - 1
 
 
@@ -37,15 +40,10 @@ class KeyValue(NamedTuple):
 def varint(number: int) -> bytes:
     """Encode a signed or unsigned 64-bit integer as a protobuf varint."""
     # Fast paths for up to four bytes, which covers lengths and years' worth of revisions.
+    if 0 <= number < 2048:
+        return SMALL_VARINTS[number]
     if 0 <= number < 1 << 28:
-        if number < 2048:
-            return SMALL_VARINTS[number]
-        if number >= 1 << 21:
-            low = number & 127 | 128, number >> 7 & 127 | 128, number >> 14 & 127 | 128
-            return bytes((*low, number >> 21))
-        if number >= 1 << 14:
-            return bytes((number & 127 | 128, number >> 7 & 127 | 128, number >> 14))
-        return bytes((number & 127 | 128, number >> 7))
+        return _CONTINUED[number & 127] + varint(number >> 7)
     number &= _UINT64
     out = bytearray()
     while number > 127:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from dataclasses import replace
 from http import HTTPStatus
 
 from services.lib.tasks import running
@@ -87,7 +86,8 @@ def _tokens(request: HttpRequest, name: str) -> set[str]:
 
 def _error_response(status: HTTPStatus) -> HttpResponse:
     response = text_response(status, status.phrase)
-    return replace(response, headers=(*response.headers, *_VERSIONS))
+    response.headers += _VERSIONS
+    return response
 
 
 class _Connection:
@@ -97,9 +97,9 @@ class _Connection:
         self._handler, self._limit = handler, limit
         self._consumed = asyncio.Event()
         create = asyncio.get_running_loop().create_future
-        self._body = _MessageBody(limit, create, lambda size: self._consumed.set())
-        self._request = replace(
-            request, method="POST", headers=_with_token(request), body=self._body
+        self._body = Body(limit, create, lambda size: self._consumed.set(), messages=True)
+        self._request = HttpRequest(
+            "POST", request.target, _with_token(request), self._body, request.peer, request.version
         )
         self._frames: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._queue_slots = asyncio.Semaphore(_MAX_QUEUED_FRAMES)
@@ -151,21 +151,6 @@ class _Connection:
                 if line:
                     await self._send(frame(Opcode.TEXT, line))
         await self._send(close_frame(CloseCode.NORMAL))
-
-
-class _MessageBody(Body):
-    """An HTTP request body that is fed by incoming WebSocket messages.
-
-    `read` returns only the first message, because the body does not end while the connection is
-    open.
-    """
-
-    __slots__ = ()
-
-    async def read(self) -> bytes:
-        async for chunk in self:
-            return chunk
-        return b""
 
 
 async def _chunks(response: HttpResponse) -> AsyncIterator[bytes]:

@@ -6,9 +6,9 @@ possible failure is checked before the first operation runs, because writes cann
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import lru_cache
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from services.etcd.api import rpc_pb2
 from services.etcd.api.errors import ErrorCode, EtcdError
@@ -36,8 +36,6 @@ from services.etcd.state.wire import (
     range_from_proto,
 )
 
-_Number = TypeVar("_Number", int, bytes)
-
 _SUCCEEDED: Final = b"\x10\x01"
 
 # Looking an enum value up in a message class is slow.
@@ -46,13 +44,10 @@ _CREATE: Final = rpc_pb2.Compare.CREATE
 _MOD: Final = rpc_pb2.Compare.MOD
 _VALUE: Final = rpc_pb2.Compare.VALUE
 _LEASE: Final = rpc_pb2.Compare.LEASE
-
-_OUTCOMES: dict[int, Callable[[int], bool]] = {
-    rpc_pb2.Compare.EQUAL: lambda sign: sign == 0,
-    rpc_pb2.Compare.GREATER: lambda sign: sign > 0,
-    rpc_pb2.Compare.LESS: lambda sign: sign < 0,
-    rpc_pb2.Compare.NOT_EQUAL: lambda sign: sign != 0,
-}
+_EQUAL: Final = rpc_pb2.Compare.EQUAL
+_GREATER: Final = rpc_pb2.Compare.GREATER
+_LESS: Final = rpc_pb2.Compare.LESS
+_NOT_EQUAL: Final = rpc_pb2.Compare.NOT_EQUAL
 
 
 def is_read_only(request: rpc_pb2.TxnRequest) -> bool:
@@ -116,43 +111,47 @@ def holds(store: Store, compare: rpc_pb2.Compare) -> bool:
     the value fails.
     """
     key, end = compare.key, compare.range_end
-    if end:
-        records = store.range(RangeQuery(key, end)).records
-    else:
-        record = store.get(key)
-        records = [] if record is None else [record]
+    if not end:
+        return _holds_for(store.get(key), compare)
+    records = store.range(RangeQuery(key, end)).records
     if not records:
-        return compare.target != _VALUE and _holds_for(None, compare)
+        return _holds_for(None, compare)
     return all(_holds_for(record, compare) for record in records)
 
 
 def _holds_for(record: bytes | None, compare: rpc_pb2.Compare) -> bool:
-    target = compare.target
-    if target == _VALUE:
-        sign = _sign(b"" if record is None else value(record), compare.value)
+    target, result = compare.target, compare.result
+    if target != _VALUE:
+        difference = _difference(record, target, compare)
+    elif record is None:
+        return False
     else:
-        field, operand = _integer_operands(compare)
-        sign = _sign(0 if record is None else field(record), operand)
-    outcome = _OUTCOMES.get(compare.result)
-    return outcome is None or outcome(sign)
+        difference = _sign(value(record), compare.value)
+    if result == _EQUAL:
+        return difference == 0
+    if result == _GREATER:
+        return difference > 0
+    if result == _LESS:
+        return difference < 0
+    if result == _NOT_EQUAL:
+        return difference != 0
+    return True
 
 
-def _integer_operands(compare: rpc_pb2.Compare) -> tuple[Callable[[bytes], int], int]:
-    """Return the record accessor and the operand for an integer comparison."""
-    target = compare.target
-    if target == _CREATE:
-        return create_revision, compare.create_revision
-    if target == _MOD:
-        return mod_revision, compare.mod_revision
+def _difference(record: bytes | None, target: int, compare: rpc_pb2.Compare) -> int:
+    """Return an integer field of the record minus the operand. An unknown target is equal."""
     if target == _VERSION:
-        return version, compare.version
+        return (0 if record is None else version(record)) - compare.version
+    if target == _MOD:
+        return (0 if record is None else mod_revision(record)) - compare.mod_revision
+    if target == _CREATE:
+        return (0 if record is None else create_revision(record)) - compare.create_revision
     if target == _LEASE:
-        return lease, compare.lease
-    # An unknown target compares as equal.
-    return lambda record: 0, 0
+        return (0 if record is None else lease(record)) - compare.lease
+    return 0
 
 
-def _sign(left: _Number, right: _Number) -> int:
+def _sign(left: bytes, right: bytes) -> int:
     return (left > right) - (left < right)
 
 

@@ -14,6 +14,8 @@ JSON_TYPE: Final = ("content-type", "application/json")
 
 _PLAIN: Final = bytes(range(0x20, 0x80)).translate(None, b'"\\<>&')
 """The bytes that stand for themselves in a JSON string."""
+_BLANK_OTHERS: Final = bytes(byte if byte in _PLAIN else 0x20 for byte in range(256))
+"""A table for `bytes.translate` that changes every other byte. Deleting them would be slower."""
 _RARE: Final = re.compile(r"[\0-\x1f<>&\u2028\u2029\ud800-\udfff]")
 _RARE_ESCAPES: Final = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
@@ -31,7 +33,7 @@ def json_text(text: str) -> str:
 
 def json_bytes(data: bytes) -> bytes:
     """Encode a key or a value as a JSON string."""
-    if not data.translate(None, _PLAIN):
+    if data.translate(_BLANK_OTHERS) == data:
         return b'"%b"' % data
     return json_text(data.decode("utf-8", "surrogateescape")).encode()
 

@@ -8,18 +8,18 @@ body is either bytes or, for a streaming response, an asynchronous iterator. A r
 A coroutine needs a task, which costs more than a simple request. A handler on a hot path is
 therefore a plain function that returns an `HttpResponse`, or a `PendingResponse` that it resolves
 from a callback. Both are awaitable, so callers need not know the difference.
+
+The types are plain classes, because mypyc does not compile the constructor of a dataclass.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from asyncio import Future
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator
-from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
 from services.lib.transport.errors import CallEnded, HttpError
@@ -30,11 +30,13 @@ log = logging.getLogger("strake.etcd.transport")
 
 Headers = tuple[tuple[str, str], ...]
 
-_DELIMITER = re.compile(r"[\r\n\0]")
-
 
 class Body:
-    """A request body that can be read while it is still being received."""
+    """A request body that can be read while it is still being received.
+
+    With `messages`, each chunk is a WebSocket message. Such a body does not end while the
+    connection is open, so `read` returns only the next message.
+    """
 
     __slots__ = (
         "_chunks",
@@ -43,6 +45,7 @@ class Body:
         "_error",
         "_future",
         "_limit",
+        "_messages",
         "_waiter",
         "size",
     )
@@ -52,7 +55,10 @@ class Body:
         limit: int,
         future: Callable[[], Any],
         consumed: Callable[[int], None],
+        *,
+        messages: bool = False,
     ) -> None:
+        self._messages = messages
         self._chunks: deque[bytes] = deque()
         self._limit = limit
         self._future = future
@@ -105,6 +111,8 @@ class Body:
             HttpError: the body exceeds the size limit, or is malformed.
             CallEnded: the peer disconnected.
         """
+        if self._messages:
+            return await self._next_chunk()
         data = await self.read_up_to(self._limit + 1)
         if len(data) > self._limit:
             raise HttpError(413, f"request body larger than {self._limit} bytes")
@@ -113,26 +121,36 @@ class Body:
     async def read_up_to(self, size: int) -> bytes:
         """Read until the body ends or at least `size` bytes have arrived. Raises as `read`."""
         data = bytearray()
-        async for chunk in self:
+        while chunk := await self._next_chunk():
             data += chunk
             if len(data) >= size:
                 break
         return bytes(data)
 
-    async def __aiter__(self) -> AsyncIterator[bytes]:
+    def __aiter__(self) -> AsyncIterator[bytes]:
+        return self
+
+    async def __anext__(self) -> bytes:
+        chunk = await self._next_chunk()
+        if not chunk:
+            raise StopAsyncIteration
+        return chunk
+
+    async def _next_chunk(self) -> bytes:
+        """Wait for more of the body. The result is empty at its end."""
         while True:
-            while self._chunks:
+            if self._chunks:
                 chunk = self._chunks.popleft()
                 self.size -= len(chunk)
                 self._consumed(len(chunk))
-                yield chunk
+                return chunk
             # The stored error's traceback would keep the readers' data until a garbage collection.
             if isinstance(self._error, HttpError):
                 raise HttpError(self._error.status, self._error.message)
             if self._error is not None:
                 raise CallEnded(self._error.message)
             if self._ended:
-                return
+                return b""
             waiter = self._future()
             self._waiter = waiter
             await waiter
@@ -143,33 +161,29 @@ class Body:
             waiter.set_result(None)
 
 
-@dataclass(slots=True)
 class HttpRequest:
     """An HTTP request. Header names are lowercase."""
 
-    method: str
-    target: str
-    """The request target as sent: path and query, not percent-decoded."""
-    headers: Headers
-    body: Body
-    peer: Peer
-    version: str
-    """`1.0`, `1.1` or `2`."""
-    response_headers: Headers = ()
-    """Headers that middleware adds to whichever response the request gets."""
-    path: str = field(init=False)
-    """The path, percent-decoded. Bytes that are not UTF-8 become surrogate escapes."""
-
-    def __post_init__(self) -> None:
-        path = self.target.partition("?")[0]
+    def __init__(
+        self, method: str, target: str, headers: Headers, body: Body, peer: Peer, version: str
+    ) -> None:
+        self.method: Final = method
+        self.target: Final = target
+        """The request target as sent: path and query, not percent-decoded."""
+        self.headers: Final = headers
+        self.body: Final = body
+        self.peer: Final = peer
+        self.version: Final = version
+        """`1.0`, `1.1` or `2`."""
+        self.response_headers: Headers = ()
+        """Headers that middleware adds to whichever response the request gets."""
+        path, _, query = target.partition("?")
         if "%" in path or not path.isascii():
             path = unquote_to_bytes(path.encode("latin-1")).decode(errors="surrogateescape")
-        self.path = path
-
-    @property
-    def query(self) -> str:
+        self.path: Final = path
+        """The path, percent-decoded. Bytes that are not UTF-8 become surrogate escapes."""
+        self.query: Final = query
         """The query string, not percent-decoded."""
-        return self.target.partition("?")[2]
 
     def header(self, name: str, default: str = "") -> str:
         """Return the value of the first header field called `name`, or `default`."""
@@ -183,14 +197,20 @@ Tunnel = Callable[[Body], AsyncGenerator[bytes, None]]
 """The handler of an upgraded connection: it reads the client's bytes and yields bytes to send."""
 
 
-@dataclass(slots=True)
 class HttpResponse:
     """An HTTP response. The server adds `content-length` and `date` where they apply."""
 
-    status: int = 200
-    headers: Headers = ()
-    body: bytes | AsyncIterator[bytes] = b""
-    tunnel: Tunnel | None = None
+    def __init__(
+        self,
+        status: int = 200,
+        headers: Headers = (),
+        body: bytes | AsyncIterator[bytes] = b"",
+        tunnel: Tunnel | None = None,
+    ) -> None:
+        self.status = status
+        self.headers = headers
+        self.body = body
+        self.tunnel = tunnel
 
     def __await__(self) -> Generator[Any, None, HttpResponse]:
         yield from ()
@@ -265,7 +285,7 @@ def call_handler(handler: HttpHandler | None, request: HttpRequest) -> Reply:
     return reply if isinstance(reply, _TASKLESS) else settle(reply)
 
 
-_TASKLESS = (HttpResponse, PendingResponse)
+_TASKLESS: Final = (HttpResponse, PendingResponse)
 
 
 async def settle(reply: Reply) -> HttpResponse:
@@ -284,20 +304,10 @@ def _error_response(error: Exception) -> HttpResponse:
     return text_response(500, "internal error")
 
 
-async def relay(chunks: AsyncIterator[bytes], send: Callable[[bytes], Awaitable[None]]) -> None:
-    """Send the non-empty chunks of a streaming body, and close it however the sending ends."""
-    try:
-        async for chunk in chunks:
-            if chunk:
-                await send(chunk)
-    finally:
-        if isinstance(chunks, AsyncGenerator):
-            await chunks.aclose()
-
-
 def check_header(name: str, value: str) -> None:
     """Raise ValueError if a name or value has a delimiter, which would allow header injection."""
-    if _DELIMITER.search(name + value) or ":" in name[1:] or not name.isascii():
+    text = name + value
+    if "\r" in text or "\n" in text or "\0" in text or ":" in name[1:] or not name.isascii():
         raise ValueError(f"header {name!r} contains invalid characters")
 
 

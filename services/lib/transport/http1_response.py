@@ -30,11 +30,8 @@ def response_head(version: str, status: int, headers: Headers, framing: str) -> 
     Raises:
         ValueError: a header contains a delimiter.
     """
-    fields = _header_lines(headers)
-    reason = _REASONS.get(status, "Unknown")
-    date = _date_line(int(time.time()))
-    head = f"HTTP/{version} {status} {reason}\r\n{fields}{date}{framing}\r\n"
-    return head.encode("latin-1", "replace")
+    start, date = _last_start.of(version, status, headers), _date_line(int(time.time()))
+    return f"{start}{date}{framing}\r\n".encode("latin-1", "replace")
 
 
 def rejection(error: HttpError) -> bytes:
@@ -49,11 +46,25 @@ def rejection(error: HttpError) -> bytes:
     return (head + body).encode()
 
 
-@lru_cache(1)
-def _header_lines(headers: Headers) -> str:
-    lines = [_lines.get(field) or _header_line(field) for field in headers]
-    lines.sort()
-    return "".join(lines)
+class _LastStart:
+    """The status line and header lines of the last response, which the next one often repeats.
+
+    Comparing the headers is faster than hashing them, as `lru_cache` would.
+    """
+
+    def __init__(self) -> None:
+        self._last: tuple[str, int, Headers, str] = ("", 0, (), "")
+
+    def of(self, version: str, status: int, headers: Headers) -> str:
+        last_version, last_status, last_headers, text = self._last
+        if version != last_version or status != last_status or headers != last_headers:
+            lines = sorted([_lines.get(field) or _header_line(field) for field in headers])
+            text = f"HTTP/{version} {status} {_REASONS.get(status, 'Unknown')}\r\n{''.join(lines)}"
+            self._last = version, status, headers, text
+        return text
+
+
+_last_start: Final = _LastStart()
 
 
 def _header_line(field: tuple[str, str]) -> str:

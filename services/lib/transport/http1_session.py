@@ -21,7 +21,6 @@ from services.lib.transport.http import (
     PendingResponse,
     Reply,
     call_handler,
-    relay,
 )
 from services.lib.transport.http1 import Parser
 from services.lib.transport.http1_head import NOT_HTTP, RequestHead
@@ -33,6 +32,7 @@ from services.lib.transport.http1_response import (
     rejection,
     response_head,
 )
+from services.lib.transport.http_stream import relay
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
 

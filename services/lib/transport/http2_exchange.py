@@ -13,8 +13,8 @@ from services.lib.transport.http import (
     HttpResponse,
     call_handler,
     header_fields,
-    relay,
 )
+from services.lib.transport.http_stream import relay
 from services.lib.transport.request_headers import RouteTarget
 from services.lib.transport.stream_context import StreamContext
 from services.lib.transport.streams import Stream

@@ -6,7 +6,6 @@ import json
 import re
 import string
 import time
-from dataclasses import replace
 from http import HTTPStatus
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
@@ -94,7 +93,7 @@ class HttpProxy:
         metrics.handled(method, response.status, time.monotonic() - began)
         # The proxy adds its own CORS headers, and browsers reject duplicates.
         headers = tuple(h for h in response.headers if not h[0].startswith("access-control-"))
-        return replace(response, headers=headers)
+        return HttpResponse(response.status, headers, response.body, response.tunnel)
 
     def _headers(self, request: HttpRequest) -> dict[str, str]:
         received: dict[str, str] = {}
