@@ -58,7 +58,8 @@ def record(path: Path, title: str, command: str, source: str, rows: Sequence[Row
     figures = tuple(Figure(row.label, row.measured, row.note) for row in rows)
     new = Run(title, command, this_host(), source, figures)
     runs = {run.command: run for run in load(path)}
-    runs[command] = replace(new, title=runs[command].title) if command in runs else new
+    old = runs.get(command, new)
+    runs[command] = replace(new, title=old.title, method=old.method)
     write(path, (json.dumps([asdict(run) for run in runs.values()], indent=1) + "\n").encode())
 
 

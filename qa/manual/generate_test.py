@@ -68,6 +68,15 @@ def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):
         figures.with_current_figures("a.md", quote.format("1 MB", "invented"), runs)
 
 
+def test_a_new_result_keeps_the_description_of_the_method(tmp_path):
+    file = tmp_path / "results.json"
+    file.write_text("[]")
+    results.record(file, "Image", "bench image", "commit a", [])
+    file.write_text(file.read_text().replace('"method": ""', '"method": "Three rounds."'))
+    results.record(file, "Image", "bench image", "commit b", [])
+    assert results.load(file)[0].method == "Three rounds."
+
+
 @pytest.mark.parametrize("text", ["", "{", "[1]", '[{"figures": []}]'])
 def test_damaged_results_are_an_error(tmp_path, text):
     (tmp_path / "results.json").write_text(text)
