@@ -37,6 +37,7 @@ _COMMAND = (
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE *.localhost",
     "--disable-background-networking",
     "--no-sandbox",  # It already runs in the project's sandbox, as root.
+    "--log-level=3",  # Only fatal errors. `Browser.errors` has those of the pages.
     "--disable-gpu",
     "--disable-dev-shm-usage",
     "--user-data-dir=/tmp/profile",
