@@ -19,7 +19,8 @@ from services.etcd.storage.wal import SnapshotMark, Wal, Write
 
 IN_FLIGHT = 2
 _BATCH_BYTES = 8 << 20
-_INLINE_MAX_BYTES = 8192
+_INLINE_MAX_BYTES = 32 << 10
+"""The event loop may write batches of up to this size itself, which saves thread switches."""
 _INLINE_MAX_SECONDS = 0.001
 _LATENCY_DECAY = 1.05
 """The factor by which the best recent sync latency may grow with each sync."""
