@@ -1,4 +1,4 @@
-"""asyncio tasks and child processes that never outlive their owner.
+"""asyncio tasks, streams and child processes that never outlive their owner.
 
 A daemon cancels and awaits each of its tasks before its main coroutine returns. Otherwise
 `asyncio.run` cancels all remaining tasks at once, and hangs if one of them is just starting a child
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import AsyncIterator, Coroutine, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, suppress
 from subprocess import DEVNULL, PIPE, CompletedProcess
 from typing import Any, TypeVar
@@ -98,6 +98,17 @@ async def until_first_error(*coroutines: Coroutine[Any, Any, T]) -> list[T]:
     async with running(*coroutines) as tasks:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_EXCEPTION)
     return [task.result() for task in tasks if task in done]
+
+
+async def relay(chunks: AsyncIterator[bytes], send: Callable[[bytes], Awaitable[None]]) -> None:
+    """Send the non-empty chunks of a stream, and close it however the sending ends."""
+    try:
+        async for chunk in chunks:
+            if chunk:
+                await send(chunk)
+    finally:
+        if isinstance(chunks, AsyncGenerator):
+            await chunks.aclose()
 
 
 class Owner:

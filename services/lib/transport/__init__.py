@@ -27,7 +27,7 @@ The modules, from the socket up:
   `http1_response`.
 - Protocol state machines, which do no I/O: `http1_session` for HTTP/1.1 and `connection` for
   HTTP/2. A connection delegates output to `sender`, inbound flow control to `receive_windows` and
-  rate limits to `flood_guard`. Both versions send streaming responses with `http_stream`.
+  rate limits to `flood_guard`.
 - HTTP/2 streams: `router` maps each request to a subclass of `streams.Stream`. The subclasses are
   `calls.UnaryCall` and `stream_calls.StreamCall` for gRPC, and `http2_exchange.HttpExchange` for
   plain HTTP. Streams reach their connection only through `stream_context`.

@@ -12,6 +12,7 @@ from asyncio import Future, Task
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
+from services.lib.tasks import relay
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, HttpError
 from services.lib.transport.http import (
@@ -32,7 +33,6 @@ from services.lib.transport.http1_response import (
     rejection,
     response_head,
 )
-from services.lib.transport.http_stream import relay
 from services.lib.transport.peer import Peer
 from services.lib.transport.router import Router
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from asyncio import Future, Task
 
+from services.lib.tasks import relay
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, ErrorCode
 from services.lib.transport.hpack_table import Field
@@ -14,7 +15,6 @@ from services.lib.transport.http import (
     call_handler,
     header_fields,
 )
-from services.lib.transport.http_stream import relay
 from services.lib.transport.request_headers import RouteTarget
 from services.lib.transport.stream_context import StreamContext
 from services.lib.transport.streams import Stream
