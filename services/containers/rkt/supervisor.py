@@ -13,15 +13,16 @@ STOP_TIMEOUT_S = 90
 
 _SCRIPT = r"""
 declare -A app_of
-result=0 stopping= timer=
+result=0 stopping= timer= tick=
 
 forward() { kill -s "$1" "${!app_of[@]}" 2>/dev/null; }
+is_running() { kill -0 "$1" 2>/dev/null; }
 is_starting() { [ "$(podman container inspect --format '{{.State.Status}}' "$1")" = initialized ]; }
 stop() {
     # A container that is still starting would lose the signal, so wait until it runs.
     for name in "${apps[@]/#/$prefix-}"; do
         {
-            while is_starting "$name" && kill -0 $$; do sleep 0.05; done
+            while is_starting "$name" && is_running $$; do sleep 0.05; done
             podman kill --signal="$1" "$name"
         } >/dev/null 2>&1 {lock}<&- &
     done
@@ -48,21 +49,26 @@ record() {
     [ -n "$stopping" ] || stop TERM
 }
 while [ ${#app_of[@]} != 0 ]; do
-    # `wait -n` does not report a process that ended while this script was not waiting.
     for pid in "${!app_of[@]}"; do
-        kill -0 "$pid" 2>/dev/null || { wait "$pid"; record "$pid" $?; continue 2; }
+        is_running "$pid" || { wait "$pid"; record "$pid" $?; continue 2; }
     done
+    if [ -n "$timer" ] && ! is_running "$timer"; then
+        timer=
+        podman stop --time=0 "${containers[@]}" >/dev/null {lock}<&-
+        continue
+    fi
+    # `wait -n` misses a process that ends just before it blocks. The tick ends such a wait.
+    if ! is_running "$tick"; then
+        sleep 3 >/dev/null 2>&1 {lock}<&- &
+        tick=$!
+    fi
     wait -n -p pid
     status=$?
-    if [ -n "${pid-}" ] && [ "$pid" = "$timer" ]; then
-        podman stop --time=0 "${containers[@]}" >/dev/null {lock}<&-
-    elif [ -n "${app_of[${pid:-0}]-}" ]; then
-        record "$pid" $status
-    fi
+    [ -z "${app_of[${pid:-0}]-}" ] || record "$pid" $status
 done
 
 trap '' TERM INT QUIT HUP
-[ -z "$timer" ] || kill "$timer" 2>/dev/null
+kill $timer $tick 2>/dev/null
 # With KillMode=mixed, systemd would kill podman's own cleanup before it has released the ports.
 {
     podman stop --ignore --time=0 "${containers[@]}"

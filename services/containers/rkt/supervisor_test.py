@@ -16,6 +16,7 @@ start) trap "" TERM; touch starting; sleep 0.1; trap - TERM
     echo $$ >"$name.pid"; exec sh "$name" ;;
 container) [ -s "$name.pid" ] || echo initialized ;;
 kill) kill -s "${2#*=}" "$(cat "$name.pid")" ;;
+stop) [ "$2" = --ignore ] || kill -s KILL $(cat ./*.pid) ;;
 esac
 """
 WAITS = "echo ready; exec sleep 60"
@@ -28,13 +29,13 @@ def start(tmp_path):
     (tmp_path / "status").mkdir()
     processes = []
 
-    def start(**apps):
+    def start(prelude="", **apps):
         for name, text in apps.items():
             (tmp_path / f"pod-{name}").write_text(text)
         script = supervisor.script(tmp_path, "pod", list(apps), [], 9, False)
         env = {"PATH": f"{tmp_path}:{os.defpath}"}
         # Under nohup, SIGHUP is ignored, and a shell cannot trap a signal that it inherits so.
-        argv = ["env", "--default-signal", "bash", "-c", script]
+        argv = ["env", "--default-signal", "bash", "-c", prelude + script]
         processes.append(subprocess.Popen(argv, env=env, cwd=tmp_path, stdout=subprocess.PIPE))
         return processes[-1]
 
@@ -88,3 +89,24 @@ def test_a_stop_request_is_not_lost_while_the_app_starts(start, tmp_path):
         time.sleep(0.005)
     process.terminate()
     assert process.wait(30) == 0
+
+
+def test_an_app_that_ends_just_before_the_wait_is_noticed(start, tmp_path):
+    kill_b_before_the_wait = """
+    wait() {
+        unset -f wait
+        until [ -s pod-b.pid ]; do sleep 0.01; done
+        while kill -s KILL "$(cat pod-b.pid)"; do sleep 0.01; done 2>/dev/null
+        wait "$@"
+    }
+    """
+    assert start(kill_b_before_the_wait, a=WAITS, b=WAITS).wait(30) == 137
+    assert statuses(tmp_path) == {"a": 143, "b": 137}
+
+
+def test_an_app_that_ignores_the_stop_request_is_killed(start, monkeypatch):
+    monkeypatch.setattr(supervisor, "STOP_TIMEOUT_S", 0.1)
+    process = start(a=f"trap '' TERM; {WAITS}")
+    process.stdout.readline()
+    process.terminate()
+    assert process.wait(30) == 137
