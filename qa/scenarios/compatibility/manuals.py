@@ -19,7 +19,10 @@ from tools.lab import System
 
 _PORT = 5000
 # The start timeout is disabled, because emulation on a busy host can stretch seconds to minutes.
+# hello.service pulls its image at boot, and does not try again.
 _REGISTRY = f"""\
+[Unit]
+Before=hello.service
 [Service]
 TimeoutStartSec=infinity
 ExecStart=/usr/bin/python3 /var/lib/registry.py {_PORT} /var/lib/busybox.tar
@@ -375,7 +378,7 @@ VM_STEPS = (
     ),
     Step(
         "containers run after a reboot",
-        "until docker ps | grep -q busybox1; do sleep 1; done\n"
+        "until docker ps | grep -q busybox1 || systemctl is-failed hello; do sleep 1; done\n"
         f"{_WAIT_FOR_BOOT}\ndocker ps --format '{{{{.Names}}}}' | sort",
         r"^busybox1\nweb$",
         reboots=True,
