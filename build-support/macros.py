@@ -266,7 +266,8 @@ def brand_image(
         modules: whether the brand has kernel modules of its own, for the metal flavor on x86-64.
         module_packages: whether those need the Debian packages in modules/packages.lock.
     """
-    files(  # noqa: F821
+    # A brand needs no overlay. The steps report a required file that is missing.
+    optional_files(  # noqa: F821
         name="brand",
         sources=[
             "brand.toml",

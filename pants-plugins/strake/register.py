@@ -10,6 +10,7 @@ from pants.engine.unions import UnionRule
 
 from strake import compiled, container, packages, protobuf, ruff_format, step, suite_inputs, wheels
 from strake.container_target import ContainerImage
+from strake.optional_files import OptionalFiles
 from strake.target_types import StrakeStep
 
 
@@ -18,6 +19,7 @@ def target_types() -> Iterable[type[Target]]:
         compiled.CompiledModules,
         packages.DebianPackages,
         ContainerImage,
+        OptionalFiles,
         StrakeStep,
         suite_inputs.SourceTree,
         suite_inputs.TestSuites,

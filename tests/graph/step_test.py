@@ -58,6 +58,11 @@ def test_dependencies_and_payload_are_inputs_by_name(tree: Tree) -> None:
     ]
 
 
+def test_optional_files_that_are_absent_cause_no_warning(tree: Tree) -> None:
+    listed = tree.pants("--unmatched-build-file-globs=error", "list", "brand:")
+    assert b"brand/brand.toml" in listed.stdout
+
+
 def test_a_step_contains_no_host_paths(tree: Tree) -> None:
     text = json.dumps({**tree.record("first"), "made": ""})
     assert str(tree.root) not in text

@@ -55,7 +55,7 @@ FILES = {
     "service/main.py": "import service.lib",
     "service/lib.py": "",
     "brand/BUILD": """
-        files(name="brand", sources=["*.toml"])
+        optional_files(name="brand", sources=["*.toml", "overlay/**"])
         file(name="logo", source="logo.svg")
         """,
     "brand/brand.toml": "name = 'x'",
