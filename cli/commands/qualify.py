@@ -260,6 +260,10 @@ def _qualify_release(
         given = open_signer(request.key, here, prompt_secret) if request.key else None
         ledger.sign_with(qualifier(request.keys, given))
     run.complete(chosen, choice.retry, prepare)
+    if store:  # Other shards may have added results meanwhile.
+        ledger.include(RESULTS.read(store, version))
+        ledger.publish_to(store)
+        run.write_reports()
     _print(run, request.jobs, choice, str(version), channel)
     again = f"./strake qualify {version} --for {channel}"
     if ledger.unpublished:

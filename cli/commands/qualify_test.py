@@ -131,6 +131,20 @@ def test_a_failure_is_reported_and_a_retry_is_shown_as_such(tree, checks):
     assert _statuses(_record("beta")["checks"])["boot"] == "passed-after-retry"
 
 
+def test_the_last_shard_to_finish_reports_the_results_of_all(tree, checks, tmp_path, monkeypatch):
+    def run_the_other_shard_first(*arguments):
+        monkeypatch.setattr(runner, "execute", checks)
+        other = _ok("qualify", FIRST, "--shard", "2/2", "--output", f"{tmp_path}/two")
+        assert "beta requires" in other.stderr
+        return checks(*arguments)
+
+    _ok("cut", "alpha")
+    monkeypatch.setattr(runner, "execute", run_the_other_shard_first)
+    last = _ok("qualify", FIRST, "--shard", "1/2", "--output", f"{tmp_path}/one")
+    assert f"./strake promote {FIRST} alpha beta" in last.stderr
+    assert "missing" not in last.stdout + (tmp_path / "one/junit.xml").read_text()
+
+
 def test_hosts_without_publishing_keys_share_the_work(tree, checks, tmp_path):
     _ok("cut", "alpha")
     keys = shutil.copytree(tmp_path / "keys", tmp_path / "public", ignore=lambda *_: ["private"])

@@ -93,7 +93,7 @@ class Run:
                 for copies in self.directory.glob(_SUBJECTS):
                     shutil.rmtree(copies, ignore_errors=True)
             finally:
-                self._write_reports()
+                self.write_reports()
 
     def add_logs(self, sources: Sequence[Path]) -> None:
         """Copy the logs from the directories of other runs.
@@ -116,7 +116,7 @@ class Run:
                 setting = setting or prepared.enter_context(prepare(subject, pending))
                 before = setting.file_states()
                 self._run(job, setting, f"[{number}/{len(pending)}] {job.name}")
-                self._write_reports()
+                self.write_reports()
                 if changed := before - setting.file_states():
                     problem = f"the check {job.name} has changed {min(changed)[0].name}"
                     if not all(path.is_relative_to(subject) for path, _, _ in changed):
@@ -176,7 +176,8 @@ class Run:
         last = (one / LOG for one in logs.failed_tries(self.directory, job.name)[-1:])
         return "\n".join(line for log in last if log.is_file() for line in tail(log))
 
-    def _write_reports(self) -> None:
+    def write_reports(self) -> None:
+        """Write the reports of the ledger's current results."""
         rows = []
         for job in self.jobs:
             finding = self.finding(job)
