@@ -6,7 +6,8 @@ python -m qa.qualification.release_check NAME DIRECTORY
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from release.cut.checks import DEFERRABLE, ReleaseFiles, errors_in_any_flavor
@@ -33,7 +34,12 @@ def main(arguments: Sequence[str]) -> int:
     (check,) = (each for each in DEFERRABLE if each.name == name)
     manifest = load_manifest(directory)
     files = ReleaseFiles(directory=directory, manifest=manifest, boot_test=boot_problems)
-    errors = list(errors_in_any_flavor(check, files))
+
+    def announced(subject: ReleaseFiles) -> Iterator[str]:
+        _log(f"{name}: checking the {subject.variant.title}")
+        return check.run(subject)
+
+    errors = list(errors_in_any_flavor(replace(check, run=announced), files))
     for text in errors:
         _log(f"error: {text}")
     return 1 if errors else 0
