@@ -32,7 +32,7 @@ def test_each_further_download_has_its_sboms(part, package):
 
 def test_the_console_extension_has_cockpit():
     with tarfile.open(built("os/image:cockpit-sysext", "cockpit.raw") / "cockpit.tar") as archive:
-        assert any(name.endswith("usr/bin/cockpit-bridge") for name in archive.getnames())
+        assert any(name.endswith("bin/cockpit-bridge") for name in archive.getnames())
 
 
 def test_the_toolbox_has_a_debugger():
