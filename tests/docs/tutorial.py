@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
+from qa.scenarios.builds.vendor_brands import remove_vendor_brands
 from services.lib import locks
 from tests.docs.manual import DOCS, PAGES, ROOT
 from tests.docs.terminal import Terminal
@@ -31,20 +32,19 @@ def clone(work: Path) -> Iterator[Path]:
     def git(*arguments: str) -> None:
         subprocess.run(["git", *arguments], cwd=tree, env=_environment(work), check=True)
 
-    is_copy = (ROOT / "source-tree").is_dir()
-    if is_copy:
+    if (ROOT / "source-tree").is_dir():
         copy_source_tree(ROOT / "source-tree", tree)
         shutil.copytree(DOCS, tree / "docs", dirs_exist_ok=True)
         shutil.copy(ROOT / "README.md", tree)
         git("init", "--quiet", "--initial-branch=main")
     else:
         tree.mkdir()
-        git("clone", "--quiet", str(ROOT), ".")
+        git("clone", "--quiet", "--no-tags", str(ROOT), ".")
     git("config", "user.name", "Acme releases")
     git("config", "user.email", "releases@acme.example.org")
-    if is_copy:
-        git("add", "--all")
-        git("commit", "--quiet", "--message", "Import the source")
+    remove_vendor_brands(tree)
+    git("add", "--all")
+    git("commit", "--quiet", "--allow-empty", "--message", "Import the source")
     try:
         yield tree
     finally:

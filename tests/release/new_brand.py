@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from qa.scenarios.builds.vendor_brands import remove_vendor_brands
 from tests.source_tree import copy_source_tree
 
 BRAND = ("--brand", "acme")
@@ -47,6 +48,7 @@ def remove_formats(tree: Path, names: Collection[str]) -> None:
 def first_release(root: Path, without_formats: Collection[str] = ()) -> Iterator[Path]:
     """Yield a clone with the brand Acme, whose first release is in alpha."""
     copy_source_tree(Path("source-tree"), root)
+    remove_vendor_brands(root)
     remove_formats(root, without_formats)
     run(root, "git", "init", "--initial-branch=main")
     run(root, "git", "config", "user.name", "Acme releases")

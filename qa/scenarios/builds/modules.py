@@ -10,6 +10,7 @@ from pathlib import Path
 
 from qa.scenarios.builds import module_sources
 from qa.scenarios.builds.module_sources import EXTENSION, FROM_DEBIAN, IN_EXTENSION, IN_IMAGE
+from qa.scenarios.builds.vendor_brands import remove_vendor_brands
 from qa.scenarios.frame import expect, expect_equal, expect_in, machines
 from qa.scenarios.frame.context import Context
 from qa.scenarios.frame.machines import Log, UpdateSetup
@@ -74,6 +75,7 @@ def run(context: Context) -> None:
     """Run the scenario."""
     tree = SourceTree(context.work / "source", context.log)
     copy_tree(repo_root(), tree.root)
+    remove_vendor_brands(tree.root)
     tree.strake("brand", "new", NAME)
     first, second = (context.work / edition for edition in EDITIONS)
     tree.build(EDITIONS[0], first)

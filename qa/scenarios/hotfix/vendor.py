@@ -18,6 +18,7 @@ from typing import Any, cast
 
 from cryptography.hazmat.primitives import serialization
 
+from qa.scenarios.builds.vendor_brands import remove_vendor_brands
 from qa.scenarios.frame import expect
 from release import versions
 from release.artifacts import ARTIFACTS_FILE, BRANDS, FORMATS_FILE
@@ -104,6 +105,7 @@ class Vendor:
         is_outside = not self.directory.resolve().is_relative_to(source)
         expect(is_outside, f"{self.directory} is inside the source tree", "name one outside it")
         copy_tree(source, self.tree)
+        remove_vendor_brands(self.tree)
         _keep_rows(self.tree / ARTIFACTS_FILE, lambda row: not re.search(_UNPUBLISHED, row))
         _keep_rows(self.tree / FORMATS_FILE, lambda row: _ONLY_FORMAT in row)
         yesterday = datetime.datetime.now(datetime.UTC).date() - datetime.timedelta(days=1)
