@@ -113,4 +113,5 @@ def test_every_build_step_is_in_a_tier(targets):
             todo += (address(spec, target) for spec in targets[target].get("dependencies", ()))
     steps = {target for target, fields in targets.items() if fields["kind"] == "strake_step"}
     assert len(steps) > 30
-    assert steps - built == set()
+    # A vendor's brand repeats the default brand's steps, and its cut builds them.
+    assert {step for step in steps - built if not step.startswith("os/brands/")} == set()
