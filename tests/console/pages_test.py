@@ -286,3 +286,24 @@ def test_only_changed_limits_are_sent(machine: MockMachine, browser: Browser) ->
     browser.call("Input.dispatchKeyEvent", type="keyDown", key="Enter", text="\r")
     browser.wait_for_text("#notices .warning", "a slice is lower")
     assert browser.evaluate("document.activeElement.ariaLabel") == "Limits of web"
+
+
+def test_a_hidden_page_starts_no_report_while_the_last_one_runs(machine: MockMachine) -> None:
+    machine.set_updates(IDLE)
+    machine.open("updates")
+    machine.browser.evaluate("""
+        for (const name of ["setTimeout", "setInterval"]) {
+          const real = window[name];
+          window[name] = (action) => real(action, 1);
+        }
+        cockpit.hidden = true;
+        Object.assign(mock, { reports: [], ticks: 0 });
+        void import("/cockpit/@localhost/common/problems.js").then(({ watchInBackground }) => {
+          watchInBackground(() => new Promise((_, fail) => mock.reports.push(fail)));
+          setInterval(() => mock.ticks++);
+        });
+    """)
+    machine.browser.wait_for("mock.ticks > 10")
+    assert machine.browser.evaluate("mock.reports.length") == 1
+    machine.browser.evaluate("mock.reports[0]()")
+    machine.browser.wait_for("mock.reports.length === 2")

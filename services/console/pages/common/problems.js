@@ -31,8 +31,14 @@ export function tellShell([first, ...others]) {
   cockpit.transport.control("notify", { page_status: status ?? null });
 }
 
-/** Keep calling `report` while the page is hidden, so that the Health card stays current. */
-export function watchInBackground(report) {
-  // The page itself shows a failure once it is opened.
-  setInterval(() => cockpit.hidden && report().catch(() => {}), BACKGROUND_INTERVAL);
+/**
+ * Keep calling `report` while the page is hidden, so that the Health card stays current.
+ * The calls never overlap, because their processes would pile up on a machine that is overloaded.
+ */
+export async function watchInBackground(report) {
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, BACKGROUND_INTERVAL));
+    // The page itself shows a failure once it is opened.
+    if (cockpit.hidden) await report().catch(() => {});
+  }
 }

@@ -42,7 +42,7 @@ export class Dashboard {
 
   /** Follow the cluster for as long as the page is open, and reconnect after any failure. */
   async run() {
-    setInterval(() => this.#explainPending(), EXPLAIN_MS);
+    this.#keepExplaining();
     for (;;) {
       try {
         await this.#follow();
@@ -164,6 +164,11 @@ export class Dashboard {
 
   async #explain(name) {
     return JSON.parse(await this.#api.get(`units/${encodeURIComponent(name)}/reasons`)).reasons ?? [];
+  }
+
+  /** Each round waits for the last one, so that requests do not pile up on a slow cluster. */
+  #keepExplaining() {
+    setTimeout(() => this.#explainPending().finally(() => this.#keepExplaining()), EXPLAIN_MS);
   }
 
   async #explainPending() {
