@@ -72,6 +72,7 @@ class _Administrator:
         """Try the ways to log in, and then Cockpit's own pages."""
         self.step("refuse used, expired and foreign tokens", standard_pages.refuse_bad_tokens)
         self.step("log in with a password, without sudo", standard_pages.log_in_with_password)
+        standard_pages.start_service(self.console)
         self._context.log("log in with a token")
         self.console.log_in()
         self.step("restart a service and find its log line", standard_pages.restart_service)

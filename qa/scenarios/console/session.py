@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 from qa.scenarios.frame import wait_until
 from tools.testing.browser import Browser
 
-_TIMEOUT_S = 300.0
-"""An emulated machine on a busy host can take minutes."""
+_TIMEOUT_S = 900.0
+"""At each login, Cockpit asks systemd about every unit. That takes an emulated machine minutes."""
 _POLL_S = 0.2
 _LOADED = "document.readyState === 'complete' && document.body.innerText.trim()"
 _FRAME = (

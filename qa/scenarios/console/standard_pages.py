@@ -21,7 +21,6 @@ cat >/etc/systemd/system/{_UNIT} <<'END'
 [Service]
 ExecStart=sh -c 'echo "<3>{_LINE} $$INVOCATION_ID"; exec sleep infinity'
 END
-systemctl daemon-reload
 systemctl start {_UNIT}"""
 _IMAGE = "localhost/console-trial"
 _PROBLEMS = (
@@ -73,9 +72,13 @@ def log_in_with_password(console: Console) -> None:
     browser.wait_for_text("#topnav", "Limited access")
 
 
-def restart_service(console: Console) -> None:
-    """Restart a service, and find the line that its new process logs."""
+def start_service(console: Console) -> None:
+    """Start a new service. Do so before the login, at which Cockpit reads all units."""
     console.run(_SERVICE)
+
+
+def restart_service(console: Console) -> None:
+    """Restart the service of `start_service`, and find the line that its new process logs."""
     invocation = f"systemctl show --value --property=InvocationID {_UNIT}"
     before = console.run(invocation).strip()
     console.browser.wait_for_text("#topnav", "Administrative access")
