@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import selectors
 import shutil
 import socket
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -16,6 +18,8 @@ from tools.vm.programs import Programs
 USER = "core"
 _POLL_S = 0.25
 _BANNER_S = 5.0
+_MAX_PROBES = 9
+"""By default, sshd starts to drop connections when ten have not logged in."""
 _KEEPALIVE_S = 15
 """The keepalive interval. A machine that has rebooted resets the connection on a keepalive."""
 _TIMEOUT_S = 300
@@ -106,20 +110,32 @@ def wait_for_banner(port: int, timeout: float) -> bool:
     """Wait for an SSH banner on a loopback port. Return False after `timeout` seconds.
 
     A successful connection is not enough, because QEMU accepts connections long before the guest
-    does.
+    does. A silent connection may never reach the guest, so others follow. It stays open meanwhile,
+    because a busy guest takes long to answer, and sshd locks out a client that keeps hanging up.
     """
     deadline = time.monotonic() + timeout
-    while True:
-        if _has_banner(port):
-            return True
-        if time.monotonic() + _POLL_S > deadline:
-            return False
-        time.sleep(_POLL_S)
-
-
-def _has_banner(port: int) -> bool:
+    probes: list[socket.socket] = []
     try:
-        with socket.create_connection(("127.0.0.1", port), _BANNER_S) as connection:
-            return connection.recv(4) == b"SSH-"
-    except OSError:
-        return False
+        while True:
+            if len(probes) == _MAX_PROBES:
+                probes.pop(0).close()
+            with suppress(OSError):
+                probes.append(socket.create_connection(("127.0.0.1", port), _BANNER_S))
+            for probe in _readable(probes):
+                probes.remove(probe)
+                with probe, suppress(OSError):
+                    if probe.recv(4) == b"SSH-":
+                        return True
+            if time.monotonic() + _POLL_S > deadline:
+                return False
+            time.sleep(_POLL_S)
+    finally:
+        for probe in probes:
+            probe.close()
+
+
+def _readable(probes: Sequence[socket.socket]) -> list[socket.socket]:
+    with selectors.DefaultSelector() as selector:
+        for probe in probes:
+            selector.register(probe, selectors.EVENT_READ, probe)
+        return [key.data for key, _ in selector.select(_BANNER_S if probes else 0)]

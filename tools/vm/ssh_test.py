@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import socket
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -48,6 +49,21 @@ def test_waits_for_the_ssh_banner(server: socket.socket) -> None:
         thread = threading.Thread(target=greet)
         thread.start()
         assert wait_for_banner(server.getsockname()[1], 60)
+        thread.join()
+
+
+@pytest.mark.parametrize("answered", [0, 2], ids=["slow-guest", "lost-connections"])
+def test_a_banner_counts_on_any_connection(server, monkeypatch, answered):
+    def greet():
+        with ExitStack() as stack:
+            connections = [stack.enter_context(server.accept()[0]) for _ in range(3)]
+            connections[answered].sendall(b"SSH-2.0-test\r\n")
+
+    monkeypatch.setattr("tools.vm.ssh._BANNER_S", 0.2)
+    with server:
+        thread = threading.Thread(target=greet)
+        thread.start()
+        assert wait_for_banner(server.getsockname()[1], 20)
         thread.join()
 
 

@@ -6,7 +6,9 @@ The machine is controlled as a user would control it, with `strakectl` over SSH.
 from __future__ import annotations
 
 import base64
+import logging
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -23,6 +25,8 @@ from tools.vm import Credential, Image, Options, Programs, VirtualMachine, launc
 from tools.vm.prompt import wait_login
 from tools.vm.spec import VIRTIO_NIC, Bus, HostServer, Nic
 
+_log = logging.getLogger(__name__)
+
 Log = Callable[[str], None]
 
 UPDATE_TIMEOUT_S = 1200.0
@@ -30,6 +34,8 @@ UPDATE_TIMEOUT_S = 1200.0
 HEALTHY = "running"
 _READ_CMDLINE = "cat /proc/cmdline"
 _MAX_BOOTS = 5
+_LOGIN_TRIES = 6
+_LOGIN_PAUSE_S = 10.0
 CONNECTION_LOST = 255
 """The exit status of ssh when the connection is lost."""
 _WAIT_FOR_BOOT = "systemctl is-system-running --wait"
@@ -183,6 +189,8 @@ def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
         wait_login(machine, since, fatal=())
         machine.wait_ssh()
         since = machine.console.mark()
+        if _log_in(machine):
+            since = machine.console.mark()  # The tries may have outlasted a reboot.
         settled = machine.ssh(_WAIT_FOR_BOOT, check=False, timeout=UPDATE_TIMEOUT_S)
         if settled.returncode != CONNECTION_LOST:
             break
@@ -192,6 +200,17 @@ def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
         raise ScenarioError(f"the system state is {state}: {' '.join(failed.split())}")
     machine.ssh(_LOAD_DROP_IN)
     return version(machine)
+
+
+def _log_in(machine: VirtualMachine) -> bool:
+    """Try to log in. An overloaded sshd drops logins, which must not be mistaken for a reboot."""
+    for _ in range(_LOGIN_TRIES):
+        tried = machine.ssh("true", check=False, timeout=UPDATE_TIMEOUT_S)
+        if tried.returncode != CONNECTION_LOST:
+            return True
+        _log.warning("the login failed: %s", tried.stderr.decode(errors="replace").strip())
+        time.sleep(_LOGIN_PAUSE_S)
+    return False
 
 
 def update(machine: VirtualMachine, target: Version | None = None) -> str:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from qa.scenarios.frame import ScenarioError
+from qa.scenarios.frame import ScenarioError, machines
 from qa.scenarios.frame.machines import File, UpdateSetup, expect_version, with_failing_health_check
 from qa.scenarios.releases.serving import RepositoryServer, serve_repository
 from services.lib.version import Version
@@ -31,6 +33,24 @@ def test_only_the_new_release_is_unhealthy(tmp_path: Path) -> None:
     assert check.path.startswith("/etc/strake/health.d/")
     assert "325.0.0" in check.contents
     assert "324.0.0" not in check.contents
+
+
+@pytest.mark.parametrize(
+    ("statuses", "boots"),
+    [([255, 255], 1), ([0, 255], 2), ([255] * 7, 2)],
+    ids=["dropped-logins", "reboot-after-login", "reboot-before-login"],
+)
+def test_only_a_reboot_means_waiting_for_another_prompt(monkeypatch, statuses, boots):
+    left, wait_login = iter(statuses), Mock()
+
+    def ssh(command, **_):
+        text = f"strake.version={NEW}" if "cmdline" in command else "running"
+        return SimpleNamespace(returncode=next(left, 0), text=text, stderr=b"")
+
+    monkeypatch.setattr(machines, "wait_login", wait_login)
+    monkeypatch.setattr(machines, "_LOGIN_PAUSE_S", 0)
+    assert machines.wait_booted(Mock(ssh=ssh)) == NEW
+    assert wait_login.call_count == boots
 
 
 def test_a_server_can_be_unplugged(tmp_path: Path) -> None:
