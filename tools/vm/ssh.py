@@ -18,8 +18,9 @@ from tools.vm.programs import Programs
 USER = "core"
 _POLL_S = 0.25
 _BANNER_S = 5.0
-_MAX_PROBES = 9
-"""By default, sshd starts to drop connections when ten have not logged in."""
+_MAX_PROBES = 4
+_REPLACE_PROBE_S = 60.0
+"""Even closed connections queue in the guest until sshd starts. Ten make it drop logins."""
 _KEEPALIVE_S = 15
 """The keepalive interval. A machine that has rebooted resets the connection on a keepalive."""
 _TIMEOUT_S = 300
@@ -111,7 +112,7 @@ def wait_for_banner(port: int, timeout: float) -> bool:
 
     A successful connection is not enough, because QEMU accepts connections long before the guest
     does. A silent connection may never reach the guest, so others follow. It stays open meanwhile,
-    because a busy guest takes long to answer, and sshd locks out a client that keeps hanging up.
+    because a busy guest takes long to answer.
     """
     deadline = time.monotonic() + timeout
     probes: list[socket.socket] = []
@@ -121,7 +122,10 @@ def wait_for_banner(port: int, timeout: float) -> bool:
                 probes.pop(0).close()
             with suppress(OSError):
                 probes.append(socket.create_connection(("127.0.0.1", port), _BANNER_S))
-            for probe in _readable(probes):
+            patience = _BANNER_S
+            if len(probes) == _MAX_PROBES:
+                patience = min(_REPLACE_PROBE_S, deadline - time.monotonic())
+            for probe in _readable(probes, patience):
                 probes.remove(probe)
                 with probe, suppress(OSError):
                     if probe.recv(4) == b"SSH-":
@@ -134,8 +138,8 @@ def wait_for_banner(port: int, timeout: float) -> bool:
             probe.close()
 
 
-def _readable(probes: Sequence[socket.socket]) -> list[socket.socket]:
+def _readable(probes: Sequence[socket.socket], timeout: float) -> list[socket.socket]:
     with selectors.DefaultSelector() as selector:
         for probe in probes:
             selector.register(probe, selectors.EVENT_READ, probe)
-        return [key.data for key, _ in selector.select(_BANNER_S if probes else 0)]
+        return [key.data for key, _ in selector.select(timeout if probes else 0)]

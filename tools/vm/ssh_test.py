@@ -4,6 +4,7 @@ import socket
 import threading
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -65,6 +66,16 @@ def test_a_banner_counts_on_any_connection(server, monkeypatch, answered):
         thread.start()
         assert wait_for_banner(server.getsockname()[1], 20)
         thread.join()
+
+
+def test_few_connections_queue_while_sshd_starts(server, monkeypatch):
+    connect = Mock(wraps=socket.create_connection)
+    monkeypatch.setattr(socket, "create_connection", connect)
+    monkeypatch.setattr("tools.vm.ssh._BANNER_S", 0.02)
+    monkeypatch.setattr("tools.vm.ssh._POLL_S", 0.001)
+    with server:
+        assert not wait_for_banner(server.getsockname()[1], 1)
+    assert connect.call_count < 10
 
 
 def test_closed_port(server: socket.socket) -> None:

@@ -208,7 +208,8 @@ def _log_in(machine: VirtualMachine) -> bool:
         tried = machine.ssh("true", check=False, timeout=UPDATE_TIMEOUT_S)
         if tried.returncode != CONNECTION_LOST:
             return True
-        _log.warning("the login failed: %s", tried.stderr.decode(errors="replace").strip())
+        cause = tried.stderr.decode(errors="replace").strip() or "the connection was closed"
+        _log.warning("the login failed: %s", cause)
         time.sleep(_LOGIN_PAUSE_S)
     return False
 
