@@ -1,10 +1,11 @@
 """Run Pants with changes that speed up its start, and that long builds on a busy host need."""
 
+import contextlib
+import fcntl
 import functools
 import gc
 import os
 import sys
-import threading
 
 del sys.path[0]  # this directory, which Pants would pass on to pantsd
 
@@ -17,41 +18,41 @@ LEASE_INTERVAL_S = 900.0
 """Leases last two hours. Extending them takes seconds of CPU time, by default every 72 s."""
 GC_THRESHOLD = 100_000
 """Nearly all objects stay in the engine's graph, so frequent garbage collections free nothing."""
-
-# The daemon shrinks a large store every hour. During a run, that can delete a cached result which
-# the run has just looked up, and the run then fails with "Missing digest".
-_STORE_IN_USE = threading.Lock()
+STORE = os.path.abspath(os.environ["PANTS_LOCAL_STORE_DIR"])
 
 
 def _with_min_timeout(wait):
     return lambda manager, timeout: wait(manager, max(timeout, MIN_TIMEOUT_S))
 
 
-def _using_store(run):
-    def locked(*args, **kwargs):
-        with _STORE_IN_USE:
-            return run(*args, **kwargs)
-
-    return locked
+def _use_store():
+    """Hold a shared lock on the store until this process ends."""
+    fcntl.flock(os.open(STORE, os.O_RDONLY), fcntl.LOCK_SH)
 
 
 def _between_runs(collect):
+    """Shrink the store only while no run uses it, in this clone or another.
+
+    Shrinking can delete a cached result that a run has just looked up, and the run then fails with
+    "Missing digest".
+    """
+
     def if_idle(service):
-        if _STORE_IN_USE.acquire(blocking=False):
+        with contextlib.suppress(BlockingIOError, FileNotFoundError):
+            store = os.open(STORE, os.O_RDONLY)
             try:
+                fcntl.flock(store, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 collect(service)
             finally:
-                _STORE_IN_USE.release()
+                os.close(store)
 
     return if_idle
 
 
 def _adjust_store_collector():
-    # These modules load the whole engine, which would slow down every client.
-    from pants.bin.daemon_pants_runner import DaemonPantsRunner as Runner
+    # This module loads the whole engine, which would slow down every client.
     from pants.pantsd.service.store_gc_service import StoreGCService as Collector
 
-    Runner.single_daemonized_run = _using_store(Runner.single_daemonized_run)
     Collector._maybe_garbage_collect = _between_runs(Collector._maybe_garbage_collect)
     Collector.__init__ = functools.partialmethod(
         Collector.__init__, lease_extension_interval_secs=LEASE_INTERVAL_S
@@ -94,4 +95,6 @@ if __name__ == "__main__":
         _resolve_plugins_on_demand()
     if DAEMON_ENTRYPOINT in os.environ:
         _adjust_store_collector()
+    else:
+        _use_store()
     main()
