@@ -122,10 +122,10 @@ def wait_for_banner(port: int, timeout: float) -> bool:
                 probes.pop(0).close()
             with suppress(OSError):
                 probes.append(socket.create_connection(("127.0.0.1", port), _BANNER_S))
-            patience = _BANNER_S
+            wait_s = _BANNER_S
             if len(probes) == _MAX_PROBES:
-                patience = min(_REPLACE_PROBE_S, deadline - time.monotonic())
-            for probe in _readable(probes, patience):
+                wait_s = min(_REPLACE_PROBE_S, deadline - time.monotonic())
+            for probe in _readable(probes, wait_s):
                 probes.remove(probe)
                 with probe, suppress(OSError):
                     if probe.recv(4) == b"SSH-":
