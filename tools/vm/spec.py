@@ -222,8 +222,9 @@ def _board(spec: VmSpec, data_dirs: tuple[Path, ...]) -> Iterator[str]:
 
 def _pc(spec: VmSpec) -> Iterator[str]:
     secure = isinstance(spec.boot, Uefi) and spec.boot.secure
-    # Unused controllers cost boot time, threads and memory under emulation.
-    unused = "sata=off,smbus=off" if spec.display else "sata=off,smbus=off,i8042=off"
+    # Unused controllers cost boot time, threads and memory under emulation. OVMF needs the keyboard
+    # controller for a warm reset, with which the shim's key manager reboots.
+    unused = "sata=off,smbus=off" if spec.display or secure else "sata=off,smbus=off,i8042=off"
     yield from ("-machine", f"q35,smm={'on' if secure else 'off'},{unused}")
     yield from spec.accel.arguments
     if spec.display:

@@ -76,8 +76,8 @@ def pairs(spec: VmSpec, fds: QemuFds = FDS) -> list[tuple[str, str]]:
         pytest.param(
             {"boot": dataclasses.replace(UEFI, secure=True)},
             "-machine",
-            "q35,smm=on,sata=off,smbus=off,i8042=off",
-            id="smm",
+            "q35,smm=on,sata=off,smbus=off",
+            id="smm-and-warm-reset",
         ),
         pytest.param(
             {"boot": dataclasses.replace(UEFI, secure=True)},

@@ -12,7 +12,7 @@ _DOWN, _ENTER = "\x1b[B", "\r"
 _SECOND = (_DOWN, _ENTER)
 _BEGIN = (("Press any key to perform", (" ",)), ("Enroll hash from disk", _SECOND))
 _CONFIRM = (("View key", _SECOND), ("Enroll the key", _SECOND))
-_REBOOT = ("Reboot", (_ENTER,))
+_REBOOT = (("Reboot", (_ENTER,)), ("BdsDxe: loading", ()))
 _KEY_PAUSE_S = 0.5
 """The firmware drops what is typed while it draws a screen."""
 
@@ -27,7 +27,7 @@ def enroll_from_iso(machine: VirtualMachine) -> None:
         ("Select Key", (_ENTER,)),
         ("secure-boot.cer", (_DOWN, _DOWN, _ENTER)),  # after EFI/ and loader/
         *_CONFIRM,
-        _REBOOT,
+        *_REBOOT,
     )
 
 
@@ -35,7 +35,7 @@ def confirm_request(machine: VirtualMachine, password: str) -> None:
     """Reboot, and confirm what `strakectl secure-boot enroll` has requested."""
     start = len(machine.console.text)
     machine.ssh("sudo systemctl reboot", check=False)
-    _answer(machine, start, *_BEGIN, *_CONFIRM, ("Password", (password, _ENTER)), _REBOOT)
+    _answer(machine, start, *_BEGIN, *_CONFIRM, ("Password", (password, _ENTER)), *_REBOOT)
 
 
 def _answer(machine: VirtualMachine, start: int, *screens: tuple[str, tuple[str, ...]]) -> None:
@@ -43,7 +43,7 @@ def _answer(machine: VirtualMachine, start: int, *screens: tuple[str, tuple[str,
     console, timeout = machine.console, machine.spec.accel.scale_timeout(IDLE_TIMEOUT_S)
 
     def position(text: str, since: int) -> int:
-        event = f"MokManager shows “{text}”"
+        event = f"the console shows “{text}”"
         wait_until(lambda: text in console.text[since:], event, timeout, interval=0.5)
         return console.text.index(text, since) + len(text)
 
