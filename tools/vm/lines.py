@@ -56,8 +56,11 @@ class LineSplitter:
             lines += self._stamp(raw)
             self._line_time = now
         while len(rest) > MAX_LINE:
-            lines += self._stamp(rest[:MAX_LINE])
-            rest, self._line_time = rest[MAX_LINE:], now
+            # A firmware screen has no newlines. Its words stay whole if it is split at an escape.
+            escape = rest.rfind(b"\x1b[", 0, MAX_LINE)
+            end = escape if escape > 0 else MAX_LINE
+            lines += self._stamp(rest[:end])
+            rest, self._line_time = rest[end:], now
         self._rest = rest
         return lines
 

@@ -60,6 +60,14 @@ def test_an_endless_line_is_cut() -> None:
     assert splitter.pending == "x"
 
 
+def test_a_screen_without_newlines_is_split_between_its_rows():
+    row = "│ Enroll key from disk │"
+    splitter = LineSplitter()
+    lines = splitter.feed(f"\x1b[10;01H{row}".encode() * 1000, 0.0) + splitter.close()
+    assert len(lines) > 1
+    assert sum(line.text.count(row) for line in lines) == 1000
+
+
 def test_a_line_prints_with_its_time() -> None:
     assert str(Line(1.5, "up")) == "   1.500 up"
 

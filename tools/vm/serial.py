@@ -21,6 +21,7 @@ from tools.vm.errors import VmEnded, VmTimeout
 from tools.vm.lines import Line, LineSplitter
 
 _TAIL_LINES = 8
+_TAIL_CHARACTERS = 1500
 _MAX_WAIT_FACTOR = 3
 """The total wait is limited to this multiple of the idle timeout, even with ongoing output."""
 
@@ -146,7 +147,7 @@ class Serial:
     @property
     def tail(self) -> str:
         """The last few lines and the path of the log, as one line for error messages."""
-        last = " | ".join(self.text.splitlines()[-_TAIL_LINES:])
+        last = " | ".join(self.text.splitlines()[-_TAIL_LINES:])[-_TAIL_CHARACTERS:]
         place = f"; the full log is in {self._log}" if self._log else ""
         return f"last console output: {last or 'none'}{place}"
 

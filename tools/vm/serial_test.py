@@ -37,6 +37,14 @@ def test_a_prompt_is_found_before_its_line_ends(pair: Pair) -> None:
     assert serial.wait_for("login:", 60).line.text == "strake login:"
 
 
+def test_the_tail_of_a_firmware_screen_is_short(pair):
+    serial, guest = pair
+    guest.sendall(b"-" * 30_000 + b"Reboot")
+    serial.wait_for("Reboot", 60)
+    assert serial.tail.endswith("Reboot")
+    assert len(serial.tail) < 2000
+
+
 def test_matching_pattern_is_returned(pair: Pair) -> None:
     serial, guest = pair
     guest.sendall(b"Kernel panic - not syncing\n")
