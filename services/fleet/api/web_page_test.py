@@ -77,6 +77,31 @@ def test_page_shows_what_needs_attention(browser: Browser, url: str, start: Star
     assert browser.errors == []
 
 
+def test_requests_do_not_pile_up_on_a_slow_cluster(browser, url, start):
+    start("db.service", "[X-Fleet]\nMachineMetadata=disk=tape")
+    source = """
+        Object.assign(window, { asked: [], ticks: 0 });
+        for (const name of ["setTimeout", "setInterval"]) {
+          const real = window[name];
+          window[name] = (action, delay) => real(action, delay === 5000 ? 1 : delay);
+        }
+        const fetchNow = fetch;
+        window.fetch = (address, options) => String(address).endsWith("/reasons")
+          ? new Promise((_, fail) => asked.push(fail))
+          : fetchNow(address, options);
+        setInterval(() => asked.length && ticks++, 1);
+    """
+    browser.call("Page.enable")
+    script = browser.call("Page.addScriptToEvaluateOnNewDocument", source=source)
+    browser.open(url)
+    browser.call("Page.removeScriptToEvaluateOnNewDocument", **script)
+    browser.wait_for("ticks > 50")
+    waiting = browser.evaluate("asked.length")
+    assert waiting <= 2, "one request when the page connects, and one periodic request"
+    browser.evaluate("asked.forEach((fail) => fail())")
+    browser.wait_for(f"asked.length > {waiting}")
+
+
 def test_deep_link_explains_a_pending_unit(browser: Browser, url: str, start: Start) -> None:
     start("db@1.service", "[X-Fleet]\nMachineMetadata=disk=tape")
     browser.open(f"{url}/#db%401.service")
