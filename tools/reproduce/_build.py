@@ -13,6 +13,7 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from services.lib.proc import ProgramFailed, network_env, run
 from tools.buildsystem.pants import parse_build_error
+from tools.debian import mirrors, settings
 from tools.reproduce import _vary
 from tools.workspace import store_dir
 
@@ -136,5 +137,15 @@ def isolated_environment(base: Path, env: Mapping[str, str]) -> dict[str, str]:
         **network_env(env),
         "HOME": str(home),
         "XDG_CACHE_HOME": str(base / "cache"),
-        "STRAKE_MIRROR": str(store_dir(env) / "store"),
+        **_mirror_settings(env),
     }
+
+
+def _mirror_settings(env: Mapping[str, str]) -> dict[str, str]:
+    """Take packages from this host's store, and those that it lacks from its Debian mirror."""
+    store = store_dir(env)
+    (store / "store").mkdir(parents=True, exist_ok=True)
+    found = {settings.CONTENT: str(store / "store")}
+    if debian := mirrors.choose(store, env).debian:
+        found[settings.DEBIAN] = f"{debian.debian} {debian.security}"
+    return found
