@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -19,7 +20,7 @@ from services.lib.files import sha256
 from services.lib.proc import ProgramFailed, run
 from tools.brand import Brand, load_brand
 from tools.buildsystem.pants import parse_build_error
-from tools.reproduce import isolated_environment
+from tools.reproduce import isolated
 
 Log = Callable[[str], None]
 
@@ -82,11 +83,11 @@ def rebuild(
     own = load_brand(tree.root / BRANDS / brand)
     built = artifact_set(tree.root, own, version)
     args = [str(tree.root / "pants"), "--no-pantsd", "--no-dynamic-ui", "package", *built.targets]
-    env = dict(os.environ) if shared_caches else isolated_environment(work, os.environ)
     try:
-        run(args, env=env, cwd=tree.root, on_line=log, stop_signal=signal.SIGINT)
-        if built.packages:
-            run([tree.root / "strake", "package"], env=env, cwd=tree.root, on_line=log)
+        with nullcontext(dict(os.environ)) if shared_caches else isolated(work, os.environ) as env:
+            run(args, env=env, cwd=tree.root, on_line=log, stop_signal=signal.SIGINT)
+            if built.packages:
+                run([tree.root / "strake", "package"], env=env, cwd=tree.root, on_line=log)
     except ProgramFailed as failure:
         raise parse_build_error(
             f"{manifest.version}", failure.tail, " ".join(built.targets)

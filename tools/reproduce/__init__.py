@@ -5,17 +5,13 @@ differ in the settings that commonly leak into builds: directory, umask, time zo
 name, user, home directory and CPU count (`VARIATIONS`). Artifacts are compared by digest, and
 diffoscope explains any that differ.
 
-`_build` runs one build, `_vary` applies a variation to its process, and `_compare` compares.
+`_build` runs one build, `_isolate` gives it caches of its own, `_vary` applies a variation to its
+process, and `_compare` compares.
 """
 
-from tools.reproduce._build import (
-    VARIATIONS,
-    Variation,
-    build_varied,
-    copy_tree,
-    isolated_environment,
-)
+from tools.reproduce._build import VARIATIONS, Variation, build_varied, copy_tree
 from tools.reproduce._compare import Comparison, compare, explain
+from tools.reproduce._isolate import isolated
 
 __all__ = [
     "VARIATIONS",
@@ -25,5 +21,5 @@ __all__ = [
     "compare",
     "copy_tree",
     "explain",
-    "isolated_environment",
+    "isolated",
 ]

@@ -11,19 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib.errors import StrakeError
-from services.lib.proc import ProgramFailed, network_env, run
+from services.lib.proc import ProgramFailed, run
 from tools.buildsystem.pants import parse_build_error
-from tools.debian import mirrors, settings
 from tools.reproduce import _vary
-from tools.workspace import store_dir
-
-_INHERITED_ENV = (
-    "PATH",
-    "PYENV_ROOT",
-    "PANTS_BOOTSTRAP_PYTHON",
-    "STRAKE_PYTHON",
-    "LD_LIBRARY_PATH",
-)
+from tools.reproduce._isolate import isolated
 
 
 class ReproduceError(StrakeError):
@@ -78,9 +69,9 @@ def build_varied(
     """
     tree = work / variation.name / variation.directory
     copy_tree(root, tree)
-    command = _command(target, variation, tree, work / variation.name)
     try:
-        run(command, on_line=on_line)
+        with isolated(work / variation.name, os.environ) as env:
+            run(_command(target, variation, tree, env), on_line=on_line)
     except ProgramFailed as failure:
         raise parse_build_error(
             f"{target} ({variation.name} build)", failure.tail, target
@@ -108,7 +99,7 @@ def copy_tree(root: Path, target: Path) -> None:
                 (target / name).chmod(source.stat().st_mode | 0o200)
 
 
-def _command(target: str, variation: Variation, tree: Path, base: Path) -> list[str]:
+def _command(target: str, variation: Variation, tree: Path, env: Mapping[str, str]) -> list[str]:
     varied = {"TZ": variation.timezone, "LC_ALL": variation.locale}
     config = {
         "umask": variation.umask,
@@ -116,36 +107,7 @@ def _command(target: str, variation: Variation, tree: Path, base: Path) -> list[
         "uid": variation.uid,
         "cpus": variation.cpus,
         "cwd": str(tree),
-        "env": isolated_environment(base, os.environ) | varied,
+        "env": {**env, **varied},
         "argv": [str(tree / "pants"), "--no-pantsd", "--no-dynamic-ui", "package", target],
     }
     return [sys.executable, "-I", "-S", str(Path(_vary.__file__).resolve()), json.dumps(config)]
-
-
-def isolated_environment(base: Path, env: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables for a build whose home directory and caches are below `base`."""
-    home = base / "home"
-    home.mkdir(parents=True, exist_ok=True)
-    passed = {name: env[name] for name in env if name in _INHERITED_ENV or name.startswith("PIP_")}
-    pip_config = Path(env.get("HOME", "/")) / ".config/pip/pip.conf"
-    if pip_config.is_file():
-        passed.setdefault("PIP_CONFIG_FILE", str(pip_config))
-    if "PYENV_ROOT" not in passed and (Path(env.get("HOME", "/")) / ".pyenv").is_dir():
-        passed["PYENV_ROOT"] = str(Path(env.get("HOME", "/")) / ".pyenv")
-    return {
-        **passed,
-        **network_env(env),
-        "HOME": str(home),
-        "XDG_CACHE_HOME": str(base / "cache"),
-        **_mirror_settings(env),
-    }
-
-
-def _mirror_settings(env: Mapping[str, str]) -> dict[str, str]:
-    """Take packages from this host's store, and those that it lacks from its Debian mirror."""
-    store = store_dir(env)
-    (store / "store").mkdir(parents=True, exist_ok=True)
-    found = {settings.CONTENT: str(store / "store")}
-    if debian := mirrors.choose(store, env).debian:
-        found[settings.DEBIAN] = f"{debian.debian} {debian.security}"
-    return found
