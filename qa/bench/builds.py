@@ -158,7 +158,8 @@ def _copy(root: Path, work: Path) -> Iterator[Path]:
 
 def _first_source(directory: Path, pattern: str) -> Path:
     for path in sorted(directory.rglob(pattern)):
-        if not path.name.endswith("_test.py"):
+        # Every build step imports services/__init__.py, so a change there is not typical.
+        if not path.name.endswith(("_test.py", "__init__.py")):
             return path
     raise BenchError(f"no file to modify: nothing in {directory} matches {pattern}")
 
