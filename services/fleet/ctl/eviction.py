@@ -38,8 +38,12 @@ def list_certificates(client: Client, flags: Arguments) -> int:
     )
 
 
-def find(machines: Sequence[Json], text: str) -> Json:
-    """Look up a machine by ID prefix, address, host name or label. Raises FleetError."""
+def find(machines: Sequence[Json], text: str, *, prefer_up: bool = False) -> Json:
+    """Look up a machine by ID prefix, address, host name or label. Raises FleetError.
+
+    A reinstalled machine has two records with one address. `prefer_up` selects the one that is up.
+    An eviction must not, because it may be meant for either.
+    """
     prefix = text.partition("/")[0].removesuffix("...").lower()
     found = [
         each
@@ -48,6 +52,8 @@ def find(machines: Sequence[Json], text: str) -> Json:
         or text.lower() in (each["address"], each["hostname"].lower())
     ]
     found = [each for each in found if each["state"] not in _GONE] or found
+    if prefer_up and len({each["address"] for each in found}) == 1:
+        found = [each for each in found if each["state"] == "up"] or found
     if not found:
         raise FleetError(f"No machine matches {text}", command="fleetctl list-certificates")
     if len(found) > 1:

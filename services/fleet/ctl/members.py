@@ -87,7 +87,7 @@ def promote(client: Client, flags: Arguments) -> int:
 
 def demote(client: Client, flags: Arguments) -> int:
     listing = arguments.call(client, "GET", "machines")
-    machine = eviction.find(listing["machines"], arguments.expect(flags, "machine"))
+    machine = eviction.find(listing["machines"], arguments.expect(flags, "machine"), prefer_up=True)
     with eviction.another_member(client, flags, listing, machine) as other:
         _, result = _order(other, flags, "worker")
         _await_role(other, flags, machine, "worker")
@@ -103,7 +103,8 @@ def demote(client: Client, flags: Arguments) -> int:
 def _order(client: Client, flags: Arguments, role: str) -> tuple[Json, Json]:
     """Tell a machine to change its role, and wait until it has begun to. Raises FleetError."""
     text = arguments.expect(flags, "machine")
-    machine = eviction.find(arguments.call(client, "GET", "machines")["machines"], text)
+    machines = arguments.call(client, "GET", "machines")["machines"]
+    machine = eviction.find(machines, text, prefer_up=True)
     path, deadline = f"machines/{machine['id']}/role", time.monotonic() + _ACCEPT_S
     result = calls.call(client, "POST", path, {"role": role})
     say(f"Waiting for {_label(machine)} to become a {role}")

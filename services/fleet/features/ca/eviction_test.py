@@ -90,3 +90,16 @@ def test_finding_a_machine():
     for text, message in ("ab", "Several"), ("10.0.0", "No machine"), ("...", "No machine"):
         with pytest.raises(FleetError, match=message):
             find(rows, text)
+
+
+@pytest.mark.parametrize("state", ["replaced", "removed", "down"])
+def test_finding_a_reinstalled_machine(state):
+    old = {"id": "ab12", "address": "10.0.0.1", "hostname": "web", "state": state}
+    new = old | {"id": "cd34", "state": "up"}
+    for text in "10.0.0.1", "web":
+        assert find([old, new], text, prefer_up=True) == new
+        with pytest.raises(FleetError, match="Several"):
+            find([old, new], text)
+    assert find([old, new], "ab12", prefer_up=True) == old
+    with pytest.raises(FleetError, match="Several"):
+        find([old, new | {"address": "10.0.0.2"}], "web", prefer_up=True)
