@@ -79,7 +79,8 @@ def evict_too_many(site: Site) -> None:
     dead = others[: len(others) - len(others) // 2]
     for member in dead:
         succeed(member, "systemctl kill --signal=STOP etcd")
-    site.admin_fails(f"fleetctl evict --no-block {live.address}", "quorum|etcd|in time")
+    machine_id = output(live, "cat /etc/machine-id")
+    site.admin_fails(f"fleetctl evict --no-block {machine_id}", "quorum|etcd|in time")
     for member in dead:
         succeed(member, "systemctl kill --signal=CONT etcd")
 
@@ -133,6 +134,8 @@ def _follow_rotation(site: Site) -> None:
 def wipe_etcd(site: Site) -> None:
     """Only a bare majority has the last writes, and one of it loses its data in a power cut."""
     wiped, *others = site.shuffled_members()
+    wiped.reboot()  # From the second boot on, the config loads etcd's unit through an alias.
+    rules.check(site)
     behind = others[: (len(site.members) - 1) // 2]
     for member in behind:
         succeed(member, "systemctl stop etcd")
