@@ -37,8 +37,13 @@ def test_every_command_has_a_help_text(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("words", "memory", "outside"),
-    [((), 1024, True), (("--check",), 512, False), (("--check", "--memory", "96"), 96, False)],
-    ids=["interactive", "check", "explicit memory"],
+    [
+        ((), 1024, True),
+        (("--check",), 512, False),
+        (("--check", "--memory", "96"), 96, False),
+        (("--netdev", "user,id=net0,restrict=on"), 1024, False),
+    ],
+    ids=["interactive", "check", "explicit memory", "explicit network"],
 )
 def test_boot_sets_memory_and_network_access(
     monkeypatch: pytest.MonkeyPatch,

@@ -98,6 +98,7 @@ firmware_option = click.option(
 @click.option("--keep", is_flag=True, help="Reuse the disk and the TPM of the previous run.")
 @click.option("--check", is_flag=True, help="Boot headless, print a report, and exit.")
 @click.option("--json", "as_json", is_flag=True, help="With --check: print the report as JSON.")
+@click.option("--netdev", default="", hidden=True, help="For tests: the value of QEMU's -netdev.")
 def boot(
     name: str,
     memory: int | None,
@@ -116,6 +117,7 @@ def boot(
     keep: bool,
     check: bool,
     as_json: bool,
+    netdev: str,
 ) -> None:
     """Build the image, boot it, and log in as core on its serial console.
 
@@ -139,6 +141,8 @@ def boot(
         raise click.UsageError("--json requires --check")
     if direct and firmware == "bios":
         raise click.UsageError("--direct and --firmware exclude each other")
+    if netdev and cloud:
+        raise click.UsageError("--netdev and --cloud exclude each other")
     if image and flavor != flavors.DEFAULT:
         raise click.UsageError("--image and --flavor exclude each other")
     if image and is_given("architecture"):
@@ -157,7 +161,8 @@ def boot(
         disk_size=disk_size,
         keep=keep,
         tpm=tpm,
-        outbound=not check,
+        outbound=not (check or netdev),
+        netdev=netdev,
         extra=fw_cfg_args(config) if config and not cloud else (),
     )
     if architecture == architectures.ARM64:

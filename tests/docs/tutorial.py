@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -17,11 +19,19 @@ from services.lib import locks
 from tests.docs.manual import DOCS, PAGES, ROOT
 from tests.docs.terminal import Terminal
 from tests.source_tree import copy_source_tree
+from tools.vm import relay
 from tools.workspace import cache_dir
 
 _COMMAND = re.compile(r"^[^\n]*<<'END'\n.*?^END$|^[^\n]+$", re.MULTILINE | re.DOTALL)
 _SETTINGS = (".pip", ".config/pip", ".config/strake")
 """The user's mirror settings, which the reader's home directory gets too."""
+_RELAY = shlex.join((sys.executable, "-I", "-S", relay.__file__, "8080")).replace(",", ",,")
+_NETWORK = f"user,id=net0,restrict=on,host=10.0.2.1,guestfwd=tcp:10.0.2.2:8080-cmd:{_RELAY}"
+"""A network in which the machine reaches only `./strake serve`, at its usual address.
+
+A reader's machine also reaches the Internet, where it contacts time servers and its brand's server.
+QEMU cannot forward its own address, so `host` moves that.
+"""
 
 
 @contextmanager
@@ -104,6 +114,8 @@ def _run(place: str, command: str, terminals: dict[str, Terminal]) -> str:
     if place == "vm":
         return terminals["third"].run_on_machine(command)
     terminal = terminals[place]
+    if place == "third":
+        command = shlex.join([*shlex.split(command, comments=True), "--netdev", _NETWORK])
     terminal.type(f"{command}\n")
     if place == "second":
         url = terminal.expect(r"http://127\.0\.0\.1:8080")[0]
