@@ -35,6 +35,7 @@ _RECORD: Final = Struct("<IIIIBBH")
 _CHECKED: Final = Struct("<IIIBI")
 _CRC: Final = Struct("<I")
 _END: Final = 0xA5
+_ZEROS: Final = bytes(64 << 10)
 
 
 class RecordType(IntEnum):
@@ -205,7 +206,7 @@ def _read(view: memoryview, salt: int, at: int) -> tuple[Record, int] | None:
 
 def _check_tail(file: str, data: bytes, salt: int, at: int) -> int:
     """Return the end of the torn write at `at`. Raises CorruptError if the data is corrupt."""
-    end = at + len(data[at:].rstrip(b"\0"))
+    end = _written_end(data, at)
     if end == at:
         return at
     later = _later_batch(data, salt, at)
@@ -214,6 +215,18 @@ def _check_tail(file: str, data: bytes, salt: int, at: int) -> int:
     if not _has_missing_bytes(memoryview(data), salt, at, end):
         raise CorruptError(file, at, "corrupt record that a torn write cannot explain")
     return end
+
+
+def _written_end(data: bytes, at: int) -> int:
+    """Return the offset after the last nonzero byte from `at` onward, or `at` if there is none.
+
+    Most of a new segment is preallocated zeros, so they are skipped in blocks, and not copied.
+    """
+    end = len(data)
+    while data.endswith(_ZEROS, at, end):
+        end -= len(_ZEROS)
+    start = max(at, end - len(_ZEROS))
+    return start + len(data[start:end].rstrip(b"\0"))
 
 
 def _later_batch(data: bytes, salt: int, at: int) -> int | None:

@@ -154,6 +154,20 @@ def test_any_flipped_bit_is_refused_and_located(where: tuple[int, int], bit: int
     assert original == 0 and expected == log_of(filled())
 
 
+@pytest.mark.parametrize("blocks", [0, 1, 3])
+@pytest.mark.parametrize("nudge", [-1, 0, 1])
+def test_a_stray_byte_is_found_anywhere_in_the_preallocated_zeros(blocks: int, nudge: int) -> None:
+    size = 1 << 20
+    files = MemoryFiles()
+    Wal(files, 7, 8, size).append(entries_at(1, 1, [b"x"]), HardState(1, 1, 1)).execute()
+    clean = scan_wal(files)
+    assert clean is not None and clean.tail.torn_end == clean.tail.end
+    at = min(size - 1, size - blocks * (64 << 10) + nudge)
+    files.volatile[files.names()[0]][at] = 1
+    torn = scan_wal(files)
+    assert torn is not None and (torn.tail.end, torn.tail.torn_end) == (clean.tail.end, at + 1)
+
+
 def log_of_or_error(files: MemoryFiles) -> tuple[list[Entry], HardState] | CorruptError:
     try:
         return log_of(files)
