@@ -8,7 +8,13 @@ python_test_utils(
 
 python_tests(
     name="tests",
-    sources=["configs_test.py", "flags_test.py", "sources_test.py", "structure_test.py"],
+    sources=[
+        "configs_test.py",
+        "flags_test.py",
+        "sources_test.py",
+        "structure_test.py",
+        "tutorial_test.py",
+    ],
     dependencies=[
         "//:build-tool",
         "//:licence",
