@@ -62,6 +62,16 @@ class Row:
         """The value with its unit, for people."""
         return self._with_unit(f"{self._display.convert(self.value):.{self.decimals}f}")
 
+    @property
+    def goal(self) -> str:
+        """The limit and the target in words, each with whether it is met."""
+        bounds = (("limit", self.limit, self.met), ("target", self.target, self.target_met))
+        return "; ".join(
+            f"{kind} {self.format_bound(bound)}: {'met' if met else 'missed'}"
+            for kind, bound, met in bounds
+            if bound is not None
+        )
+
     def format_bound(self, bound: float | None) -> str:
         """Return the limit or the target in the unit of `measured`."""
         if bound is None:

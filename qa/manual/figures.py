@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import compress
 
 from qa.bench.results import Run
 from qa.manual.markdown import GenerateError, code, page, table
 
 PAGE = "start/measured.md"
+_HEADINGS = ("Measurement", "Value", "Goal", "Note")
 _QUOTE = re.compile(r"\[[^]]*\](\([^) ]*measured\.md[^) ]* \"([^\"]+)\"\))")
 
 
@@ -25,12 +27,12 @@ def measurements(runs: Sequence[Run]) -> str:
         " `qa/bench/results.json`, from which this page is made."
     ]
     for run in runs:
-        rows = [(each.name, each.value, each.note) for each in run.figures]
-        width = 3 if any(note for *_, note in rows) else 2
+        rows = [(each.name, each.value, each.goal, each.note) for each in run.figures]
+        used = [any(column) for column in zip(*rows, strict=True)]
         parts += [
             f"## {run.title}",
             f"{code(run.command)}. Host: {run.host}. Source: {run.source}. {run.method}",
-            table(("Measurement", "Value", "Note")[:width], (row[:width] for row in rows)),
+            table(tuple(compress(_HEADINGS, used)), (tuple(compress(row, used)) for row in rows)),
         ]
     return page("Measurements", *parts)
 

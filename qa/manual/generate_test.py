@@ -68,6 +68,19 @@ def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):
         figures.with_current_figures("a.md", quote.format("1 MB", "invented"), runs)
 
 
+def test_the_page_says_whether_limits_and_targets_are_met(tmp_path):
+    file = tmp_path / "results.json"
+    file.write_text("[]")
+    rows = [Row("memory", 85, "MiB", 95, target=80), Row("time", 3, "s")]
+    results.record(file, "Image", "bench image", "commit a", rows)
+    assert figures.measurements(results.load(file)).splitlines()[-4:] == [
+        "| Measurement | Value | Goal |",
+        "| --- | --- | --- |",
+        "| memory | 85.0 MiB | limit 95 MiB: met; target 80 MiB: missed |",
+        "| time | 3.0 s |  |",
+    ]
+
+
 def test_a_new_result_keeps_the_description_of_the_method(tmp_path):
     file = tmp_path / "results.json"
     file.write_text("[]")

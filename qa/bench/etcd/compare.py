@@ -12,7 +12,7 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
 
@@ -32,6 +32,7 @@ from qa.faults.processes import LocalCluster, Member, Program, wait_healthy
 from qa.faults.stubs import Stub, channel
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
+from services.lib.plural import counted
 
 _MILLION = 1_000_000
 _RESTART_LIMIT = 10.0
@@ -60,9 +61,16 @@ class Case:
 
     @property
     def name(self) -> str:
-        """The label in the result table."""
+        """The name in the JSON output."""
         unit = "" if self.kind == WATCH else " connections" if self.is_v2 else " streams"
         return f"{self.kind}, {self.streams}{unit}"
+
+    @property
+    def label(self) -> str:
+        """The name for people."""
+        if self.kind == WATCH:
+            return f"events to {self.streams} watches"
+        return f"{self.kind}, {counted(self.streams, 'connection' if self.is_v2 else 'stream')}"
 
     @property
     def is_v2(self) -> bool:
@@ -128,9 +136,9 @@ def throughput(
             if case.is_v2 and not all(serves_v2(leader.client_url) for leader in leaders):
                 if not settings.limit_from_baseline:
                     raise LoadError("a server does not serve the v2 API with --enable-v2")
-                progress(f"skipping {case.name}: the other checkout has no v2 API")
+                progress(f"skipping {case.label}: the other checkout has no v2 API")
                 continue
-            progress(f"{members} members: {case.name}")
+            progress(f"{counted(members, 'node')}: {case.label}")
             results = _rounds(case, clusters, leaders, settings, work)
             rows.append(_row(case, members, settings, results))
         return rows
@@ -175,9 +183,9 @@ def _row(case: Case, members: int, settings: Settings, results: list[list[Sample
         target = 100 / factor
     cpu = [median(s.cpu_us for s in samples) for samples in results]
     note = f"{ours:.0f}/s against {baseline:.0f}/s, CPU {cpu[0]:.0f} µs against {cpu[1]:.0f} µs"
-    size = f"{members} node{'s' if members > 1 else ''}{', TLS' if settings.tls else ''}"
-    cost = 100 * baseline / ours
-    return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target=target, display=_AS_FAST)
+    size = f"{counted(members, 'node')}{', TLS' if settings.tls else ''}"
+    cost, display = 100 * baseline / ours, replace(_AS_FAST, name=f"{size}: {case.label}")
+    return Row(f"{size}: {case.name}", cost, "%", limit, note, 2, target=target, display=display)
 
 
 def _leader(cluster: LocalCluster) -> Member:

@@ -32,6 +32,12 @@ def test_throughput_beside_upstream_has_a_target(kind, streams, members, verdict
     assert [result.as_dict()[key] for key in ("value", "unit", "met")] == [77.52, "%", None]
 
 
+def test_json_keeps_its_name_and_people_get_the_singular():
+    result = row("put", 1, 1)
+    assert result.as_dict()["name"] == "1 node: put, 1 streams"
+    assert result.label == "1 node: put, 1 stream"
+
+
 def test_the_slowest_round_of_another_checkout_is_a_limit():
     result = row("put", 1, 1, beside=True)
     assert "1.29 times as fast  0.8 times as fast  ok" in table([result])

@@ -15,7 +15,7 @@ from pathlib import Path
 from statistics import median_high
 from typing import NamedTuple
 
-from qa.bench import Row
+from qa.bench import Display, Row
 from qa.bench.etcd.fanout import fan_out
 from qa.bench.etcd.load import LoadError, resident_bytes
 from qa.faults.processes import LocalCluster, Member, Program, wait_healthy
@@ -52,8 +52,9 @@ def rows(
     except LoadError as error:  # upstream's proxy drops a stream that it cannot write for 50 ms
         notes = [f"{other}: {error.message}", "", ""]
     name = f"grpc-proxy, {WATCHERS} watchers"
+    count = Display("", name=f"{name}: watchers on the store")
     return [
-        Row(f"{name}: on the store", ours.store_watchers, "watchers", 1, notes[0], decimals=0),
+        Row(f"{name}: on the store", ours.store_watchers, "watchers", 1, notes[0], 0, None, count),
         Row(f"{name}: an event to all", ours.event_ms, "ms", note=notes[1]),
         Row(f"{name}: memory", ours.memory_mib, "MiB", note=notes[2]),
     ]
