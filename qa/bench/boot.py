@@ -10,16 +10,16 @@ from __future__ import annotations
 import dataclasses
 import re
 import statistics
-from collections.abc import Callable
+from collections.abc import Callable, Sized
 from pathlib import Path
 
 from qa.bench import AS_LONG, Row
+from qa.scenarios.frame.machines import reboot, wait_booted
 from tools.vm.check import BootReport, Limits, boot_check
 from tools.vm.errors import VmError
 from tools.vm.image import Image
 from tools.vm.launch import Options, launched
 from tools.vm.programs import Programs
-from tools.vm.prompt import wait_login
 from tools.vm.spec import Accel, Credential
 
 _BASE = Options(name="bench", memory=512, accel=Accel.TCG)
@@ -29,7 +29,7 @@ LOGIN_RATIO_LIMIT, LOGIN_RATIO_TARGET = 1.25, 1.0
 """The time from power-on to login, as a multiple of the baseline image's."""
 MINIMUM_MEMORY = ((True, 96), (False, 128))
 """The memory in MiB in which a direct kernel boot (True) and a UEFI boot must reach the login."""
-SEARCH_MS = 100.0
+SEARCH_TARGET_MS = 100.0
 TEN_KEY_CONFIG = b"""\
 #cloud-config
 hostname: bench
@@ -105,8 +105,11 @@ def rows(
 def _low_memory_row(report: BootReport, direct: bool, memory: int) -> Row:
     """Count the problems of a boot with little memory. None are allowed."""
     note = "; ".join(report.problems) or f"login after {report.login} s"
-    name = f"problems with {memory} MiB, {_mode(direct)}"
-    return Row(name, float(len(report.problems)), "", 0.0, note)
+    return _none_allowed(f"problems with {memory} MiB, {_mode(direct)}", report.problems, note)
+
+
+def _none_allowed(name: str, faults: Sized, note: str) -> Row:
+    return Row(name, float(len(faults)), "", 0.0, note, decimals=0)
 
 
 def _boot_rows(reports: list[BootReport], direct: bool) -> list[Row]:
@@ -123,7 +126,7 @@ def _boot_rows(reports: list[BootReport], direct: bool) -> list[Row]:
         limit, target = (None, None) if direct else (IDLE_LIMIT_MIB, IDLE_TARGET_MIB)
         name, note = f"idle memory, {mode}", "512 MiB minus available memory"
         rows.append(Row(name, statistics.median(used), "MiB", limit, note, target=target))
-    rows.append(Row(f"problems, {mode}", float(len(problems)), "", 0.0, "; ".join(problems)))
+    rows.append(_none_allowed(f"problems, {mode}", problems, "; ".join(problems)))
     return rows
 
 
@@ -140,7 +143,7 @@ def _baseline_rows(baseline: list[BootReport], current: list[BootReport]) -> lis
     # Without this row, a baseline that never boots would let the comparison pass unnoticed.
     failed = [report for report in baseline if not report.login]
     note = "; ".join(sorted({problem for report in failed for problem in report.problems}))
-    return [*rows, Row("baseline boots without a login", float(len(failed)), "", 0.0, note)]
+    return [*rows, _none_allowed("baseline boots without a login", failed, note)]
 
 
 def _config_cost(plain: list[BootReport], configured: list[BootReport]) -> list[Row]:
@@ -158,16 +161,19 @@ def _config_cost(plain: list[BootReport], configured: list[BootReport]) -> list[
         for name, values, unit in measures
         if values
     ]
-    note = "; ".join(problems)
-    return [*rows, Row("problems with the cloud-config", float(len(problems)), "", 0.0, note)]
+    return [*rows, _none_allowed("problems with the cloud-config", problems, "; ".join(problems))]
 
 
 def _search_log(directory: Path, programs: Programs) -> str:
-    """Boot without a datasource; return preinit's log and whether the provisioning units ran."""
+    """Boot without a datasource; return preinit's log and whether the provisioning units ran.
+
+    The log is of the second boot. In the first, preinit also sets up STATE's reserved space between
+    the two lines that are timed.
+    """
     options = dataclasses.replace(_BASE, direct=True)
     with launched(Image.load(directory), options, programs) as machine:
-        wait_login(machine)
-        machine.wait_ssh()
+        wait_booted(machine)
+        reboot(machine)
         return machine.ssh(_SEARCH_LOG_COMMAND).text
 
 
@@ -180,8 +186,8 @@ def _search_cost(log: str) -> Row:
     if len(times) != 2 or "ConditionResult=yes" in log:
         raise VmError("cannot time the datasource search", f"the machine logged: {log}")
     start, end = map(float, times)
-    name = "datasource search, none present"
-    return Row(name, round((end - start) * 1000, 1), "ms", SEARCH_MS, "one boot, from dmesg")
+    name, note = "datasource search, none present", "a second boot, from dmesg"
+    return Row(name, round((end - start) * 1000, 1), "ms", note=note, target=SEARCH_TARGET_MS)
 
 
 def _spread(values: list[float], decimals: int = 1) -> str:

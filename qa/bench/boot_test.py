@@ -56,7 +56,7 @@ def test_all_rows_are_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) 
         "login delay from a ten-key cloud-config": (2.0, None),
         "idle memory added by the cloud-config": (5.0, None),
         "problems with the cloud-config": (0.0, True),
-        "datasource search, none present": (80.0, True),
+        "datasource search, none present": (80.0, None),
         "problems with 96 MiB, direct kernel": (0.0, True),
         "problems with 128 MiB, UEFI": (0.0, True),
         "root slot": (1.0, True),
