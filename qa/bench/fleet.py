@@ -41,7 +41,7 @@ PARTITIONS = 1000
 TENTHS = 10
 ROUNDS = 5
 """A tenth of a round takes about a second and is noisy, so the median of several rounds is used."""
-MAX_MEMORY = 1.5 * GB
+MAX_MEMORY = 1.6e9
 MAX_SLOWDOWN = 1.25
 """The maximum ratio between the CPU time of the last tenth of a round and that of the first."""
 
@@ -123,9 +123,8 @@ def simulate_partitions(progress: Callable[[str], None]) -> Row:
             for violation in (*scenario.convergence_errors(), *scenario.world.violations)
         ]
         count, seed = count + scenario.partitions, seed + 1
-    return Row(
-        f"{count} simulated partitions: violations", len(violations), "", 0, "".join(violations[:1])
-    )
+    name = f"{count} simulated partitions: violations"
+    return Row(name, len(violations), "", 0, "".join(violations[:1]), decimals=0)
 
 
 def _rows(size: ClusterSize, rounds: Sequence[Measurement]) -> list[Row]:
