@@ -41,7 +41,7 @@ def bench() -> None:
 
     \b
     ./strake bench image
-    ./strake bench image --record && ./strake docs generate    update the manual's figures
+    ./strake bench containers --record && ./strake docs generate    update the manual's figures
 
     A limit must hold: a result that breaks it is marked FAILED, and the exit status is 1. A target
     is only reported as met or missed. Run benchmarks on an idle machine.
