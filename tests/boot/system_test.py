@@ -36,6 +36,20 @@ configure 2
 """
 """Script that adds a foreign route and rule, changes networkd's own, and restarts networkd."""
 
+ABORT_LOGIN = """\
+set -e
+useradd --create-home slow
+manager=user@$(id -u slow).service
+printf '%s\\n' '[Service]' 'ExecStartPre=sh -c "until test -e /run/aborted; do sleep 0.1; done"' |
+    install -D -m 644 /dev/stdin /run/systemd/system/$manager.d/wait.conf
+systemd-run --unit=slow-login --collect runuser --login slow --command true
+timeout 120 sh -c "until systemctl show -P SubState $manager | grep start-pre; do sleep 0.1; done"
+systemctl stop slow-login
+touch /run/aborted
+timeout 120 sh -c "until journalctl -u 'session-*.scope' | grep 'No PIDs left'; do sleep 0.2; done"
+"""
+"""Script that ends a login while it waits for the user's service manager."""
+
 
 @pytest.fixture(scope="module")
 def lab(way: Backend) -> Iterator[Lab]:
@@ -77,6 +91,11 @@ def test_networkd_replaces_its_own_routes_and_keeps_the_others(system: System) -
     destinations = {line.split()[0] for line in routes.splitlines()}
     assert destinations == {"192.0.2.0/24", "198.51.100.2", "203.0.113.0/24"}
     assert set(re.findall(r"lookup (\d+)", rules)) == {"102", "2004"}
+
+
+def test_an_aborted_login_does_not_degrade_the_system(system: System) -> None:
+    system.run(ABORT_LOGIN)
+    assert system.run(STATE, check=False).text.split() == ["running"]
 
 
 def test_failed_health_check_degrades_the_system_until_disabled(system: System) -> None:
