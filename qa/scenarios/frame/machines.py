@@ -180,7 +180,7 @@ def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
     """Wait until the machine has finished booting, and return the version that it runs.
 
     An unhealthy release that is not yet marked good reboots the machine until boot counting falls
-    back to the other release. This function waits through those reboots.
+    back to the other release. This function waits through those reboots, and logs each.
 
     Raises:
         ScenarioError: the machine booted, but is not healthy.
@@ -194,6 +194,7 @@ def wait_booted(machine: VirtualMachine, since: int = 0) -> Version:
         settled = machine.ssh(_WAIT_FOR_BOOT, check=False, timeout=UPDATE_TIMEOUT_S)
         if settled.returncode != CONNECTION_LOST:
             break
+        _log.warning("the machine rebooted before it had finished booting")
     state = settled.text.strip()
     if state != HEALTHY:
         failed = machine.ssh("systemctl --failed --plain --no-legend", check=False).text

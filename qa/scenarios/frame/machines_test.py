@@ -40,7 +40,7 @@ def test_only_the_new_release_is_unhealthy(tmp_path: Path) -> None:
     [([255, 255], 1), ([0, 255], 2), ([255] * 7, 2)],
     ids=["dropped-logins", "reboot-after-login", "reboot-before-login"],
 )
-def test_only_a_reboot_means_waiting_for_another_prompt(monkeypatch, statuses, boots):
+def test_only_a_reboot_means_waiting_for_another_prompt(monkeypatch, caplog, statuses, boots):
     left, wait_login = iter(statuses), Mock()
 
     def ssh(command, **_):
@@ -51,6 +51,7 @@ def test_only_a_reboot_means_waiting_for_another_prompt(monkeypatch, statuses, b
     monkeypatch.setattr(machines, "_LOGIN_PAUSE_S", 0)
     assert machines.wait_booted(Mock(ssh=ssh)) == NEW
     assert wait_login.call_count == boots
+    assert caplog.text.count("the machine rebooted") == boots - 1
 
 
 def test_a_server_can_be_unplugged(tmp_path: Path) -> None:
