@@ -23,6 +23,7 @@ _SECTIONS = {
     "path": {"Unit", "Path", "Install"},
     "timer": {"Unit", "Timer", "Install"},
     "slice": {"Unit", "Slice", "Install"},
+    "scope": {"Unit", "Scope"},
     "target": {"Unit", "Install"},
     "mount": {"Unit", "Mount", "Install"},
     "automount": {"Unit", "Automount", "Install"},
