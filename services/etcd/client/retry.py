@@ -60,6 +60,9 @@ _REJECTED_UNAPPLIED = frozenset({NO_LEADER, NOT_CAPABLE, NOT_FOR_LEARNERS})
 """Errors that a member returns before it has acted on the request."""
 _WRITE_FAILED = "Internal error from Core"
 """gRPC reports this instead of the real status if a stream closes during a write."""
+_ABANDONED = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
+_BROKEN_OFF = ("Stream removed", "Received RST_STREAM", "internal error")
+"""Prefixes of the messages for a stream that was reset, and for a handler that crashed."""
 
 
 def judge(effect: Effect, status: grpc.StatusCode, text: str, alone: bool = False) -> Verdict:
@@ -78,7 +81,7 @@ def judge(effect: Effect, status: grpc.StatusCode, text: str, alone: bool = Fals
         if effect is Effect.REPEATABLE or had_no_effect:
             return Verdict.ELSEWHERE
         return Verdict.UNKNOWN
-    if status is grpc.StatusCode.DEADLINE_EXCEEDED and effect is Effect.ONCE:
+    if effect is Effect.ONCE and (status in _ABANDONED or text.startswith(_BROKEN_OFF)):
         return Verdict.UNKNOWN
     return Verdict.FAIL
 
