@@ -113,6 +113,8 @@ class ErrorCode(Enum):
     NOT_LEADER = Status.FAILED_PRECONDITION, "etcdserver: not leader"
     NOT_CAPABLE = Status.UNAVAILABLE, "etcdserver: not capable"
     STOPPED = Status.UNAVAILABLE, "etcdserver: server stopped"
+    # Upstream exits instead. Unlike NO_SPACE, this leaves the outcome of a write open.
+    DISK_FULL = Status.UNAVAILABLE, "etcdserver: mvcc: database space exceeded"
     TIMEOUT = Status.UNAVAILABLE, "etcdserver: request timed out"
     TIMEOUT_LEADER_FAIL = (
         Status.UNAVAILABLE,

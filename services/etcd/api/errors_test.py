@@ -6,8 +6,9 @@ from services.etcd.api.errors import ErrorCode, EtcdError
 from services.lib.transport.errors import GrpcError, Status
 
 
-def test_texts_are_unique() -> None:
-    texts = [error_code.text for error_code in ErrorCode]
+def test_texts_are_unique_except_for_lack_of_space() -> None:
+    assert ErrorCode.DISK_FULL.text == ErrorCode.NO_SPACE.text
+    texts = [code.text for code in ErrorCode if code is not ErrorCode.DISK_FULL]
     assert len(set(texts)) == len(texts)
 
 

@@ -25,7 +25,9 @@ async def dispatch(request: Payload, handlers: Mapping[str, Handler]) -> Payload
     try:
         return await handlers[str(request["ask"])](request)
     except EtcdError as error:
-        return {"refused": error.error_code.name}
+        # Members of older releases do not know the name DISK_FULL.
+        full = error.error_code is ErrorCode.DISK_FULL
+        return {"refused": (ErrorCode.STOPPED if full else error.error_code).name}
     except (KeyError, ValueError):
         return {"refused": ErrorCode.UNKNOWN_METHOD.name}
 

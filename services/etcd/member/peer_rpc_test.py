@@ -108,3 +108,10 @@ def test_invalid_requests_are_rejected() -> None:
         ({"ask": "refuse"}, {"refused": "MEMBER_NOT_FOUND"}),
     ):
         assert asyncio.run(dispatch(request, handlers)) == expected
+
+
+def test_a_full_disk_is_reported_under_a_name_that_older_members_know():
+    async def renew(request):
+        raise EtcdError(ErrorCode.DISK_FULL)
+
+    assert asyncio.run(dispatch({"ask": "renew"}, {"renew": renew})) == {"refused": "STOPPED"}

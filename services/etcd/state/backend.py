@@ -89,7 +89,8 @@ class Consensus(Protocol):
 
         `data` is a serialised InternalRaftRequest, and `request_id` is its `header.ID`. `done` may
         be called before this method returns. If the outcome is not known in time, `done` receives
-        an error such as TIMEOUT or NO_LEADER, and the entry may still be applied later.
+        a timeout, STOPPED or DISK_FULL, and the entry may still be applied later. Any other error
+        comes from the state machine, and means that the entry had no effect.
         """
 
     def read_barrier(self, done: BarrierCallback) -> None:

@@ -467,7 +467,8 @@ class Replica:
             self._network.send(leadership_transfer_messages(self.node))
         self.frozen = True
         self.leader, self.role = 0, Role.FOLLOWER
-        self._refuse_all(ErrorCode.NO_SPACE if error.full else ErrorCode.CORRUPT)
+        # The other members may still commit a proposal, so the status must be UNAVAILABLE.
+        self._refuse_all(ErrorCode.DISK_FULL if error.full else ErrorCode.STOPPED)
         self._hooks.failed(error)
         self._hooks.flush()
 

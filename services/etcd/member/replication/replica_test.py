@@ -23,6 +23,7 @@ from services.etcd.storage.errors import StorageFailed
 from services.etcd.storage.records import RecordType
 from services.etcd.storage.testkit import MemoryFiles
 from services.etcd.storage.wal import SnapshotMark, Wal, replay, scan_wal
+from services.lib.transport.errors import Status
 
 TIMING = Timing(heartbeat=0.02, election=0.2)
 
@@ -193,7 +194,7 @@ def test_disk_failure_freezes_the_member_and_loses_nothing(error_code: int) -> N
         assert before.error_code is None
         leader.files.before = fail_with(error_code)
         lost = await group.propose(leader, "lost")
-        assert lost.error_code in (ErrorCode.NO_SPACE, ErrorCode.CORRUPT)
+        assert lost.error_code in (ErrorCode.DISK_FULL, ErrorCode.STOPPED)
         assert isinstance(leader.failure, StorageFailed) and leader.replica.frozen
         await until(lambda: any(m.replica.is_leader for m in group.members.values()))
         after = await group.leader()
@@ -204,6 +205,20 @@ def test_disk_failure_freezes_the_member_and_loses_nothing(error_code: int) -> N
         # The failed member rejects proposals, and its WAL is unchanged since the failure.
         assert (await group.propose(leader, "never")).error_code is ErrorCode.STOPPED
         assert leader.durable() == [b"1:before"]
+
+    in_group(3, body)
+
+
+@pytest.mark.parametrize("error_code", [errno.ENOSPC, errno.EIO], ids=["full", "broken"])
+def test_a_write_that_outlives_its_members_disk_is_not_reported_as_rejected(error_code):
+    async def body(group):
+        leader = await group.leader()
+        follower = next(m for m in group.members.values() if m is not leader)
+        await group.propose(follower, "before")
+        follower.files.before = fail_with(error_code)
+        result = await group.propose(follower, "x")
+        await until(lambda: b"2:x" in leader.machine.applied)
+        assert result.error_code.status is Status.UNAVAILABLE
 
     in_group(3, body)
 
