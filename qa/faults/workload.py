@@ -3,6 +3,7 @@
 Each operation goes through the v3 or the v2 API, at random. A deletion is recorded as a write of
 the empty value. Each client uses one member at a time, and switches to the next member after a
 failure. A client never retries a request. A write without a response is recorded as indeterminate.
+A write whose error means "not applied" is left out, so that its event would have no explanation.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from qa.faults.stubs import Stub, channel
 from qa.faults.v2_stub import V2Stub
 from services.etcd.api import rpc_pb2
 from services.etcd.client import methods
+from services.etcd.client.retry import Effect, Verdict, judge
 
 PREFIX = "/torture/"
 _TIMEOUT = 3.0
@@ -102,8 +104,9 @@ class Worker:
         request = rpc_pb2.PutRequest(key=key.encode(), value=value.encode())
         try:
             response = await self._stub.call(methods.PUT, request, _TIMEOUT)
-        except grpc.aio.AioRpcError:
-            self._record(key, Kind.WRITE, start, Outcome.UNKNOWN, value)
+        except grpc.aio.AioRpcError as error:
+            if _may_be_applied(error):
+                self._record(key, Kind.WRITE, start, Outcome.UNKNOWN, value)
             return False
         revision = response.header.revision
         self._record(key, Kind.WRITE, start, Outcome.OK, value, revision=revision)
@@ -132,8 +135,9 @@ class Worker:
         )
         try:
             response = await self._stub.call(methods.TXN, request, _TIMEOUT)
-        except grpc.aio.AioRpcError:
-            self._record(key, Kind.SWAP, start, Outcome.UNKNOWN, value, expected)
+        except grpc.aio.AioRpcError as error:
+            if _may_be_applied(error):
+                self._record(key, Kind.SWAP, start, Outcome.UNKNOWN, value, expected)
             return False
         revision = response.header.revision
         if response.succeeded:
@@ -203,6 +207,11 @@ class Worker:
         self._recorder.add(
             Operation(self._client_id, key, kind, start, end, outcome, value, expected, revision)
         )
+
+
+def _may_be_applied(error: grpc.aio.AioRpcError) -> bool:
+    """Return whether our client would report the outcome of this failed write as unknown."""
+    return judge(Effect.ONCE, error.code(), error.details() or "") is Verdict.UNKNOWN
 
 
 @dataclass(slots=True)
