@@ -97,7 +97,7 @@ def rows(
     log("write the root slot, from the delta and from the full image")
     results = [
         Row("UKI", uki / _KB, "kB", KERNEL_LIMIT),
-        Row("root slot", slot / _KB, "kB", limit, f"{change.size_ratio} times ostree's"),
+        Row("root slot", slot / _KB, "kB", limit, f"limit: {change.size_ratio} times ostree's"),
         *(Row(f"root slot with {name}", size / _KB, "kB") for name, size in others.items()),
         *_measure_apply(old, new, trees[0], work, change.time_ratio),
         _kept(old, new),
