@@ -18,10 +18,10 @@ source_tree(name="tree", sources=["**", "!docs/**/*.md", "!README.md"])
 # For the test that every scenario, end-to-end test and build step is in a tier.
 source_tree(
     name="build-files",
-    sources=["**/BUILD", "**/*_test.py", "build-support/macros.py"],
+    sources=["**/BUILD", "**/*_test.py", "build-support/*macros.py"],
 )
 # For the test of the order of imports, which also covers modules that nothing imports.
 source_tree(
     name="python-files",
-    sources=[f"{top}/**/*.py" for top in ("cli", "qa", "release", "services", "tools")],
+    sources=[f"{top}/**/*.py" for top in ("cli", "release", "services", "tests", "tools")],
 )

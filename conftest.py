@@ -7,7 +7,7 @@ import gc
 import os
 import sys
 
-pytest_plugins = ["tools.testing.cpu_time", "tools.testing.no_skips", "tools.testing.time_limit"]
+pytest_plugins = ["tests.plugins.cpu_time", "tests.plugins.no_skips", "tests.plugins.time_limit"]
 
 # Hypothesis takes seconds to compute its Unicode tables. Its default directory is in the sandbox,
 # so every batch would do that again. The virtual environment outlasts the sandboxes.

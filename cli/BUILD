@@ -1,7 +1,17 @@
 python_sources(
     sources=["*.py", "!*_test.py", "!testkit.py"],
     # app.py imports the commands by name, which Pants cannot infer.
-    overrides={"app.py": {"dependencies": [":cli", "cli/commands"]}},
+    overrides={
+        "app.py": {
+            "dependencies": [
+                ":cli",
+                "cli/commands/development",
+                "cli/commands/releases",
+                "cli/commands/system",
+                "cli/commands/testing",
+            ],
+        },
+    },
 )
 
 python_test_utils(name="kit", sources=["testkit.py"])
@@ -9,7 +19,6 @@ python_test_utils(name="kit", sources=["testkit.py"])
 python_tests(
     name="tests",
     overrides={
-        "cpython_test.py": {"dependencies": ["build-support:files"]},
         # These tests read the docs and cut releases of a small tree.
         ("docs_test.py", "first_release_test.py", "hints_test.py"): {
             "dependencies": [
@@ -21,7 +30,7 @@ python_tests(
                 "os/inventory",
                 "os/kernel:fragments",
                 "os/metal:arguments.toml",
-                "qa/bench:results",
+                "tests/bench:results",
                 "release:data",
                 "release:version",
             ],
@@ -29,8 +38,5 @@ python_tests(
         # These tests start the entry points as subprocesses instead of importing them.
         "installed_test.py": {"dependencies": ["./installed.py"]},
         "main_test.py": {"dependencies": ["./__main__.py", "./installed.py"]},
-        "setup_test.py": {
-            "dependencies": ["//:build-tool", "//:strake", "build-support:files"],
-        },
     },
 )

@@ -22,7 +22,7 @@ def main() -> int:
     def run() -> int:
         if not assembled_product() and (root := calling_product()):
             # Imported lazily: only calls from inside a product need it.
-            from cli.commands import product
+            from cli.commands.system import product
 
             if product.needs_assembled_tree(command_name()):
                 return product.run_in_assembled_tree(root, sys.argv[1:])

@@ -62,8 +62,8 @@ def _print_version(ctx: click.Context, option: click.Parameter, requested: bool)
     if not requested or ctx.resilient_parsing:
         return
     # Imported lazily to keep the startup of other commands fast.
-    from release import versions
-    from release.git import GitError, WorkTree
+    from release.source_tree import versions
+    from release.source_tree.git import GitError, WorkTree
 
     root = repo_root()
     try:
@@ -100,6 +100,6 @@ def strake(context: click.Context) -> None:
     check_options(context)
     if os.environ.get("STRAKE_CLOUD_LOGIN"):
         # Imported lazily: only the jobs of a release pipeline need it.
-        from release.pipelines.login import logged_in
+        from release.vendor.pipelines.login import logged_in
 
         context.with_resource(logged_in())

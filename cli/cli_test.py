@@ -12,8 +12,8 @@ from rich.console import Console
 
 from cli.app import strake
 from cli.command_table import COMMANDS
-from cli.commands import boot
-from cli.progress import Durations, Progress, StepRow, target_address
+from cli.commands.system import boot
+from cli.progress.builds import Durations, Progress, StepRow, target_address
 from tools.buildsystem.pants import BuildError, LogFollower, StepLine, package, parse_build_error
 from tools.vm import Options
 from tools.vm.errors import VmError, VmTimeout

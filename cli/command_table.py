@@ -22,61 +22,68 @@ class Entry:
     summary: str
 
 
+_SECTIONS = {
+    "System": (
+        ("build", "system.build", "Build a target, by default the disk image."),
+        ("boot", "system.boot", "Build the image and boot it in a virtual machine."),
+        ("ssh", "system.boot", "Log in to the running machine as core."),
+        ("console", "system.console", "Open a machine's web console (Cockpit) in a browser."),
+        ("try", "testing.try_", "Run an end-to-end scenario, such as an update."),
+        ("config", "system.config", "Validate a cloud-config, Ignition or Butane file."),
+        ("cluster", "system.cluster", "Create a secure cluster's configs and credentials."),
+        ("container", "system.container", "Build container images with BuildKit."),
+        ("brand", "system.brand", "Rebrand the system with your own name and keys."),
+        ("new", "system.product", "Create a product in its own git repository."),
+        ("base", "system.product", "Show or update the base version of a product."),
+        ("lock", "system.packages", "Resolve the Debian packages and lock them."),
+        ("bump", "system.bump", "Update the Debian packages, check them, and commit."),
+        ("mirror", "system.packages", "Maintain a local mirror of the locked packages."),
+    ),
+    "Releases": (
+        ("cut", "releases.cut", "Build, check, sign and publish a release."),
+        ("hotfix", "releases.hotfix", "Switch to a branch at a published release, to fix it."),
+        ("channels", "releases.channels", "Show the current release of each channel."),
+        ("qualify", "releases.qualify", "Run a channel's checks on a release or the work tree."),
+        ("promote", "releases.channels", "Publish a release in the next channel, unchanged."),
+        ("rollout", "releases.channels", "Set a release's signed percentage, without stages."),
+        ("withdraw", "releases.channels", "Withdraw a release from its channels."),
+        ("advise", "releases.advise", "Publish VEX documents and advisories; run this daily."),
+        ("refresh", "releases.channels", "Re-sign metadata that expires soon; run this daily."),
+        ("monitor", "releases.monitor", "Tell from outside if a repository is about to expire."),
+        ("ci", "releases.ci", "Generate release pipelines for GitHub or GitLab."),
+        ("keys", "releases.keys", "Manage the keys that sign releases."),
+        ("package", "releases.package", "Build Python packages of the services."),
+        ("repository", "releases.repository", "Configure a repository, or move it to a bucket."),
+        ("serve", "releases.serve", "Serve a release repository over HTTP."),
+        ("export", "releases.export", "Export to a registry, a USB stick, OSTree or an image."),
+        ("verify", "releases.verify", "Verify a release repository against a trusted root."),
+        ("log", "releases.log", "Show the releases of each channel with their notes."),
+        ("diff", "releases.diff", "Show the changes between two releases."),
+        ("audit", "releases.audit", "List the known vulnerabilities of releases."),
+        ("sources", "releases.sources", "Collect or publish the source code of a release."),
+        ("reproduce", "releases.reproduce", "Check that a target or a release is reproducible."),
+    ),
+    "Development": (
+        ("doctor", "development.doctor", "Check that this host can build and boot the image."),
+        ("run", "development.run", "Run etcd, fleetctl and other programs from source."),
+        (
+            "worker",
+            "development.worker",
+            "Run the build steps that other hosts send with --remote.",
+        ),
+        ("bench", "testing.bench", "Run benchmarks."),
+        ("torture", "testing.torture", "Run fault-injection tests against a service."),
+        ("completion", "development.completion", "Print a shell completion script."),
+        ("docs", "development.docs", "Build the manual as a site, and serve it."),
+        ("manual", "development.manual", "Generate man pages for these commands."),
+    ),
+}
+"""The name, the module below `cli.commands`, and the summary of each command."""
+
 COMMANDS: Mapping[str, Entry] = MappingProxyType(
     {
         name: Entry(f"cli.commands.{module}", name, section, summary)
-        for section, rows in {
-            "System": (
-                ("build", "build", "Build a target, by default the disk image."),
-                ("boot", "boot", "Build the image and boot it in a virtual machine."),
-                ("ssh", "boot", "Log in to the running machine as core."),
-                ("console", "console", "Open a machine's web console (Cockpit) in a browser."),
-                ("try", "try_", "Run an end-to-end scenario, such as an update."),
-                ("config", "config", "Validate a cloud-config, Ignition or Butane file."),
-                ("cluster", "cluster", "Create a secure cluster's configs and credentials."),
-                ("container", "container", "Build container images with BuildKit."),
-                ("brand", "brand", "Rebrand the system with your own name and keys."),
-                ("new", "product", "Create a product in its own git repository."),
-                ("base", "product", "Show or update the base version of a product."),
-                ("lock", "packages", "Resolve the Debian packages and lock them."),
-                ("bump", "bump", "Update the Debian packages, check them, and commit."),
-                ("mirror", "packages", "Maintain a local mirror of the locked packages."),
-            ),
-            "Releases": (
-                ("cut", "cut", "Build, check, sign and publish a release."),
-                ("hotfix", "hotfix", "Switch to a branch at a published release, to fix it."),
-                ("channels", "channels", "Show the current release of each channel."),
-                ("qualify", "qualify", "Run a channel's checks on a release or the work tree."),
-                ("promote", "channels", "Publish a release in the next channel, unchanged."),
-                ("rollout", "channels", "Set a release's signed percentage, without stages."),
-                ("withdraw", "channels", "Withdraw a release from its channels."),
-                ("advise", "advise", "Publish VEX documents and advisories; run this daily."),
-                ("refresh", "channels", "Re-sign metadata that expires soon; run this daily."),
-                ("monitor", "monitor", "Tell from outside if a repository is about to expire."),
-                ("ci", "ci", "Generate release pipelines for GitHub or GitLab."),
-                ("keys", "keys", "Manage the keys that sign releases."),
-                ("package", "package", "Build Python packages of the services."),
-                ("repository", "repository", "Configure a repository, or move it to a bucket."),
-                ("serve", "serve", "Serve a release repository over HTTP."),
-                ("export", "export", "Export to a registry, a USB stick, OSTree or an image."),
-                ("verify", "verify", "Verify a release repository against a trusted root."),
-                ("log", "log", "Show the releases of each channel with their notes."),
-                ("diff", "diff", "Show the changes between two releases."),
-                ("audit", "audit", "List the known vulnerabilities of releases."),
-                ("sources", "sources", "Collect or publish the source code of a release."),
-                ("reproduce", "reproduce", "Check that a target or a release is reproducible."),
-            ),
-            "Development": (
-                ("doctor", "doctor", "Check that this host can build and boot the image."),
-                ("run", "run", "Run etcd, fleetctl and other programs from source."),
-                ("worker", "worker", "Run the build steps that other hosts send with --remote."),
-                ("bench", "bench", "Run benchmarks."),
-                ("torture", "torture", "Run fault-injection tests against a service."),
-                ("completion", "completion", "Print a shell completion script."),
-                ("docs", "docs", "Build the manual as a site, and serve it."),
-                ("manual", "manual", "Generate man pages for these commands."),
-            ),
-        }.items()
+        for section, rows in _SECTIONS.items()
         for name, module, summary in rows
     }
 )

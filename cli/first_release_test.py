@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from cli.testkit import call, small_tree, stub_slow_operations
-from release.serve import PageSettings, Server
-from release.serve.watch import BackgroundVerifier
+from release.publishing.serve import PageSettings, Server
+from release.publishing.serve.watch import BackgroundVerifier
 
 PAGE = Path(__file__).resolve().parents[1] / "docs/release/first-release.md"
 _CODE_BLOCK = re.compile(r"^```sh (?:first|second|third)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -36,8 +36,8 @@ def test_a_newcomer_gets_to_a_stable_release(
     tree = small_tree(tmp_path, monkeypatch)
     stub_slow_operations(monkeypatch)
     tree.name = "acme"
-    monkeypatch.setattr("cli.commands.serve.Server", _at_any_port)
-    monkeypatch.setattr("release.serve.Server.serve_forever", lambda _: None)
+    monkeypatch.setattr("cli.commands.releases.serve.Server", _at_any_port)
+    monkeypatch.setattr("release.publishing.serve.Server.serve_forever", lambda _: None)
     monkeypatch.setenv("HOME", str(tmp_path))
     bin_ = tmp_path / "bin"
     bin_.mkdir()

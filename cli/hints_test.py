@@ -16,12 +16,12 @@ from click.testing import CliRunner
 from cli.command_table import COMMANDS
 from cli.hints import propagate_options, resolve_command, suggest, with_caller_options
 from cli.testkit import call, small_tree, stub_slow_operations
-from release.audit import testkit as audit_kit
-from release.cut.testkit import FakeTree
+from release.assurance.audit import testkit as audit_kit
+from release.workflows.cut.testkit import FakeTree
 from services.lib.errors import StrakeError
 
 ROOT = Path(__file__).resolve().parents[1]
-PACKAGES = ("cli", "qa", "release", "services", "tools")
+PACKAGES = ("cli", "release", "services", "tests", "tools")
 
 EXAMPLES = {
     "--brand": "acme",
@@ -237,9 +237,9 @@ def published(
         tree = small_tree(directory, monkeypatch)
         stub_slow_operations(monkeypatch)
         local = audit_kit.open_feeds(directory / "feeds", audit_kit.tracker())
-        monkeypatch.setattr("release.audit.feeds.load", lambda *_: local)
+        monkeypatch.setattr("release.assurance.audit.feeds.load", lambda *_: local)
         # The fake build writes no real SBOMs.
-        monkeypatch.setattr("release.audit.contents.of_published", lambda *_: ())
+        monkeypatch.setattr("release.assurance.audit.contents.of_published", lambda *_: ())
         assert call("brand", "new", "acme").exception is None
         tree.git("add", "-A")
         tree.git("commit", "-q", "-m", "Add Acme")

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-_FIRST_PARTY = ("cli", "qa", "release", "services", "tests", "tools")
+_FIRST_PARTY = ("cli", "release", "services", "tests", "tools")
 
 
 @contextmanager

@@ -106,7 +106,7 @@ def _bundled_launcher() -> Path:
     import hashlib
     from importlib.resources import files
 
-    from release.wheel.tree import FILE, unpack
+    from release.contents.wheel.tree import FILE, unpack
     from tools.buildsystem.cache import create_once
     from tools.workspace import cache_dir
 

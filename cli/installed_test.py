@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from release.wheel.tree import FILE, source_archive
+from release.contents.wheel.tree import FILE, source_archive
 
 _PROGRAM = "import sys; from cli import installed; sys.exit(installed.main())"
 _ECHO_LAUNCHER = '#!/bin/sh\necho tree $STRAKE_SOURCES $STRAKE_COMMIT "$@"\n'

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cli.hints import with_caller_options
-from cli.progress import log
+from cli.progress.builds import log
 from release.repository import Repository, public, settings
 from services.lib.errors import StrakeError
-from services.lib.plural import counted
+from services.lib.text.plural import counted
 
 
 def finish_publication(repository: Repository, options: Mapping[str, object]) -> None:

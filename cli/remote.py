@@ -95,7 +95,7 @@ def stay_local(reason: str) -> None:
 
 def load_protocol() -> None:
     """Make `tools.remote` importable, and keep gRPC's own log out of the user's terminal."""
-    from cli.protos import activate
+    from cli.caches.protos import activate
 
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")

@@ -12,7 +12,8 @@ from click.testing import CliRunner
 from cli import remote
 from cli.app import strake
 from cli.command_table import command_name
-from cli.commands import build, reproduce
+from cli.commands.releases import reproduce
+from cli.commands.system import build
 from tools.buildsystem.pants import BuildResult
 from tools.remote.endpoint import Endpoint
 from tools.remote.errors import RemoteError

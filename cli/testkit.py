@@ -10,34 +10,34 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cli.app import strake
-from qa.qualification.execute import Setting, Tick, execute
-from qa.qualification.plan import Job
-from qa.qualification.verdict import Verdict
-from release.brand.traces import ScanResult
-from release.cut.testkit import ROOT, FakeTree, make_tree
+from release.assurance.qualification.result import Outcome
 from release.manifest import Manifest
-from release.qualification.result import Outcome
 from release.repository import Payload
+from release.vendor.brand.traces import ScanResult
+from release.workflows.cut.testkit import ROOT, FakeTree, make_tree
 from services.lib.errors import StrakeError
+from tests.runner.execute import Setting, Tick, execute
+from tests.runner.plan import Job
+from tests.runner.verdict import Verdict
 from tools.buildsystem.pants import BuildResult
 from tools.debian.lock import Lock
 from tools.vm.programs import Programs
 
 _WITH_ROOT = (
-    "commands.brand",
-    "commands.build",
-    "commands.channels",
-    "commands.ci",
-    "commands.cut",
-    "commands.diff",
-    "commands.hotfix",
-    "commands.product",
-    "commands.qualify",
-    "commands.reproduce_release",
-    "completers",
-    "key_services",
+    "commands.system.brand",
+    "commands.system.build",
+    "commands.releases.channels",
+    "commands.releases.ci",
+    "commands.releases.cut",
+    "commands.releases.diff",
+    "commands.releases.hotfix",
+    "commands.system.product",
+    "commands.releases.qualify",
+    "commands.releases.reproduce_release",
+    "options.completers",
+    "options.key_services",
     "paths",
-    "release_options",
+    "options.release_options",
 )
 """The modules of `cli` whose `repo_root` must point to the small tree."""
 
@@ -72,14 +72,16 @@ def small_tree(directory: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
 
     for module in _WITH_ROOT:
         monkeypatch.setattr(f"cli.{module}.repo_root", lambda: made.root)
-    monkeypatch.setattr("cli.commands.cut.run_build", build)
-    monkeypatch.setattr("cli.commands.cut.make_packages", list)
-    monkeypatch.setattr("cli.commands.diff.run_build", build)
+    monkeypatch.setattr("cli.commands.releases.cut.run_build", build)
+    monkeypatch.setattr("cli.commands.releases.cut.make_packages", list)
+    monkeypatch.setattr("cli.commands.releases.diff.run_build", build)
     for module in ("channels", "cut"):
-        monkeypatch.setattr(f"cli.commands.{module}.boot_problems", lambda _: made.boot_problems)
-        monkeypatch.setattr(f"cli.commands.{module}.generate_delta", _fake_delta)
-    monkeypatch.setattr("cli.commands.qualify.run_build", build)
-    monkeypatch.setattr("qa.qualification.runner.execute", partial(_fake_check, made))
+        monkeypatch.setattr(
+            f"cli.commands.releases.{module}.boot_problems", lambda _: made.boot_problems
+        )
+        monkeypatch.setattr(f"cli.commands.releases.{module}.generate_delta", _fake_delta)
+    monkeypatch.setattr("cli.commands.releases.qualify.run_build", build)
+    monkeypatch.setattr("tests.runner.runner.execute", partial(_fake_check, made))
     monkeypatch.setenv("STRAKE_CALLER_DIR", str(made.root))
     monkeypatch.setenv("XDG_CACHE_HOME", str(directory / "cache"))
     return made
@@ -92,20 +94,20 @@ def stub_slow_operations(monkeypatch: pytest.MonkeyPatch) -> None:
         return {each.name: each.sha256 for each in manifest.artifacts}
 
     results: dict[str, object] = {
-        "boot._run_interactive": None,
-        "boot.vm_programs": Programs(Path("/")),
-        "boot.run_build": BuildResult(()),
-        "brand.find_traces": ScanResult(),
-        "brand.lock_packages": Lock(0, (), (), {}),
-        "brand.run_build": None,
-        "build.run_build": BuildResult(()),
-        "container.activate": None,
-        "docs._outdated": {},
-        "packages._lock": None,
+        "system.boot._run_interactive": None,
+        "system.boot.vm_programs": Programs(Path("/")),
+        "system.boot.run_build": BuildResult(()),
+        "system.brand.find_traces": ScanResult(),
+        "system.brand.lock_packages": Lock(0, (), (), {}),
+        "system.brand.run_build": None,
+        "system.build.run_build": BuildResult(()),
+        "system.container.activate": None,
+        "development.docs._outdated": {},
+        "system.packages._lock": None,
     }
     for name, done in results.items():
         monkeypatch.setattr(f"cli.commands.{name}", lambda *_, done=done: done)
-    monkeypatch.setattr("cli.commands.reproduce_release.rebuild", rebuild)
+    monkeypatch.setattr("cli.commands.releases.reproduce_release.rebuild", rebuild)
 
 
 def _fake_check(tree: FakeTree, job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:

@@ -1,19 +1,8 @@
-python_sources(
-    sources=["*.py", "!*_test.py", "!testkit.py", "!conftest.py"],
-    overrides={"slot_files.py": {"dependencies": ["os/packages:lock"]}},
-)
+python_sources(sources=["*.py", "!*_test.py", "!testkit.py", "!conftest.py"])
 
-python_test_utils(
-    name="kit",
-    sources=["testkit.py", "conftest.py"],
-)
+python_test_utils(name="kit", sources=["testkit.py", "conftest.py"])
 
-python_tests(
-    name="tests",
-    overrides={
-        "history_test.py": {"dependencies": [":data", ":version", "os/brands/strake:brand"]},
-    },
-)
+python_tests(name="tests")
 
 file(name="version", source="version.toml")
 

@@ -40,12 +40,12 @@ from pathlib import Path
 
 from release.canonical import Json, encode
 from release.errors import ManifestError
-from services.lib import architectures, variants
 from services.lib.files import sha256
-from services.lib.flavors import DEFAULT
+from services.lib.release import architectures, variants
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.variants import Variant
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust.file_names import MANIFEST, is_file_name
-from services.lib.variants import Variant
-from services.lib.version import Version, VersionError, parse_version
 
 FORMAT = 1
 MAX_MANIFEST_SIZE = 1 << 20

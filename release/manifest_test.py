@@ -17,8 +17,8 @@ from release.manifest import (
     load_manifest,
     parse_manifest,
 )
+from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
-from services.lib.version import Version
 
 _DIGEST = hashlib.sha256(b"slot").hexdigest()
 _SLOT = Artifact("strake.root.erofs", _DIGEST, 4, "slot")

@@ -12,16 +12,22 @@ from tuf.api.exceptions import DownloadHTTPError
 from tuf.api.metadata import Metadata
 from tuf.ngclient.fetcher import FetcherInterface
 
-from release.keys import KeyDirectory, Keyring, generate_keyring, make_test_keyring, write_keyring
-from release.keys.ceremony import Document, sign
-from release.keys.source import generate
 from release.manifest import Manifest, Policy, Release, describe_file
 from release.repository import Repository, add, refresh
 from release.repository.state import encode
-from release.signing import KeySigner, sign_release
+from release.signing.keys import (
+    KeyDirectory,
+    Keyring,
+    generate_keyring,
+    make_test_keyring,
+    write_keyring,
+)
+from release.signing.keys.ceremony import Document, sign
+from release.signing.keys.source import generate
+from release.signing.sigstore import KeySigner, sign_release
+from services.lib.release.version import Version
 from services.lib.trust import Channel, Source, session
 from services.lib.trust.file_names import MANIFEST
-from services.lib.version import Version
 
 NOW = datetime.datetime(2026, 11, 21, 12, tzinfo=datetime.UTC)
 ONE, TWO, THREE = (Version(number, 0, 0) for number in (324, 325, 326))

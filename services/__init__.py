@@ -13,5 +13,5 @@
 - `programs`: the list of executables that these packages provide.
 
 A service uses another only through that one's `client`. Each `__init__.py` lists the layers of its
-service, and tests/imports_test.py checks both rules.
+service, and tests/repository/imports_test.py checks both rules.
 """

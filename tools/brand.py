@@ -18,12 +18,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
-from services.lib import architectures, extension_names, flavors, textfile, toml, variants
 from services.lib.errors import StrakeError
-from services.lib.toml import StringFormat, Table
-from services.lib.variants import Variant
-from services.lib.version import BRANCHES, Version, line_name_problem, load_version_file
-from tools.modules import settings as modules
+from services.lib.release import architectures, extension_names, flavors, variants
+from services.lib.release.variants import Variant
+from services.lib.release.version import BRANCHES, Version, line_name_problem, load_version_file
+from services.lib.text import textfile, toml
+from services.lib.text.toml import StringFormat, Table
+from tools import module_settings as modules
 
 DEFAULT_BRAND = "strake"
 
@@ -108,7 +109,7 @@ class Keys:
     """The Secure Boot key pair: RSA-2048 in PEM files. `test` means the private key is public.
 
     A private key that is kept outside the repository is identified by a URI such as `pkcs11:...`
-    (see `release.keys`), and `secure_boot_key` is then None.
+    (see `release.signing.keys`), and `secure_boot_key` is then None.
     """
 
     secure_boot_key: Path | None

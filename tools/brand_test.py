@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from services.lib import toml
 from services.lib.proc import run
-from services.lib.version import Version
+from services.lib.release.version import Version
+from services.lib.text import toml
 from tools.brand import (
     BASE_HOME,
     PINNED_ROOT,

@@ -17,7 +17,7 @@ import zipfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from services.lib import textfile, toml
+from services.lib.text import textfile, toml
 
 FILE = "licences.toml"
 _HEADER = "# Written by `python -m tools.pylock`; tools/wheel_licences.py tells more.\n"

@@ -8,5 +8,5 @@ extension  the Sphinx extension for the brand's name and the search index
 step       the hermetic build step, which runs Sphinx and archives the site
 
 `static/search.js` ranks sections with BM25. Sphinx's own search requires every word of a query to
-occur, so it finds nothing for most questions. `qa.manual` generates the reference pages.
+occur, so it finds nothing for most questions. `cli.reference` generates the reference pages.
 """

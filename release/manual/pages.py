@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from release.errors import ReleaseError
-from services.lib import textfile, toml
+from services.lib.text import textfile, toml
 
 INDEX = "README.md"
 """The page that introduces a folder. The order of its links is the order of the navigation."""

@@ -2,8 +2,8 @@ import pytest
 
 from release.manual import pages, project, step
 from release.manual.pages import ManualError, Page
-from release.site.theme import Theme
-from services.lib.version import Version
+from release.publishing.theme import Theme
+from services.lib.release.version import Version
 
 TEXT = """\
 # Title

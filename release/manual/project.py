@@ -11,9 +11,9 @@ from pathlib import Path
 
 from release.manual import pages
 from release.manual.pages import INDEX, ManualError
-from release.site.theme import Theme
-from services.lib import colours, web
-from services.lib.version import Version
+from release.publishing.theme import Theme
+from services.lib.release.version import Version
+from services.lib.web import colours, style_sheet
 
 _HERE = Path(__file__).resolve().parent
 _INDEX_LINK = re.compile(r"(\]\([^):\s]*)README\.md")
@@ -101,7 +101,7 @@ def _settings(theme: Theme, version: Version) -> dict[str, object]:
 
 
 def _colours(theme: Theme, scheme: int) -> dict[str, str]:
-    palette = {name: both[scheme] for name, both in web.PALETTES.items()}
+    palette = {name: both[scheme] for name, both in style_sheet.PALETTES.items()}
     backgrounds = (colours.parse(palette[name]) for name in ("page", "card"))
     accent = colours.to_hex(colours.with_contrast(colours.parse(theme.colour), *backgrounds))
     branded = ("color-brand-primary", "color-brand-content", "color-brand-visited")

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from release.artifacts import artifact_set
-from release.brand.traces import find_traces
+from release.contents.artifacts import artifact_set
 from release.manual import step
-from services.lib.version import Version
+from release.vendor.brand.traces import find_traces
+from services.lib.release.version import Version
 from tools.brand import BrandError, ScanRules, load_brand
 
 ROOT = Path(__file__).resolve().parents[2]

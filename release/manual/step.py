@@ -17,9 +17,9 @@ import textwrap
 from pathlib import Path
 
 from release.manual import pages, project
-from release.site import theme
+from release.publishing import theme
 from services.lib.proc import ProgramFailed, run
-from services.lib.version import Version, load_version
+from services.lib.release.version import Version, load_version
 from tools.sandbox import guest
 
 ARCHIVE = "manual.tar.gz"

@@ -1,7 +1,8 @@
 """The publisher's side of the release repository: a directory of TUF metadata and target files.
 
-Any static web server can serve the directory. It can also be in a bucket; see `release.bucket`.
-`services.lib.trust.layout` describes our extensions to the TUF metadata.
+Any static web server can serve the directory. It can also be in a bucket; see
+`release.repository.bucket`. `services.lib.trust.layout` describes our extensions to the TUF
+metadata.
 
 - `publish`: the operations (add, promote, roll out, withdraw, refresh), one transaction each.
 - `store`: the layout, and the transactions in a directory.
@@ -9,7 +10,7 @@ Any static web server can serve the directory. It can also be in a bucket; see `
 - `transaction` and `bucket_transaction`: their interface, and those in a bucket.
 - `state`: loads and verifies the published metadata.
 - `documents`: pure functions that build the content of metadata.
-- `edit`: versions and signs changed metadata with the keys from `release.keys`.
+- `edit`: versions and signs changed metadata with the keys from `release.signing.keys`.
 - `deltas`: selects and generates the delta updates for a release.
 - `supplements`: signed files beside the releases, such as advisories.
 - `statements`: folders of signed statements, outside the TUF metadata.

@@ -28,9 +28,9 @@ from release.testkit import (
     publish,
 )
 from services.lib import trust
+from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import MAX_RECENT_RELEASES, WITHDRAWN, target_path
-from services.lib.version import Version
 
 
 @pytest.fixture(

@@ -7,8 +7,7 @@ import time
 import pytest
 from obstore.exceptions import PermissionDeniedError
 
-from release.bucket import BucketError, source_at
-from release.bucket.testkit_memory import Connection, no_reply, public_url
+from release.assurance.verify import Selection, verify
 from release.manifest import Policy
 from release.repository import (
     AlreadyPublishedError,
@@ -26,6 +25,8 @@ from release.repository import (
     settings,
     withdraw,
 )
+from release.repository.bucket import BucketError, source_at
+from release.repository.bucket.testkit_memory import Connection, no_reply, public_url
 from release.repository.errors import ConflictError, UncertainError
 from release.repository.garbage import live_files
 from release.repository.move import move, retire
@@ -43,9 +44,8 @@ from release.testkit import (
     pinned_root,
     rotate_online_key,
 )
-from release.verify import Selection, verify
 from services.lib import trust
-from services.lib.version import Version
+from services.lib.release.version import Version
 
 TIMESTAMP = "os/metadata/timestamp.json"
 
@@ -145,7 +145,7 @@ def test_a_delta_downloads_only_the_slot_and_the_uki(world, monkeypatch):
         return "ab" * 32
 
     world.cut(ONE)
-    monkeypatch.setattr("release.bucket.contents._uploaded", {})
+    monkeypatch.setattr("release.repository.bucket.contents._uploaded", {})
     world.cut(TWO, delta_generator=DeltaGenerator(generate))
     names = {key.partition(".strake")[2] for key in world.last.downloads() if "/targets/" in key}
     assert names == {".root.erofs", ".efi"}

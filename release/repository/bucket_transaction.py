@@ -23,11 +23,11 @@ import json
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from release.bucket import BucketError, BucketPath, contents
-from release.bucket.client import TRANSFERS, in_parallel
-from release.bucket.contents import DigestError, Progress
-from release.bucket.headers import digest_in
 from release.repository import unreferenced
+from release.repository.bucket import BucketError, BucketPath, contents
+from release.repository.bucket.client import TRANSFERS, in_parallel
+from release.repository.bucket.contents import DigestError, Progress
+from release.repository.bucket.headers import digest_in
 from release.repository.errors import (
     BusyError,
     ConflictError,

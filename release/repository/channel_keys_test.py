@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from release.keys import ThresholdError
-from release.keys.source import generate
 from release.manifest import Policy
 from release.repository import (
     RefusedError,
@@ -17,6 +15,8 @@ from release.repository import (
     refresh,
 )
 from release.repository.edit import Edit
+from release.signing.keys import ThresholdError
+from release.signing.keys.source import generate
 from release.testkit import (
     DAY,
     HOUR,

@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.bucket.contents import local_file, sha256_of
+from release.repository.bucket.contents import local_file, sha256_of
 from release.repository.errors import RepositoryError
 from services.lib.errors import StrakeError
+from services.lib.release.version import Version
 from services.lib.trust.layout import Channel, delta_name
-from services.lib.version import Version
 
 MAX_DELTA_SOURCES = 3
 """The number of previous releases in a channel from which deltas are generated.

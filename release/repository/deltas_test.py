@@ -27,7 +27,7 @@ from release.testkit import (
 )
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 
 VERSIONS = [Version(day, 0, 0) for day in range(1, 7)]
 HASH = "cd" * 32

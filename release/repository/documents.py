@@ -15,7 +15,8 @@ from dataclasses import dataclass
 from securesystemslib.signer import Key
 from tuf.api.metadata import DelegatedRole, Delegations, TargetFile, Targets
 
-from services.lib.flavors import DEFAULT
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.version import Version, parse_version
 from services.lib.trust.layout import (
     MAX_RECENT_RELEASES,
     ROLE_PATHS,
@@ -31,7 +32,6 @@ from services.lib.trust.layout import (
     target_path,
     without_labels,
 )
-from services.lib.version import Version, parse_version
 
 QUALIFICATION = "x-strake-qualification"
 """The field of a release role that says what the release had passed to enter the channel."""

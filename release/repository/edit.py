@@ -8,9 +8,6 @@ from collections.abc import Mapping, Sequence
 from tuf.api.exceptions import UnsignedMetadataError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
 
-from release.keys import KeyDirectory, KeysError, ThresholdError, is_test_key
-from release.keys.ceremony import Document, require_channels, sign
-from release.keys.testkeys import known_key_ids
 from release.repository.documents import (
     ChannelKeys,
     expires_in,
@@ -30,6 +27,9 @@ from release.repository.state import (
 )
 from release.repository.store import Store
 from release.repository.transaction import Transaction
+from release.signing.keys import KeyDirectory, KeysError, ThresholdError, is_test_key
+from release.signing.keys.ceremony import Document, require_channels, sign
+from release.signing.keys.testkeys import known_key_ids
 from services.lib.trust.errors import ClockError
 from services.lib.trust.layout import (
     CHANNELS,

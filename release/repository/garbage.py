@@ -24,8 +24,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.bucket import BucketPath
 from release.repository import unreferenced
+from release.repository.bucket import BucketPath
 from release.repository.documents import location
 from release.repository.errors import RefusedError
 from release.repository.old_collectors import record_path

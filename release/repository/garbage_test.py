@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from release.keys import KeyDirectory, generate_keyring
+from release.assurance.rebuilds import Store as Statements
+from release.assurance.verify import Selection, verify
 from release.manifest import Policy
 from release.repository import (
     GRACE_PERIOD,
@@ -22,7 +23,7 @@ from release.repository import (
     withdraw,
 )
 from release.repository.move import move
-from release.reproduce import Store as Statements
+from release.signing.keys import KeyDirectory, generate_keyring
 from release.testkit import (
     DAY,
     HOUR,
@@ -36,7 +37,6 @@ from release.testkit import (
     pinned_root,
     rotate_online_key,
 )
-from release.verify import Selection, verify
 from services.lib import trust
 
 WITHDRAWN = NOW + DAY

@@ -13,11 +13,11 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from release.bucket import BucketPath, contents
-from release.bucket.client import PART_SIZE, TRANSFERS, in_parallel
-from release.bucket.contents import Progress
-from release.bucket.headers import digest_in
 from release.repository import settings
+from release.repository.bucket import BucketPath, contents
+from release.repository.bucket.client import PART_SIZE, TRANSFERS, in_parallel
+from release.repository.bucket.contents import Progress
+from release.repository.bucket.headers import digest_in
 from release.repository.bucket_transaction import CREATING, timestamp_version
 from release.repository.errors import ConflictError, DamagedError, RefusedError, RepositoryError
 from release.repository.garbage import is_ahead, live_files

@@ -9,14 +9,14 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import quote
 
-from release.bucket.client import in_parallel
+from release.repository.bucket.client import in_parallel
 from release.repository.bucket_transaction import timestamp_version
 from release.repository.errors import RepositoryError
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError, StatusError
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 from services.lib.trust import LIMITS
 
 WAIT_S = 60

@@ -19,12 +19,11 @@ from typing import ParamSpec, TypeVar
 
 from tuf.api.metadata import TargetFile
 
-from release.bucket.contents import Progress, is_intact, local_file, sha256_of
 from release.canonical import Json
 from release.errors import ManifestError
-from release.keys import KeyDirectory, KeysError
 from release.manifest import Kind, Manifest, Policy, Release, load_manifest
 from release.repository import retention, settings
+from release.repository.bucket.contents import Progress, is_intact, local_file, sha256_of
 from release.repository.bucket_transaction import timestamp_version
 from release.repository.deltas import DeltaGenerator, Payload, delta_sources, generate_deltas
 from release.repository.documents import (
@@ -49,9 +48,11 @@ from release.repository.state import State, load_state
 from release.repository.store import Store
 from release.repository.supplements import Change, File, carry_over
 from release.repository.transaction import TIMESTAMP, Copy, Transaction
+from release.signing.keys import KeyDirectory, KeysError
 from services.lib.errors import StrakeError
-from services.lib.flavors import DEFAULT
-from services.lib.retry import Backoff
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.version import Version
+from services.lib.runtime.retry import Backoff
 from services.lib.trust.errors import ClockError
 from services.lib.trust.file_names import MANIFEST, is_file_name
 from services.lib.trust.layout import (
@@ -65,7 +66,6 @@ from services.lib.trust.layout import (
     release_role,
     target_path,
 )
-from services.lib.version import Version
 
 Admit = Callable[[State, Offer], Json]
 """A channel's gate. It returns the record to publish with the release, or raises RefusedError."""

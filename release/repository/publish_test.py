@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from release.errors import ManifestError
-from release.keys import KeyDirectory
 from release.manifest import Policy
 from release.repository import (
     AlreadyPublishedError,
@@ -25,6 +24,7 @@ from release.repository import (
     roll_out,
     withdraw,
 )
+from release.signing.keys import KeyDirectory
 from release.testkit import (
     HOUR,
     NOW,
@@ -41,7 +41,7 @@ from release.testkit import (
     publish,
 )
 from services.lib import trust
-from services.lib.version import Version
+from services.lib.release.version import Version
 
 
 @pytest.fixture

@@ -12,8 +12,6 @@ from pathlib import Path
 import pytest
 
 from release.errors import ManifestError, ReleaseError
-from release.keys import ThresholdError
-from release.keys.source import generate
 from release.manifest import Policy, Release
 from release.repository import (
     BusyError,
@@ -24,6 +22,8 @@ from release.repository import (
     promote,
     refresh,
 )
+from release.signing.keys import ThresholdError
+from release.signing.keys.source import generate
 from release.testkit import (
     HOUR,
     NOW,

@@ -30,8 +30,8 @@ from release.repository.documents import with_offer
 from release.repository.edit import Edit
 from release.repository.errors import RefusedError
 from release.repository.state import State
+from services.lib.release.version import Version
 from services.lib.trust.layout import CHANNELS, Channel, parse_delta, release_role
-from services.lib.version import Version
 
 PRUNED = "x-strake-pruned"
 """The field of a release role that lists the names of the files that retention has removed."""

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from release.assurance.verify import Selection, verify
 from release.manifest import Policy
 from release.repository import (
     DeltaGenerator,
@@ -19,9 +20,8 @@ from release.repository import (
 )
 from release.repository.settings import Settings
 from release.testkit import DAY, NOW, bootable_files, make_release, make_repository, pinned_root
-from release.verify import Selection, verify
 from services.lib import trust
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.install.choice import ReleaseCriteria, choose
 
 IMAGES = {"strake.root.erofs", "strake.efi", "strake.raw.zst"}

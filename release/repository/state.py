@@ -11,10 +11,10 @@ from tuf.api.exceptions import RepositoryError as TufError
 from tuf.api.metadata import Metadata, MetaFile, Root, Snapshot, Targets, Timestamp
 from tuf.api.serialization.json import JSONSerializer
 
-from release.keys.ceremony import Document
 from release.repository.errors import DamagedError
 from release.repository.store import Store
 from release.repository.transaction import TIMESTAMP
+from release.signing.keys.ceremony import Document
 from services.lib.trust.layout import (
     SUPPLEMENTS,
     Channel,

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from release.canonical import encode
 from release.repository.store import Store
-from release.signing import SUFFIX
-from services.lib.version import Version
+from release.signing.sigstore import SUFFIX
+from services.lib.release.version import Version
 
 INDEX = "index.json"
 MAX_STATEMENT_SIZE = 1 << 20

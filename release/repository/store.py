@@ -29,10 +29,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from pathlib import Path
 from typing import IO
 
-from release.bucket import BucketPath, contents
-from release.bucket.client import in_parallel
-from release.bucket.contents import Progress
-from release.bucket.headers import digest_in
+from release.repository.bucket import BucketPath, contents
+from release.repository.bucket.client import in_parallel
+from release.repository.bucket.contents import Progress
+from release.repository.bucket.headers import digest_in
 from release.repository.bucket_transaction import CREATING, BucketTransaction
 from release.repository.errors import (
     BusyError,
@@ -42,8 +42,8 @@ from release.repository.errors import (
     RepositoryError,
 )
 from release.repository.transaction import TIMESTAMP, Copy, Transaction
-from services.lib import locks
 from services.lib.files import link, sync_directory, write_synced
+from services.lib.runtime import locks
 from services.lib.trust.fetch import open_file
 from tools.workspace import cache_dir
 

@@ -11,13 +11,14 @@ from dataclasses import dataclass, field
 
 from tuf.api.metadata import TargetFile, Targets
 
-from release.bucket.contents import is_intact
+from release.repository.bucket.contents import is_intact
 from release.repository.documents import location
 from release.repository.edit import Edit
 from release.repository.errors import RepositoryError
 from release.repository.state import State
 from release.repository.store import Store
 from release.repository.transaction import Transaction
+from services.lib.release.version import Version
 from services.lib.trust.file_names import is_file_name
 from services.lib.trust.layout import (
     CUSTOM_KEY,
@@ -26,7 +27,6 @@ from services.lib.trust.layout import (
     supplement_role,
     target_path,
 )
-from services.lib.version import Version
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,9 +9,9 @@ from tuf.api.metadata import Targets
 from release.repository.documents import delegations, release_targets, with_offer
 from release.repository.edit import Edit
 from release.repository.publish import Repository
+from services.lib.release.version import Version
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import Blob, Offer, release_role
-from services.lib.version import Version
 
 COUNT = 300
 VERSIONS = [Version(day, 0, 0) for day in range(1, COUNT + 1)]

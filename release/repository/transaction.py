@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from release.bucket.contents import Progress
+from release.repository.bucket.contents import Progress
 
 TIMESTAMP = "timestamp.json"
 

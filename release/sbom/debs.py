@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 from release.sbom.copyright import Licences, read, statements
-from services.lib.debian_changelog import Entry, parse
+from services.lib.release.debian_changelog import Entry, parse
 from tools.debian import origins
 from tools.debian.deb import Deb
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 from release.sbom import cyclonedx, spdx
 from release.sbom.model import Bom, Component
-from services.lib import architectures
-from services.lib.architectures import Architecture
-from services.lib.version import Version
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.release.version import Version
 from tools.brand import Brand
 
 OWN_LICENCE = "Apache-2.0"

@@ -12,8 +12,8 @@ from release.sbom import collect, debs
 from release.sbom.model import Component, File, Role
 from tools.brand import Brand
 from tools.debian.deb import Deb
+from tools.image import module_bundle
 from tools.image.tree.nodes import Node, content
-from tools.modules import bundle
 from tools.sandbox import guest
 
 
@@ -48,10 +48,10 @@ def describe(
     example by an overlay, and is left out.
     """
     drivers = [each for each in brand.kernel_modules if each.extension == extension]
-    if bundle.INPUT not in step.inputs or not drivers:
+    if module_bundle.INPUT not in step.inputs or not drivers:
         return Described((), {}, frozenset(), ())
-    built = bundle.load(step.inputs[bundle.INPUT])
-    offered = built.files(bundle.part_of(extension)).values()
+    built = module_bundle.load(step.inputs[module_bundle.INPUT])
+    offered = built.files(module_bundle.part_of(extension)).values()
     nodes = [node for node in offered if owners.get(node.path, node.origin) == node.origin]
     components, packages, origins = [], {}, set()
     for driver in drivers:
@@ -64,7 +64,7 @@ def describe(
         )
         if name := facts["package"]:
             path = step.build / f"{driver.name}.deb"
-            path.write_bytes(content(built.files(bundle.PACKAGES), path.name))
+            path.write_bytes(content(built.files(module_bundle.PACKAGES), path.name))
             packages[name] = debs.describe({name: path}, 1)[name]
             own = _of_package(path, packages[name], system)
             # A purl would make scanners take a vendor's package for one of Debian's.

@@ -8,9 +8,9 @@ import pytest
 
 from release.sbom import parts_step, step
 from tools.debian.testkit import deb
+from tools.image import module_bundle
 from tools.image.tree import tarball
 from tools.image.tree.nodes import file
-from tools.modules import bundle
 from tools.modules.testkit import RELEASE, brand_with
 from tools.sandbox.guest import Step
 
@@ -25,8 +25,8 @@ def inputs_for(top, extension):
     table += f'extension = "{extension}"\n' if extension else ""
     facts = {"origin": "cam-dkms", "package": "cam-dkms", "version": "2.1"}
     package = file("cam.deb", deb({"Package": "cam-dkms", "Version": "2.1"}, ()), "")
-    parts = {bundle.PACKAGES: [package], bundle.part_of(extension): SHIPPED}
-    bundle.Bundle(parts, {"kernel": RELEASE, "drivers": {"cam": facts}}).write(top, 1)
+    parts = {module_bundle.PACKAGES: [package], module_bundle.part_of(extension): SHIPPED}
+    module_bundle.Bundle(parts, {"kernel": RELEASE, "drivers": {"cam": facts}}).write(top, 1)
     return {"brand": brand_with(top / "brand", table).directory, "version": VERSION, "modules": top}
 
 

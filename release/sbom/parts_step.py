@@ -17,7 +17,7 @@ from pathlib import Path
 
 from release.sbom import collect, debs, documents, kernel_modules
 from release.sbom.model import Component, File, Role
-from services.lib.version import load_version
+from services.lib.release.version import load_version
 from tools.brand import load_brand
 from tools.image import flavor
 from tools.image.tree.nodes import from_directory

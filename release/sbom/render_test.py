@@ -18,7 +18,7 @@ from spdx_tools.spdx.validation.document_validator import validate_full_spdx_doc
 
 from release.sbom import cyclonedx, spdx
 from release.sbom.model import Bom, Component, File, Role
-from tools.testing.python import packages
+from tests.harness.python import packages
 
 SHA = "ab" * 32
 BOM = Bom(

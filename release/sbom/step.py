@@ -33,7 +33,7 @@ from release.sbom.copyright import Licences
 from release.sbom.model import Component, File, Role
 from release.sbom.symbols import symbols_of
 from services.lib.files import sha256
-from services.lib.version import Version, load_version
+from services.lib.release.version import Version, load_version
 from tools import wheel_licences
 from tools.brand import Brand, load_brand
 from tools.image import flavor

@@ -24,7 +24,7 @@ from services.lib.http.client import Client
 from services.lib.http.errors import HttpError, ProxyRefusedError, TooLargeError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 TIMEOUT_S = 10.0
 """The default timeout for the response headers."""

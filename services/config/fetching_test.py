@@ -16,9 +16,9 @@ from services.config.fetching import fetch
 from services.config.read import read
 from services.config.testkit_bombs import merging, packed
 from services.etcd.ports.certificates import write_certificate
+from services.lib.certificates.testkit_tls import BODY, private_server
 from services.lib.http.testkit import ScriptedServer, answer, running
-from services.lib.testkit_tls import BODY, private_server
-from tools.testing import ports
+from tests.harness import ports
 
 CLOSED = f"127.0.0.1:{ports.reserve_one()}"
 

@@ -16,7 +16,7 @@ RAFT = (
     "services/etcd/raft/quorum",
     "services/etcd/raft/tracker",
     "services/etcd/raft/sim/sim_test.py::test_seeds",
-    "tests/conformance/raft/traces_test.py",
+    "tests/compatibility/raft/traces_test.py",
 )
 HTTP_AND_METRICS = (
     "services/etcd/discovery",

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
 
-from services.lib.compiled import INDEX, ModuleIndex, install, library_file
+from services.lib.runtime.compiled import INDEX, ModuleIndex, install, library_file
 
 NATIVE = Path(__file__).parent / "native"
 

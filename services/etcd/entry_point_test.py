@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from qa.faults.processes import LocalCluster, Member, Program
+from tests.faults.processes import LocalCluster, Member, Program
 
 OUTPUT_DIRS = (Path("services.etcd"), Path("dist/services.etcd"))
 """The output directories of Pants: in a test sandbox, and after `./pants package`."""

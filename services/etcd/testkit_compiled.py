@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.compiled import INDEX
-from tools.testing.python import image_python, packages
+from services.lib.runtime.compiled import INDEX
+from tests.harness.python import image_python, packages
 
 ROOT = Path(__file__).resolve().parents[2]
 OUTPUT_DIRS = (ROOT / "os.rootfs/compiled", ROOT / "dist/os.rootfs/compiled")
 """The output directories of Pants: in a test sandbox, and after `./pants package`."""
 Python = Callable[..., subprocess.CompletedProcess[str]]
-INSTALL = "import pathlib, services.lib.compiled as c; c.install(pathlib.Path({!r}))"
+INSTALL = "import pathlib, services.lib.runtime.compiled as c; c.install(pathlib.Path({!r}))"
 EXCLUDED = ("services.etcd.api.raw_text", "services.etcd.rpc.json_syntax")
 """Modules that neither are compiled nor import compiled code, so their tests are not rerun."""
 

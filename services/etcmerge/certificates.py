@@ -10,8 +10,16 @@ from dataclasses import dataclass, field, replace
 from services.etcmerge import legacy, selection
 from services.etcmerge.machine import RUNTIME, LocalFiles
 from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode
-from services.lib import ca_store, files
-from services.lib.ca_store import BUNDLE, SELECTION, SHIPPED, STORE, Certificate, Source
+from services.lib import files
+from services.lib.certificates import ca_store
+from services.lib.certificates.ca_store import (
+    BUNDLE,
+    SELECTION,
+    SHIPPED,
+    STORE,
+    Certificate,
+    Source,
+)
 from services.lib.proc import ProgramError, run
 
 LOCAL = "/usr/local/share/ca-certificates"

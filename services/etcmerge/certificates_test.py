@@ -11,7 +11,7 @@ from services.etcmerge import update_ca_certificates
 from services.etcmerge.certificates import LOCAL
 from services.etcmerge.conftest import CAS
 from services.etcmerge.machine import STATE
-from services.lib.ca_store import BUNDLE, SELECTION, STORE
+from services.lib.certificates.ca_store import BUNDLE, SELECTION, STORE
 
 OWN = CAS["own"]
 KEY = b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"

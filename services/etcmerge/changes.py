@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from services.etcmerge import certificates, record
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Snapshot
-from services.lib import ca_store
+from services.lib.certificates import ca_store
 
 LETTERS = {"added": "A", "deleted": "D", "modified": "M", "conflict": "C"}
 _FROM_USR = "/etc/selinux"

@@ -13,7 +13,7 @@ from services.etcmerge import merge
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Entry
 from services.etcmerge.testkit import authority
-from services.lib import ca_store
+from services.lib.certificates import ca_store
 from tools.image.rootfs import certificates, etc_snapshot
 from tools.image.tree.nodes import Node, file, symlink
 

@@ -26,7 +26,7 @@ from services.etcmerge.command import printable, run_as_root
 from services.etcmerge.history import HistoryEntry
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Entry, Kind, Snapshot
-from services.lib import ca_store
+from services.lib.certificates import ca_store
 from services.lib.errors import StrakeError
 
 _NAME = "strakectl etc"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Entry
-from services.lib import mounts
+from services.lib.machine import mounts
 
 _KEY_DIRECTORIES = ("/etc/luks/", "/etc/cryptsetup-keys.d/")
 

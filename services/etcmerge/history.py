@@ -20,7 +20,9 @@ from typing import Any
 from services.etcmerge import changes, record
 from services.etcmerge.machine import STATE, LocalFiles
 from services.etcmerge.snapshot import Entry, Kind, SnapshotError
-from services.lib import ca_store, files, release
+from services.lib import files
+from services.lib.certificates import ca_store
+from services.lib.release import running_version
 
 DIRECTORY = f"{STATE}/snapshots"
 LEAVING = ("update", "rollback")
@@ -93,7 +95,11 @@ def take(machine: LocalFiles, reason: str) -> HistoryEntry:
     known = numbers(machine)
     now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     saved = HistoryEntry(
-        max(known, default=0) + 1, now, reason, release.running(machine.root), capture(machine)
+        max(known, default=0) + 1,
+        now,
+        reason,
+        running_version.running(machine.root),
+        capture(machine),
     )
     with suppress(SnapshotError, IndexError):
         last = load(machine, known[-1])

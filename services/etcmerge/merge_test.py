@@ -11,7 +11,7 @@ import pytest
 from services.etcmerge import ctl, record
 from services.etcmerge.conftest import CAS, FILES, OverlayFiles
 from services.etcmerge.machine import STATE
-from services.lib.ca_store import STORE
+from services.lib.certificates.ca_store import STORE
 
 WANTS = "etc/systemd/system/{}.target.wants/{}.service"
 NEXT = {

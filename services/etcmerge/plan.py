@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from services.etcmerge import accounts, lines
 from services.etcmerge.snapshot import Entry, Kind, Snapshot, encode, same_content
-from services.lib import ca_store
+from services.lib.certificates import ca_store
 
 GENERATED = frozenset({*accounts.FILES, ca_store.SELECTION, "/etc/ld.so.cache", "/etc/machine-id"})
 """Files that have their own rules, or that a program generates."""

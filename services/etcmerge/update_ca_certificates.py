@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from services.etcmerge import certificates, merge, record
 from services.etcmerge.command import printable, run_as_root
 from services.etcmerge.machine import LocalFiles
-from services.lib.ca_store import STORE
+from services.lib.certificates.ca_store import STORE
 
 _NAME = "update-ca-certificates"
 

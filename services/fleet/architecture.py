@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from services.fleet.events import Event, MachineGone, MachineSet, UnitSet
 from services.fleet.model import Requirements
-from services.lib import architectures
+from services.lib.release import architectures
 
 KEY = "architecture"
 DEFAULT = architectures.DEFAULT.name

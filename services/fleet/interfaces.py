@@ -10,7 +10,7 @@ from ipaddress import IPv6Address, ip_address, ip_network
 from pathlib import Path
 
 from services.fleet.addresses import AddressError, is_ip
-from services.lib.identity import PEER_PORT
+from services.lib.machine.identity import PEER_PORT
 
 _ENVIRONMENT = Path("/etc/environment")
 _LOCAL_IPV4 = re.compile(r"-- ([\d.]+)\n\s+/32 host LOCAL")

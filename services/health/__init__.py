@@ -1,7 +1,7 @@
 """The machine's one list of problems, and the commands that show it.
 
 The list is worked out whenever it is asked for, so no process keeps running. Other services add to
-it through `services.lib.problems`.
+it through `services.lib.machine.problems`.
 
 The layers, from top to bottom:
 

@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib import der
-from services.lib.problems import Problem
+from services.lib.certificates import der
+from services.lib.machine.problems import Problem
 
 _TRUST_STORE = "/etc/ssl/certs"
 """It also holds the release's own CAs, as symbolic links and in the bundle."""

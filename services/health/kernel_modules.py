@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.lib.problems import Problem
+from services.lib.machine.problems import Problem
 
 KIND = "kernel-modules"
 

@@ -3,8 +3,8 @@ import json
 import pytest
 
 from services.health import licences
-from services.lib import notices
-from services.lib.notices import Notice
+from services.lib.release import notices
+from services.lib.release.notices import Notice
 
 IMAGE = [
     Notice("libssl3", "3.5-1", "OpenSSL's text\n", "openssl 3.5-1"),

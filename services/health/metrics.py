@@ -19,8 +19,8 @@ from typing import BinaryIO
 
 from services.health import report, storage
 from services.lib.cli.exits import report_errors
+from services.lib.machine.problems import Problem
 from services.lib.metrics import GAUGE, Family, Registry
-from services.lib.problems import Problem
 from services.update import client as updates
 
 _CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"

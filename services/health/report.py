@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.health import certificates, kernel_modules, storage, system, user_units
-from services.lib import problems
 from services.lib.errors import StrakeError
-from services.lib.problems import Problem
+from services.lib.machine import problems
+from services.lib.machine.problems import Problem
 
 ROOT = Path("/")
 _MAX_AT_LOGIN = 8

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from services.health import __main__ as health
 from services.health import certificates, metrics, report, status, storage, system
-from services.lib import problems
 from services.lib.errors import StrakeError
-from services.lib.problems import Problem
+from services.lib.machine import problems
+from services.lib.machine.problems import Problem
 from services.update.ctl import rpm_ostree
 from services.update.ctl.show import Snapshot
 from services.update.machine.status import State, Status

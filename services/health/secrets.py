@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib import mounts
+from services.lib.machine import mounts
 
 HIDDEN = "***"
 

@@ -5,15 +5,21 @@ from __future__ import annotations
 import atexit
 import gc
 
-from services.lib.deferred import defer
+from services.lib.runtime.deferred import defer
 
 _OF_UPDATES = (
     *("agent.reboot_timing", "agent.server_link", "ctl.call", "extensions.mounting"),
     "machine.disk",
 )
 _OF_THE_LIBRARY = (
-    *("cli.durations", "files", "locks", "oci.reference", "omaha", "reboot_windows"),
-    *("systemd.machine_id", "toml"),
+    "cli.durations",
+    "files",
+    "machine.reboot_windows",
+    "oci.reference",
+    "omaha",
+    "runtime.locks",
+    "systemd.machine_id",
+    "text.toml",
 )
 _OF_PYTHON = (
     *("argparse", "ast", "copy", "difflib", "hashlib", "ipaddress", "linecache", "locale"),

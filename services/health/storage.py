@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib import mounts
-from services.lib.problems import Problem
+from services.lib.machine import mounts
+from services.lib.machine.problems import Problem
 
 _LOCAL = frozenset({"btrfs", "exfat", "ext2", "ext3", "ext4", "vfat", "xfs"})
 """A network file system is not asked, because that would hang a login while its server is down."""

@@ -9,7 +9,7 @@ from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib.problems import Problem, Severity
+from services.lib.machine.problems import Problem, Severity
 from services.lib.systemd import systemctl
 
 FAILED_UNIT = "unit-failed"

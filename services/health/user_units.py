@@ -16,7 +16,7 @@ from pathlib import Path
 
 from services.health import system
 from services.lib import proc
-from services.lib.problems import Problem
+from services.lib.machine.problems import Problem
 from services.lib.systemd import systemctl
 
 SOCKET = "run/strake/user-units.sock"

@@ -13,9 +13,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from services.lib import label_table, proc
+from services.lib import proc
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
+from services.lib.machine import label_table
 from services.selinux import advice, audit, paths, rules
 
 _ENFORCE = Path("/sys/fs/selinux/enforce")

@@ -6,7 +6,8 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
-from services.lib import mounts, proc
+from services.lib import proc
+from services.lib.machine import mounts
 from services.selinux.audit import Denial
 
 _SEARCH_S = 10

@@ -15,11 +15,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from services.lib import label_table, problems
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
-from services.lib.label_table import Rule
-from services.lib.problems import Problem
+from services.lib.machine import label_table, problems
+from services.lib.machine.label_table import Rule
+from services.lib.machine.problems import Problem
 from services.selinux import rules
 
 EVERYTHING = ("/etc", "/var")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from services.lib import label_table
+from services.lib.machine import label_table
 from services.selinux import __main__ as denials
 from services.selinux import audit, paths, relabel, rules
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
-from services.lib.label_table import Rule, parts
+from services.lib.machine.label_table import Rule, parts
 
 DATA = "data_t"
 _SHARED = "container_file_t"

@@ -11,6 +11,6 @@ The layers, from top to bottom. Imports point down only.
     repository           the way to the repository, which `services.lib.trust` verifies
     settings             the owner's settings, in all their forms
     machine              the slots, the ESP, the current boot and the stored state
-    delta                applies the delta updates that `release.delta` generates
+    delta                applies the delta updates that `release.contents.delta` generates
     errors               the exceptions
 """

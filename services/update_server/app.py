@@ -15,8 +15,9 @@ from starlette.datastructures import MutableHeaders
 from starlette.requests import Request
 from starlette.types import Message, Receive, Scope, Send
 
-from services.lib import omaha, tasks
+from services.lib import omaha
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 from services.update_server import locks, web
 from services.update_server.api import delivery
 from services.update_server.api.app import install as install_api

@@ -11,7 +11,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.lib import files, locks
+from services.lib import files
+from services.lib.runtime import locks
 from services.update_server.errors import ConflictError
 from services.update_server.store.copy import is_used
 from services.update_server.store.database import FILE_NAME, Database

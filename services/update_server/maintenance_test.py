@@ -12,7 +12,7 @@ from services.update_server.__main__ import main
 from services.update_server.errors import ConflictError, DamagedError
 from services.update_server.store import audit
 from services.update_server.store.database import Database
-from tools.testing.postgres import postgres
+from tests.harness.postgres import postgres
 
 
 def fill(db, table, **values):

@@ -8,10 +8,10 @@ from xml.etree import ElementTree
 import httpx
 import pytest
 
-from release.export.oci.testkit import export
+from release.publishing.export.oci.testkit import export
 from services.lib import omaha, trust
+from services.lib.certificates.testkit_tls import private_server
 from services.lib.http.tls import client_context
-from services.lib.testkit_tls import private_server
 from services.update_server.__main__ import main
 from services.update_server.model import OS_APP_ID
 from services.update_server.testkit import now, publish, running, signed_repository

@@ -16,7 +16,7 @@ from pathlib import Path
 from release.manifest import Policy
 from release.repository import Repository, add
 from release.testkit import make_release, make_repository
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 
 _TOP = Path(__file__).resolve().parents[2]
 _START_TIMEOUT = 120

@@ -1,4 +1,4 @@
-python_sources(sources=["__init__.py"])
+python_sources()
 
 files(name="mock", sources=["cockpit_mock.js"])
 

@@ -1,7 +1,7 @@
 """The pages Health, Storage and SELinux in Chromium, with JSON from the real commands' code."""
 
 from services.health import report
-from services.lib.problems import Problem
+from services.lib.machine.problems import Problem
 from services.selinux import __main__ as denials
 from services.selinux.audit import Denial, Group
 from tests.console import pages_test

@@ -19,9 +19,9 @@ import pytest
 
 from services.console.containers import inventory
 from services.console.containers.quadlets import Quadlet
-from services.lib import web
 from services.lib.errors import StrakeError
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
+from services.lib.web import style_sheet
 from services.update.agent.reboot_report import Report
 from services.update.ctl import deployments, log, show
 from services.update.ctl.local import Releases
@@ -32,7 +32,7 @@ from services.update.locksmith.notices import Notice
 from services.update.locksmith.semaphore import Holder
 from services.update.machine.status import Operation, Result, State, Status
 from services.update.settings import Settings
-from tools.testing.browser import Browser, chromium
+from tests.harness.browser import Browser, chromium
 
 PAGES = Path("services/console/pages")
 MOCK = Path("tests/console/cockpit_mock.js")
@@ -93,7 +93,7 @@ class Handler(BaseHTTPRequestHandler):
         if name == "/ping":
             self.reply(b"", "text/plain", self.server.pings.pop(0))
         elif name == "common/base.css":
-            self.reply(web.RULES.encode(), "text/css")
+            self.reply(style_sheet.RULES.encode(), "text/css")
         elif path.is_file():
             self.reply(path.read_bytes(), str(mimetypes.guess_type(path)[0]))
         else:  # Cockpit's own fonts and branding

@@ -9,7 +9,7 @@ from services.console.network import links
 from services.lib.errors import StrakeError
 from tests.console import pages_test
 from tests.console.pages_test import ENABLED, MARKUP, MockMachine, assert_fits_as_text
-from tools.testing.browser import Browser
+from tests.harness.browser import Browser
 
 browser, machine = pages_test.browser, pages_test.machine
 

@@ -5,9 +5,9 @@ import tarfile
 
 import pytest
 
-from services.lib.architectures import ARM64
 from services.lib.disk import gpt, partition_types
-from tests.outputs import built
+from services.lib.release.architectures import ARM64
+from tests.plugins.outputs import built
 
 ELF_FOR_X86_64 = (b"\x7fELF", b"\x3e\0")
 

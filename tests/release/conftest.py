@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 
-import tests.machines
 from services.lib.proc import run
-from tests.outputs import built
+from tests.plugins.outputs import built
 from tools.vm import Programs, VirtualMachine, locate, ssh
 from tools.vm.accel import choose
 from tools.vm.firmware import uefi
@@ -19,13 +18,12 @@ from tools.vm.prompt import wait_login
 from tools.vm.serial import Serial
 from tools.vm.spec import Credential, DirectBoot, Disk, Uefi, VmSpec
 
-consoles = tests.machines.consoles
-pytest_itemcollected = tests.machines.pytest_itemcollected
-pytest_runtest_makereport = tests.machines.pytest_runtest_makereport
-pytest_runtest_protocol = tests.machines.pytest_runtest_protocol
-
 Formats = Callable[[str, str], Path]
 Boot = Callable[..., AbstractContextManager[VirtualMachine]]
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.import_plugin("tests.plugins.machine_hooks")
 
 
 @pytest.fixture(scope="session")

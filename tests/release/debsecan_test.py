@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 import pytest
 
-from release.audit import assess, contents, testkit
-from release.audit.model import Status
+from release.assurance.audit import assess, contents, testkit
+from release.assurance.audit.model import Status
 from tools.debian import lock, toolstree
 from tools.sandbox import Bind, Sandbox
 from tools.workspace import store_dir

@@ -7,7 +7,7 @@ import tarfile
 
 import pytest
 
-from tests.outputs import built
+from tests.plugins.outputs import built
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from qa.scenarios.builds.vendor_brands import remove_vendor_brands
-from tests.source_tree import copy_source_tree
+from tests.plugins.source_tree import copy_source_tree
+from tests.release.builds.vendor_brands import remove_vendor_brands
 
 BRAND = ("--brand", "acme")
 

@@ -22,8 +22,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO
 
-from services.lib import locks, proc
+from services.lib import proc
 from services.lib.buildkit import BuildError, BuildKitError, Client, DaemonError
+from services.lib.runtime import locks
 from tools.buildkit import ids
 
 SET = "buildkit"

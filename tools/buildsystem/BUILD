@@ -1,4 +1,4 @@
-python_sources()
+python_sources(overrides={"npm.py": {"dependencies": ["3rdparty/python:locks"]}})
 
 python_tests(
     name="tests",

@@ -10,9 +10,9 @@ import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from services.lib import locks
 from services.lib.errors import StrakeError
 from services.lib.proc import network_env, run
+from services.lib.runtime import locks
 
 INSTALL_TIMEOUT_S = 600.0
 

@@ -19,11 +19,11 @@ from pathlib import Path
 from services.lib.errors import StrakeError
 from services.lib.proc import ProgramError, network_env, run
 from tools.buildsystem.cache import pip_env
+from tools.buildsystem.conda import check_channel
+from tools.buildsystem.npm import check_registry
 from tools.debian import fetch, lock, mirrors
 from tools.lab import mode
 from tools.sandbox import Sandbox
-from tools.testing.conda import check_channel
-from tools.testing.npm import check_registry
 from tools.vm.accel import Host, kvm_host_problem
 
 PACKAGES = "os/packages/packages.lock"

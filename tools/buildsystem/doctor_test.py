@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tools.buildsystem import doctor
+from tools.buildsystem import conda, doctor
 from tools.buildsystem.doctor import CHECKS, BuildDirs, Finding, State
 from tools.sandbox import Sandbox, SandboxError
-from tools.testing import conda
 from tools.vm.accel import Host
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -6,8 +6,8 @@ import itertools
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.oci import ignore
+from services.lib.text import textfile
 from tools.containerfile import copy, plan, references, run, settings, system
 from tools.containerfile.errors import ContainerfileError, located
 from tools.containerfile.spec import Log, Spec

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from qa.scenarios.mocks.registry import serve_registry
+from tests.harness.mocks.registry import serve_registry
+from tests.harness.programs import package_tree
 from tools.containerfile.testkit import Project, attributes, text_of, write_layer
 from tools.image.tree import layers
 from tools.image.tree.nodes import Blob, file
-from tools.testing.programs import package_tree
 
 STAGES = """\
 ARG BASE=base

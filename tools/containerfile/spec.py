@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 from tools.containerfile import plan, syntax
 from tools.containerfile.errors import ContainerfileError
 

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from services.lib import proc
+from tests.harness.programs import package_tree
 from tools.containerfile import pull, step
 from tools.containerfile.spec import Spec
 from tools.containerfile.stage import Stage, image_of
 from tools.image.tree import layers, oci
 from tools.image.tree.nodes import Blob, Node, add_node, content, directory, file, symlink
-from tools.testing.programs import package_tree
 
 _ROOT = Path(__file__).resolve().parents[2]
 _PASSWD = b"root:x:0:0::/root:/bin/sh\napp:x:1000:2000::/home/app:/bin/sh\n"

@@ -20,8 +20,8 @@ from tools.debian import store as stores
 from tools.debian.errors import MirrorError, SignatureError
 from tools.debian.lock import NATIVE, LockedSuite
 from tools.debian.mirrors import DebianMirror
+from tools.debian.package_list import Suite
 from tools.debian.transport import MIRROR_HINT, Transport
-from tools.debian.wanted import Suite
 
 _INRELEASE_LIMIT = 8 << 20
 _INDEX_LIMIT = 512 << 20

@@ -20,8 +20,8 @@ from pathlib import Path
 from services.lib import files
 from tools.debian import archive, fetch, hold, mirrors, resolve, settings, toolstree
 from tools.debian import lock as locks
+from tools.debian import package_list as package_lists
 from tools.debian import sync as syncing
-from tools.debian import wanted as package_lists
 from tools.debian.catalogue import Catalogue
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError
 from tools.debian.lock import NATIVE, Change, Lock, LockedPackage

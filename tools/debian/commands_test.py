@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.programs import programs
 from tools.debian import commands, fetch, testkit
 from tools.debian import lock as locks
 from tools.debian.errors import DebianError, LockError, MirrorError, ResolveError, SignatureError
 from tools.debian.lock import Lock
-from tools.testing.programs import programs
 
 WANTED = """
 [[suite]]

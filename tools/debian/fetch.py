@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from io import BufferedRandom
 from pathlib import Path
 
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 from tools.debian import mirrors, settings
 from tools.debian import store as stores
 from tools.debian.errors import MirrorError, MissingError, PackageError, StoreError

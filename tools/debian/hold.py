@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from services.lib.debian_version import compare
+from services.lib.release.debian_version import compare
 from tools.debian import deb822, origins
 from tools.debian.archive import SuiteIndex
 from tools.debian.deb822 import Stanza

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from services.lib.proc import ProgramFailed, run
+from tests.harness.programs import package_tree
 from tools.debian.launchers import launchers
-from tools.testing.programs import package_tree
 
 
 @pytest.fixture

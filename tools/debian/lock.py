@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NoReturn
 
-from services.lib.debian_version import Version
+from services.lib.release.debian_version import Version
 from tools.debian.errors import LockError
 
 FORMAT = 1

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.debian import commands, lock, signature, sources, wanted
+from tools.debian import commands, lock, package_list, signature, sources
 
 REPOSITORY = Path(__file__).parents[2]
 ROOT = REPOSITORY / "os" / "packages"
@@ -71,7 +71,7 @@ def test_each_lock_is_current_and_canonical(path: Path) -> None:
     for architecture in commands.architectures_of(path):
         text = commands.lock_file_of(path, architecture).read_text("utf-8")
         locked = lock.parse(text, path.stem)
-        assert wanted.load(path, architecture).stale(locked.wanted) == ()
+        assert package_list.load(path, architecture).stale(locked.wanted) == ()
         assert lock.dump(locked) == text
         assert "://" not in text
         assert locked.epoch == max(suite.date for suite in locked.suites)
@@ -91,7 +91,7 @@ def test_extensions_share_no_packages_with_the_image(locked: lock.Lock) -> None:
 
 
 def test_omitted_packages_are_not_locked(locked: lock.Lock) -> None:
-    for item in wanted.load(ROOT / "packages.toml").sets:
+    for item in package_list.load(ROOT / "packages.toml").sets:
         names = {package.name for package in locked.subset(item.name)}
         assert names >= set(item.packages)
         assert names.isdisjoint(item.omit)

@@ -16,13 +16,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.lib.debian_version import Version
 from services.lib.proc import run
+from services.lib.release.debian_version import Version
 from tools.debian import closure, deb822
 from tools.debian.archive import SuiteIndex
 from tools.debian.errors import ResolveError
 from tools.debian.lock import LockedPackage
-from tools.debian.wanted import PackageList, PackageSet
+from tools.debian.package_list import PackageList, PackageSet
 
 _HOST = "archive.invalid"
 _COMPONENT = "main"

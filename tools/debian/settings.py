@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import textfile, toml
+from services.lib.text import textfile, toml
 from tools.debian import aptsources
 from tools.debian.errors import MirrorError
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.harness.programs import programs
 from tools.debian import signature, testkit
 from tools.debian.errors import SignatureError
-from tools.testing.programs import programs
 
 TEXT = "Codename: stable\nDate: today\n"
 

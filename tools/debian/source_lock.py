@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib import files
-from services.lib.plural import counted
+from services.lib.text.plural import counted
 from tools.debian import archive, copyrights, deb822, origins, sources
 from tools.debian.catalogue import Catalogue
 from tools.debian.errors import MissingError

@@ -21,9 +21,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from services.lib.proc import run
+from tests.harness.programs import programs
 from tools.debian import deb822
 from tools.debian.lock import LockedPackage
-from tools.testing.programs import programs
 
 NOW = datetime(2026, 11, 21, 12, 0, tzinfo=UTC)
 """A time at which the Release files of fake archives are valid."""

@@ -26,8 +26,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from services.lib import toml
-from services.lib.toml import StringFormat, Table
+from services.lib.text import toml
+from services.lib.text.toml import StringFormat, Table
 from tools.elf.errors import PolicyError
 
 _PATH = StringFormat(r"/.+", "an absolute path")

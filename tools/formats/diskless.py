@@ -11,10 +11,10 @@ import shlex
 import unicodedata
 from pathlib import Path
 
-from services.lib import variants
 from services.lib.disk import pe
 from services.lib.files import sha256
 from services.lib.proc import run
+from services.lib.release import variants
 from services.lib.secureboot import boot_files
 from tools.formats.job import Job
 from tools.image import flavor

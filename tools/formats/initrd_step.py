@@ -15,17 +15,15 @@ import tarfile
 
 from services.lib.proc import run
 from tools.elf.tree import from_tar
-from tools.formats import closure
-from tools.formats.cpio import Member, directory, encode
 from tools.formats.table import TemplateValues
 from tools.image import flavor
+from tools.image.boot import initrd
+from tools.image.boot.cpio import Member, encode
 from tools.sandbox import guest
 
 PROGRAMS = ("sh", "mount", "umount", "sleep", "switch_root", "veritysetup")
 """The programs that `init` runs."""
 
-_MERGED_USR_LINKS = ("bin", "lib", "lib64", "sbin")
-_DIRECTORIES = ("dev", "proc", "run", "sys", "sysroot")
 _LEVEL = 3
 
 
@@ -45,22 +43,19 @@ def pack(step: guest.Step, *others: Member) -> bytes:
     values = {"root_hash": metadata["root_hash"], "hash_offset": str(metadata["erofs_bytes"])}
     init = TemplateValues(values).render((step.inputs["templates"] / "init").read_text(), "init")
     with tarfile.open(step.inputs["tree"] / "root.tar") as archive:
-        programs = closure.members(from_tar(archive), PROGRAMS)
+        programs = initrd.members(from_tar(archive), PROGRAMS)
     guest.progress(f"add {len(programs)} paths of programs and libraries to the initrd")
-    members = [*programs, *skeleton(), Member("init", stat.S_IFREG | 0o755, init.encode()), *others]
+    members = [
+        *programs,
+        *initrd.skeleton(),
+        Member("init", stat.S_IFREG | 0o755, init.encode()),
+        *others,
+    ]
     plain = step.build / "root.cpio"
     with plain.open("wb") as out:
         out.writelines(encode(members))
     run(["zstd", "-q", f"-{_LEVEL}", "-T1", plain])
     return (step.build / "root.cpio.zst").read_bytes()
-
-
-def skeleton() -> list[Member]:
-    """Return the mount points of an initrd, and its links into /usr."""
-    return [
-        *(directory(path) for path in _DIRECTORIES),
-        *(Member(name, stat.S_IFLNK | 0o777, f"usr/{name}".encode()) for name in _MERGED_USR_LINKS),
-    ]
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from pathlib import Path
 from uuid import UUID
 
 from services.lib.proc import run
-from services.lib.version import Version
+from services.lib.release.version import Version
 from tools.brand import Brand
 from tools.formats.blocks import Disk
 from tools.formats.errors import FormatError

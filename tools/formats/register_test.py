@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from services.lib.proc import FIXED_ENV, run
+from tests.harness.programs import programs
 from tools.formats.diskless import ascii_only
 from tools.formats.table import TemplateValues
-from tools.testing.programs import programs
 
 TEMPLATE = Path(__file__).resolve().parents[2] / "os/image/formats/templates/register-ec2.sh"
 BUSY = "An error occurred (RequestLimitExceeded) when calling it: Request limit exceeded."

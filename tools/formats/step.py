@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 
-from services.lib.version import load_version
+from services.lib.release.version import load_version
 from tools.brand import load_brand
 from tools.formats import certificate, diskless, disks, table
 from tools.formats.errors import FormatError

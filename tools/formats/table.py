@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from services.lib import textfile, toml
-from services.lib.toml import StringFormat, Table
+from services.lib.text import textfile, toml
+from services.lib.text.toml import StringFormat, Table
 from tools.formats.errors import FormatError
 
 MIB = 1 << 20

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from services.lib import toml
 from services.lib.proc import run
+from services.lib.release.version import Version, load_version
 from services.lib.secureboot import signature_lists, testkit
-from services.lib.version import Version, load_version
+from services.lib.text import toml
 from tools.brand import load_brand
 from tools.formats import diskless, ovf, step, table
 from tools.formats.errors import FormatError

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from services.lib import textfile
+from services.lib.text import textfile
 from tools.image.rootfs import bytecode, config, licences
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Node, add_node, directory

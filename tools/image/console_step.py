@@ -17,8 +17,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import colours, textfile, web
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
+from services.lib.web import colours, style_sheet
 from tools.brand import Brand, load_brand, rebrand
 from tools.image import sysext_step
 from tools.image.rootfs import apply, bytecode
@@ -48,7 +49,9 @@ def _add_console(tree: dict[str, Node], step: guest.Step) -> None:
     brand = load_brand(step.inputs["brand"])
     template = textfile.read(step.inputs["cockpit"] / "branding.css")
     apply.overlay(tree, _below(PACKAGES, step.inputs["pages"]))
-    apply.overlay(tree, [file(f"{PACKAGES}/common/base.css", web.RULES.encode(), "services")])
+    apply.overlay(
+        tree, [file(f"{PACKAGES}/common/base.css", style_sheet.RULES.encode(), "services")]
+    )
     apply.overlay(tree, _below(f"{PACKAGES}/cluster", step.inputs["static"]))
     apply.overlay(tree, _below(PAYLOAD, step.inputs["python"]))
     apply.overlay(tree, list(bytecode.nodes(tree, (_BRIDGE, PAYLOAD), strict_below=PAYLOAD)))
@@ -114,7 +117,7 @@ def stylesheet(template: str, brand: Brand) -> str:
     for theme, backgrounds in _BACKGROUNDS.items():
         for key, background in zip((theme, f"{theme}_hover"), backgrounds, strict=True):
             values[key] = colours.to_hex(colours.with_contrast(colour, colours.parse(background)))
-    return string.Template(template).substitute(values) + web.brand_rules(brand.overlay)
+    return string.Template(template).substitute(values) + style_sheet.brand_rules(brand.overlay)
 
 
 if __name__ == "__main__":

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from services.lib import colours
 from services.lib.errors import StrakeError
+from services.lib.web import colours
 from tools.brand import load_brand
 from tools.image.console_step import branded, patched, stylesheet
 from tools.image.tree.nodes import content, file

@@ -15,10 +15,10 @@ import json
 import os
 from pathlib import Path
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
 from services.lib.disk import gpt, partition_types
 from services.lib.files import sha256
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from services.lib.secureboot import boot_files
 from tools.image import flavor
 from tools.image.boot import bios

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.lib import architectures, flavors, variants
-from services.lib.architectures import Architecture
-from services.lib.variants import Variant
+from services.lib.release import architectures, flavors, variants
+from services.lib.release.architectures import Architecture
+from services.lib.release.variants import Variant
 from tools.sandbox.guest import Step
 
 

@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.proc import run
+from services.lib.text import textfile
 from tools.image import base_step, flavor
 from tools.image.rootfs import apply, modules
 from tools.image.rootfs.modules import FIRMWARE, MODULES, Needs

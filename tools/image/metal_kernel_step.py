@@ -19,9 +19,9 @@ from pathlib import Path, PurePosixPath
 
 from services.lib.proc import run
 from tools.elf.tree import from_tar
-from tools.formats import closure, initrd_step
-from tools.formats.cpio import Member, directory, encode
 from tools.image import flavor
+from tools.image.boot import initrd
+from tools.image.boot.cpio import Member, directory, encode
 from tools.image.metal_base_step import index_files, kernel_release, module_rules
 from tools.image.rootfs import modules
 from tools.image.rootfs.modules import FIRMWARE, MODULES
@@ -50,12 +50,12 @@ def build(step: guest.Step) -> None:
     (step.out / "config").write_bytes(config)
     (step.out / "kernel.json").write_text(json.dumps({"version": release, "prebuilt": True}) + "\n")
     with tarfile.open(base / "base.tar") as archive:
-        programs = closure.members(from_tar(archive), PROGRAMS)
+        programs = initrd.members(from_tar(archive), PROGRAMS)
     scripts = [
         Member(path.name, stat.S_IFREG | 0o755, path.read_bytes())
         for path in sorted(step.inputs["initrd"].iterdir())
     ]
-    members = [*initrd_step.skeleton(), *programs, *scripts, *_drivers(tree, release, step)]
+    members = [*initrd.skeleton(), *programs, *scripts, *_drivers(tree, release, step)]
     guest.progress(f"compress the {len(members)} paths of the initrd")
     with (step.out / "initrd").open("wb") as out:
         if flavor.variant(step).is_x86:

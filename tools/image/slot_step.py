@@ -22,9 +22,9 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import flavors
 from services.lib.disk import verity
 from services.lib.proc import run
+from services.lib.release import flavors
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError

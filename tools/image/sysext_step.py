@@ -23,14 +23,15 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import architectures, textfile
-from services.lib.architectures import Architecture
 from services.lib.disk import gpt, partition_types, verity
 from services.lib.files import sha256
-from services.lib.version import load_version
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.release.version import load_version
+from services.lib.text import textfile
 from tools.brand import load_brand
 from tools.elf.policy import Policy
-from tools.image import flavor
+from tools.image import flavor, module_bundle
 from tools.image.disk import derive, layout
 from tools.image.disk_step import write_partition, write_table
 from tools.image.errors import ImageError, TreeError
@@ -38,7 +39,6 @@ from tools.image.rootfs import apply, config, licences, ordering, overlays, tree
 from tools.image.slot_step import make_erofs
 from tools.image.tree import debs, merge, tarball
 from tools.image.tree.nodes import Kind, Node, directory, file
-from tools.modules import bundle
 from tools.sandbox import guest
 from tools.selinux import archive
 
@@ -93,7 +93,7 @@ def compose(
     merge.drop(tree, [*rules.drop, "etc/*", "var/*"])
     if own:
         apply.overlay(tree, [licences.archive(f"extension-{name}", own)])
-    apply.overlay(tree, bundle.shipped(step.inputs, name))
+    apply.overlay(tree, module_bundle.shipped(step.inputs, name))
     source = (
         step.inputs["extensions"] / name if "extensions" in step.inputs else step.inputs.get(name)
     )

@@ -15,8 +15,8 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.files import sha256
+from services.lib.text import textfile
 from tools.image import flavor
 from tools.image.errors import TreeError
 from tools.image.rootfs import apply, config, licences

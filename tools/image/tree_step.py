@@ -21,12 +21,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import textfile
-from services.lib.notices import COMMON, Notice
+from services.lib.release.notices import COMMON, Notice
+from services.lib.text import textfile
 from tools.brand import Brand, load_brand, load_for_image, rebrand, render_files
 from tools.debian.lock import for_architecture
 from tools.elf.policy import Policy, parse_policy
-from tools.image import flavor
+from tools.image import flavor, module_bundle
 from tools.image.base_step import PYTHON_ROOTS
 from tools.image.rootfs import (
     additions,
@@ -44,7 +44,6 @@ from tools.image.rootfs import (
 )
 from tools.image.tree import merge, tarball
 from tools.image.tree.nodes import Blob, Kind, Node, content, directory, file, from_directory
-from tools.modules import bundle
 from tools.sandbox import guest
 from tools.selinux import labels
 from tools.selinux import policy as selinux
@@ -76,7 +75,7 @@ def build(step: guest.Step) -> None:
     apply.overlay(tree, (_rebranded(node, brand) for node in overlay))
     if "changes" in step.inputs:
         rules = _add_flavor(tree, base.tree(), step.inputs["changes"], rules, brand)
-    apply.overlay(tree, bundle.shipped(step.inputs))
+    apply.overlay(tree, module_bundle.shipped(step.inputs))
     _add_brand(tree, step, brand)
     _add_payload(tree, step)
     _add_compiled(tree, step)

@@ -24,10 +24,10 @@ import struct
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.disk import pcr_policy, pe
 from services.lib.proc import run
 from services.lib.secureboot import boot_files
+from services.lib.text import textfile
 from tools.brand import load_for_image, loader_release
 from tools.image import flavor
 from tools.image.boot import authenticode, bios, cmdline, loaders, signatures

@@ -17,7 +17,7 @@ import json
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from services.lib import textfile
+from services.lib.text import textfile
 from tools.kernel import config, fragment, hardening, merge, source
 from tools.kernel.configure import configure
 from tools.kernel.errors import KernelError

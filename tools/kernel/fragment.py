@@ -21,7 +21,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import textfile
+from services.lib.text import textfile
 from tools.kernel.errors import FragmentError
 
 SUFFIX = ".config"

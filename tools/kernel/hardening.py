@@ -27,8 +27,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import textfile, toml
 from services.lib.errors import StrakeError
+from services.lib.text import textfile, toml
 from tools.kernel import config
 from tools.kernel.errors import FragmentError, KernelError
 

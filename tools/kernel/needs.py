@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from services.lib import toml
+from services.lib.text import toml
 from tools.kernel.errors import FragmentError
 
 

@@ -15,5 +15,5 @@ Only `install_step` sees keys and signatures, so signing compiles nothing again.
     bundle         the outputs of both steps
 
 The scripts that load the modules are in os/modules. `services.health.kernel_modules` explains why
-one is missing. `release.modules` locks DKMS packages, and has the modules' part of a cut.
+one is missing. `release.contents.drivers` locks DKMS packages, and has the modules' part of a cut.
 """

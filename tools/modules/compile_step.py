@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from services.lib import textfile, toml
+from services.lib.text import textfile, toml
+from tools import module_settings
+from tools.image import module_bundle
 from tools.image.tree.nodes import Node, file
-from tools.modules import bundle, settings, signature, sources
+from tools.module_settings import Driver
+from tools.modules import signature, sources
 from tools.modules.builder import Builder, Built, MissingDependencyError
 from tools.modules.errors import ModuleError
-from tools.modules.settings import Driver
 from tools.modules.sources import Sources
 from tools.sandbox import guest
 
@@ -25,14 +27,18 @@ def build(step: guest.Step) -> None:
     """Write the bundle."""
     (headers,) = _KERNELS.glob("*/build")
     release, path = headers.parent.name, step.inputs["module-sources"] / "brand.toml"
-    drivers = settings.read(toml.parse(textfile.read(path, ModuleError), str(path), ModuleError))
+    drivers = module_settings.read(
+        toml.parse(textfile.read(path, ModuleError), str(path), ModuleError)
+    )
     debs = {each.name: deb for each in drivers if (deb := _package(each, step))}
     unpacked = {each: _unpack(each, debs.get(each.name), step) for each in drivers}
     builder = Builder(headers, release, step.build / "work", step.epoch, step.jobs)
     directories = {driver: each.directories for driver, each in unpacked.items()}
     built = build_all(directories, builder.build, path.parent)
     parts: dict[str, list[Node]] = {
-        bundle.PACKAGES: [file(f"{name}.deb", deb.read_bytes(), "") for name, deb in debs.items()]
+        module_bundle.PACKAGES: [
+            file(f"{name}.deb", deb.read_bytes(), "") for name, deb in debs.items()
+        ]
     }
     facts = {}
     for driver, source in unpacked.items():
@@ -54,7 +60,7 @@ def build(step: guest.Step) -> None:
             "notice": source.notice,
             "load": source.load,
         }
-    bundle.Bundle(parts, {"kernel": release, "drivers": facts}).write(step.out, step.epoch)
+    module_bundle.Bundle(parts, {"kernel": release, "drivers": facts}).write(step.out, step.epoch)
 
 
 def _package(driver: Driver, step: guest.Step) -> Path | None:
@@ -72,7 +78,7 @@ def _package(driver: Driver, step: guest.Step) -> Path | None:
 def _unpack(driver: Driver, deb: Path | None, step: guest.Step) -> Sources:
     scratch = step.build / "drivers" / driver.name
     if deb is None:
-        source = step.inputs["module-sources"] / settings.DIRECTORY / driver.name
+        source = step.inputs["module-sources"] / module_settings.DIRECTORY / driver.name
         return sources.from_source_directory(driver, source, scratch, step.epoch)
     found = sources.from_package(driver, deb, scratch, step.epoch)
     if found.left_out:
@@ -92,7 +98,7 @@ def build_all(
         waiting: list[MissingDependencyError] = []
         for directory, driver in todo.items():
             guest.progress(f"compile {driver.name}")
-            shown = brand / settings.DIRECTORY / driver.name
+            shown = brand / module_settings.DIRECTORY / driver.name
             shown = Path("/usr/src", directory.name) if driver.package else shown
             try:
                 built[directory] = build_one(driver.name, directory, shown)

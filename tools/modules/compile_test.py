@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from tools.debian.testkit import Member, deb
+from tools.module_settings import Driver
 from tools.modules import builder, sources
 from tools.modules.builder import Built, MissingDependencyError
 from tools.modules.compile_step import build_all
 from tools.modules.errors import ModuleError
-from tools.modules.settings import Driver
 
 EPOCH = 1_790_000_000
 

@@ -22,10 +22,11 @@ from typing import Any
 
 from cryptography import x509
 
-from services.lib import textfile
-from services.lib.der import certificate_fields
-from services.lib.notices import Notice
+from services.lib.certificates.der import certificate_fields
+from services.lib.release.notices import Notice
+from services.lib.text import textfile
 from tools.brand import Brand, load_brand, rebrand
+from tools.image import module_bundle
 from tools.image.boot import authenticode, signatures
 from tools.image.metal_base_step import index_files, kernel_release
 from tools.image.rootfs import licences
@@ -33,7 +34,7 @@ from tools.image.rootfs import modules as debian
 from tools.image.rootfs.modules import FIRMWARE, MODULES, Needs, name_of
 from tools.image.tree import debs, tarball
 from tools.image.tree.nodes import Blob, Node, content, file, from_directory, symlink
-from tools.modules import bundle, conflicts, modinfo, signature
+from tools.modules import conflicts, modinfo, signature
 from tools.modules.errors import ModuleError
 from tools.modules.modinfo import Module
 from tools.sandbox import guest
@@ -47,7 +48,10 @@ _ORIGIN = "os/modules"
 
 def build(step: guest.Step) -> None:
     """Write the bundle."""
-    brand, compiled = load_brand(step.inputs["brand"]), bundle.load(step.inputs["modules-compiled"])
+    brand, compiled = (
+        load_brand(step.inputs["brand"]),
+        module_bundle.load(step.inputs["modules-compiled"]),
+    )
     directory = step.inputs["metal-base"]
     base = tarball.load_index(directory / "base.json", directory / "base.tar").tree()
     files = {driver: compiled.files(driver.name) for driver in brand.kernel_modules}
@@ -68,13 +72,13 @@ def build(step: guest.Step) -> None:
     guest.progress("index the modules")
     index = _index({**base, **nodes, **{each.path: each for each in added}}, kernel, step.build)
     parts = {
-        bundle.PACKAGES: list(compiled.parts.get(bundle.PACKAGES, ())),
-        bundle.part_of(""): [*added, *index, *_loader(step.inputs["overlay"], brand)],
+        module_bundle.PACKAGES: list(compiled.parts.get(module_bundle.PACKAGES, ())),
+        module_bundle.part_of(""): [*added, *index, *_loader(step.inputs["overlay"], brand)],
     }
     facts = compiled.facts["drivers"]
     for extension in sorted({driver.extension for driver in files}):
         part, own = (
-            bundle.part_of(extension),
+            module_bundle.part_of(extension),
             [m for m in modules if m.driver.extension == extension],
         )
         key = "" if any(each.path in unsigned for each in own) else key_id(certificate)
@@ -93,7 +97,7 @@ def build(step: guest.Step) -> None:
         for driver in files
     }
     summary = {"kernel": kernel.release, "drivers": drivers, "unsigned": unsigned}
-    bundle.Bundle(parts, summary).write(step.out, step.epoch)
+    module_bundle.Bundle(parts, summary).write(step.out, step.epoch)
 
 
 def key_id(certificate: bytes) -> str:

@@ -10,12 +10,13 @@ import pytest
 
 from release.sbom import kernel_modules
 from release.sbom.model import Component, Role
-from services.lib import notices
+from services.lib.release import notices
 from tools.debian.testkit import Member, deb
+from tools.image import module_bundle
 from tools.image.boot import authenticode, signatures
 from tools.image.tree import tarball
 from tools.image.tree.nodes import content, file
-from tools.modules import bundle, install_step, signature
+from tools.modules import install_step, signature
 from tools.modules.errors import ModuleError
 from tools.modules.testkit import RELEASE, brand_with, module
 from tools.sandbox.guest import Step
@@ -74,11 +75,11 @@ def make_step(top, modules=MODULES):
         "camera": {"version": "1-1", "notice": "GPL", "load": []},
     }
     facts["camera"] |= dict.fromkeys(("origin", "package"), "camera-dkms")
-    parts = {bundle.PACKAGES: [file("camera.deb", debs.pop("camera-dkms").read_bytes(), "")]}
+    parts = {module_bundle.PACKAGES: [file("camera.deb", debs.pop("camera-dkms").read_bytes(), "")]}
     for path, data in modules.items():
         name = path.split("/")[-2]
         parts.setdefault(name, []).append(file(path, data, facts[name]["origin"]))
-    bundle.Bundle(parts, {"kernel": RELEASE, "drivers": facts}).write(top / "compiled", 1)
+    module_bundle.Bundle(parts, {"kernel": RELEASE, "drivers": facts}).write(top / "compiled", 1)
     inputs = {
         "brand": brand_with(top / "brand", TABLES).directory,
         "metal-base": top / "base",
@@ -92,7 +93,7 @@ def make_step(top, modules=MODULES):
 
 def installed(step):
     install_step.build(step)
-    return bundle.load(step.out)
+    return module_bundle.load(step.out)
 
 
 def test_each_part_gets_its_modules_and_the_image_gets_what_they_need(tmp_path):
@@ -172,7 +173,7 @@ def test_the_sbom_of_each_part_lists_its_drivers_with_their_signed_files(tmp_pat
     done, brand = installed(step), brand_with(step.inputs["brand"], "")
     debian = Component("debian", "13", Role.DISTRIBUTION)
     assert kernel_modules.describe(step, brand, "1.0.0", debian).components == ()
-    step = replace(step, inputs={bundle.INPUT: step.out})
+    step = replace(step, inputs={module_bundle.INPUT: step.out})
     (fan,) = kernel_modules.describe(step, brand, "1.0.0", debian).components
     assert (fan.name, fan.version, fan.licence) == ("strake-kernel-module-fan", "2.0", "MIT")
     digest = done.files("image")[FAN].blob.sha256

@@ -9,8 +9,8 @@ from elftools.common.exceptions import ELFError
 from elftools.elf.elffile import ELFFile
 
 from tools.image.rootfs.modules import Needs, name_of, read_needs
+from tools.module_settings import Driver
 from tools.modules.errors import ModuleError
-from tools.modules.settings import Driver
 
 
 @dataclass(frozen=True, slots=True)

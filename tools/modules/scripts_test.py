@@ -13,9 +13,9 @@ import pytest
 
 from services.health import kernel_modules
 from services.lib.secureboot.firmware import DATABASES, GLOBAL, SHIM
+from tools.module_settings import Driver
 from tools.modules.install_step import LISTS, module_list
 from tools.modules.modinfo import read
-from tools.modules.settings import Driver
 from tools.modules.testkit import RELEASE, module
 
 SCRIPTS = Path(__file__).resolve().parents[2] / "os/modules/overlay/usr/lib/strake"

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import struct
 
-from services.lib.der import certificate_fields, encode
+from services.lib.certificates.der import certificate_fields, encode
 
 _MAGIC = b"~Module signature appended~\n"
 _TRAILER = struct.Struct(">2xB5xI")

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.proc import ProgramNotFound
+from services.lib.text import textfile
 from tools.debian.deb import Deb
 from tools.debian.errors import DebError
 from tools.debian.unpack import Unpacker
 from tools.image.tree.nodes import Kind, Node, from_directory
+from tools.module_settings import Driver, module_name
 from tools.modules.errors import ModuleError
-from tools.modules.settings import Driver, module_name
 
 DKMS_CONF = "dkms.conf"
 

@@ -1,11 +1,5 @@
 python_sources(
-    sources=["*.py", "!*_test.py", "!test*.py"],
     overrides={"compiler.py": {"dependencies": ["3rdparty/debian:locks"]}},
-)
-
-python_test_utils(
-    name="kit",
-    sources=["testkit*.py"],
 )
 
 python_tests(

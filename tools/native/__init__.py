@@ -7,7 +7,7 @@ the image, and `package` to compile for a single-file program. If the compiler i
 `./strake run` starts programs from their sources.
 """
 
-from services.lib.compiled import NativeError, install
+from services.lib.runtime.compiled import NativeError, install
 from tools.native.compile import Compiler, build
 
 __all__ = ["Compiler", "NativeError", "build", "install"]

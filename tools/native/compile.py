@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib.compiled import INDEX, ModuleIndex, init_function_suffix, library_file
 from services.lib.proc import run
+from services.lib.runtime.compiled import INDEX, ModuleIndex, init_function_suffix, library_file
 from tools.native import emit
 from tools.native.interpreters import DEFAULT_INTERPRETER, Interpreter
 

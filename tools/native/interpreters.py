@@ -7,8 +7,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib.compiled import NativeError
 from services.lib.proc import run
+from services.lib.runtime.compiled import NativeError
 
 _PROBE = (
     "import json, sysconfig as s;"

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.compiled import INDEX, ModuleIndex
 from services.lib.proc import ProgramFailed
+from services.lib.runtime.compiled import INDEX, ModuleIndex
+from tests.harness.python import packages
 from tools.native import Compiler, NativeError, build, install
 from tools.native.compiler import locked_compiler, locked_interpreters
 from tools.native.interpreters import installed_interpreter
-from tools.testing.python import packages
 from tools.workspace import store_dir
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -15,8 +15,8 @@ import shutil
 import sys
 import textwrap
 
-from services.lib.compiled import CURRENT_PYTHON, NativeError
 from services.lib.proc import ProgramFailed
+from services.lib.runtime.compiled import CURRENT_PYTHON, NativeError
 from tools.debian.deb import Deb
 from tools.debian.unpack import Unpacker
 from tools.native.compile import Compiler

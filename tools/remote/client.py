@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from services.lib import textfile
+from services.lib.text import textfile
 from tools.remote import protocol
 from tools.remote import reapi_pb2 as pb
 from tools.remote.endpoint import Endpoint, read_token

@@ -9,8 +9,8 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.lib import textfile
 from services.lib.cli.durations import duration
+from services.lib.text import textfile
 from tools.remote.errors import RemoteError
 
 DEFAULT_TIMEOUT_S = 60.0

@@ -13,6 +13,7 @@ from pathlib import Path
 import grpc
 import pytest
 
+from tests.harness import ports
 from tools.remote import action, client, execution, protocol
 from tools.remote import reapi_pb2 as pb
 from tools.remote.endpoint import Endpoint
@@ -23,7 +24,6 @@ from tools.remote.worker import scheduler
 from tools.remote.worker.runner import Runner
 from tools.remote.worker.scheduler import Job
 from tools.remote.worker.storage import Storage
-from tools.testing import ports
 
 WORKER = """
 import signal, sys

@@ -13,7 +13,7 @@ The driver downloads the locked packages into the store and unpacks the tools tr
 program in a sandbox that has no network and only the listed inputs. The driver runs on the host's
 CPython 3.11, so it must not import third-party packages.
 
-The optional field `key_sources` lists source files. `tools.sandbox.kept` explains it.
+The optional field `key_sources` lists source files. `tools.sandbox.output_cache` explains it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from services.lib.errors import StrakeError
 from services.lib.files import link_or_copy, remove_tree
 from services.lib.proc import ProgramFailed
 from tools.debian import fetch, lock, toolstree
-from tools.sandbox import kept
+from tools.sandbox import output_cache
 from tools.sandbox._sandbox import Bind, Sandbox
 
 _SOURCES = Path(__file__).resolve().parents[2]
@@ -90,13 +90,13 @@ def run_step(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:
     if not spec.key_sources:
         _build(spec, store, log)
         return
-    started, build = time.monotonic(), store / kept.DIRECTORY / _key(spec)
-    if kept.restore(build, spec.out):
+    started, build = time.monotonic(), store / output_cache.DIRECTORY / _key(spec)
+    if output_cache.restore(build, spec.out):
         log("reuse the outputs of an earlier build")
         log(f"done in {time.monotonic() - started:.1f} s")
     else:
         _build(spec, store, log)
-        kept.keep(spec.out, build)
+        output_cache.keep(spec.out, build)
 
 
 def _key(spec: StepSpec) -> str:
@@ -105,7 +105,7 @@ def _key(spec: StepSpec) -> str:
         **{f"in/{name}": path for name, path in spec.inputs.items()},
         **{f"src/{path}": _SOURCES / path for path in spec.key_sources},
     }
-    return kept.key([spec.program, spec.params, spec.epoch], inputs)
+    return output_cache.key([spec.program, spec.params, spec.epoch], inputs)
 
 
 def _build(spec: StepSpec, store: Path, log: Callable[[str], None]) -> None:

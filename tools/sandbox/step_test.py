@@ -14,7 +14,7 @@ import pytest
 from services.lib.proc import ProgramFailed
 from tools.debian import toolstree
 from tools.debian.store import blob_path
-from tools.sandbox import kept, step
+from tools.sandbox import output_cache, step
 from tools.sandbox.step import StepError, StepSpec, run_step
 
 PROGRAM = """
@@ -176,6 +176,6 @@ def test_a_step_with_key_sources_runs_again_only_if_its_key_changes(workspace):
     for result in (workspace / "store/kept").glob("*/files/result"):
         result.write_text("damaged")
     assert [runs(), runs()] == [True, False]
-    for epoch in range(kept.KEPT_BUILDS):
+    for epoch in range(output_cache.KEPT_BUILDS):
         assert runs(epoch=epoch)
-    assert len(list((workspace / "store/kept").iterdir())) == kept.KEPT_BUILDS
+    assert len(list((workspace / "store/kept").iterdir())) == output_cache.KEPT_BUILDS

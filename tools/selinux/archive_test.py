@@ -4,10 +4,10 @@ import tarfile
 from dataclasses import replace
 
 from services.lib.proc import run
+from tests.harness.programs import programs
 from tools.image.tree import tarball
 from tools.image.tree.nodes import Kind, Node, add_node, file, symlink
 from tools.selinux import archive, labels
-from tools.testing.programs import programs
 
 TABLE = b"usr_t tree /\netc_t tree /etc\nsecret_t tree /etc/shadow\n"
 CAPABILITY = ("security.capability", b"\x01\x00\x00\x02\x00\xa0" + bytes(14))

@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from services.lib.errors import StrakeError
-from services.lib.label_table import TABLE, Rule, context, parse
+from services.lib.machine.label_table import TABLE, Rule, context, parse
 
 __all__ = [
     "TABLE",

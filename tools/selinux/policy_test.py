@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from services.lib.errors import StrakeError
+from tests.harness.programs import programs
 from tools.selinux import labels, policy
-from tools.testing.programs import programs
 
 OVERLAY, SOURCES = Path("os/rootfs/overlay"), Path("os/selinux/policy")
 TABLE = (OVERLAY / labels.TABLE).read_text()

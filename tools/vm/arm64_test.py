@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.architectures import ARM64, X86_64
+from services.lib.release.architectures import ARM64, X86_64
 from tools.vm import Image, Options, Programs, VmError, launched
 from tools.vm.spec import QemuFds, Uefi, VmSpec, qemu_argv
 

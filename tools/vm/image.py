@@ -12,9 +12,10 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import architectures, locks
-from services.lib.architectures import Architecture
 from services.lib.files import sha256
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.runtime import locks
 from tools.vm.errors import VmError
 from tools.vm.programs import Programs
 from tools.vm.spec import DirectBoot, Disk

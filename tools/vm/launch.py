@@ -7,7 +7,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from services.lib import architectures
+from services.lib.release import architectures
 from tools.vm import arm64, ssh, tpm
 from tools.vm.accel import AccelChoice, choose
 from tools.vm.errors import VmError

@@ -17,8 +17,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from tools.vm.lines import Line
 from tools.vm.spec import Credential
 

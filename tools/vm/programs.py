@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib.architectures import Architecture
 from services.lib.proc import Completed, ProgramFailed, run
+from services.lib.release.architectures import Architecture
 from tools.vm.errors import ToolFailed, VmError
 
 TREE_VARIABLE = "STRAKE_VM_TREE"

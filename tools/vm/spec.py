@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from tools.vm import relay
 
 SSH_PORT = 22

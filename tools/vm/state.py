@@ -14,7 +14,8 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from services.lib import files, locks
+from services.lib import files
+from services.lib.runtime import locks
 from tools.vm.errors import NoSuchVm, VmError
 from tools.vm.ssh import Login
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
 from services.lib.proc import ProgramError
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from tools.debian import lock, toolstree
 from tools.vm.errors import ToolFailed
 from tools.workspace import store_dir

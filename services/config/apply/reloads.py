@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from services.config.apply.steps import Run
-from services.lib import extension_names
+from services.lib.release import extension_names
 
 EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
 

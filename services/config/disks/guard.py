@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from services.lib import files, mounts
+from services.lib import files
+from services.lib.machine import mounts
 
 UNIT = "strake-mounts.service"
 

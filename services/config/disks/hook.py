@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from services.config.disks import guard
-from services.lib import mounts
+from services.lib.machine import mounts
 
 
 def obstacle(config: Mapping[str, Any], root: Path) -> str:

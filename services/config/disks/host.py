@@ -13,7 +13,8 @@ from pathlib import Path
 from services.config.disks import devices, tables
 from services.config.disks.rules import Layout
 from services.config.errors import ConfigError
-from services.lib import files, locks, proc
+from services.lib import files, proc
+from services.lib.runtime import locks
 from services.lib.systemd import systemctl
 
 

@@ -12,9 +12,10 @@ from pathlib import Path
 from services.config.commands import run, succeeds
 from services.config.encryption import cryptsetup
 from services.config.errors import ConfigError
-from services.lib import files, mounts
+from services.lib import files
 from services.lib.disk import luks
 from services.lib.errors import StrakeError
+from services.lib.machine import mounts
 from services.lib.systemd import systemctl
 
 _CLEVIS_TOKEN = "clevis"

@@ -6,8 +6,8 @@ import pytest
 
 from services.config.encryption import tang
 from services.config.errors import ConfigError
+from services.lib.certificates.testkit_tls import BODY, private_server
 from services.lib.http.testkit import ScriptedServer, answer, running
-from services.lib.testkit_tls import BODY, private_server
 
 
 def test_a_server_behind_https_may_have_a_ca_from_plain_openssl(tmp_path, monkeypatch):

@@ -13,7 +13,7 @@ from services.config.limits import LimitError
 from services.config.predict.intent import Intent
 from services.config.predict.notice import Notice, about_file
 from services.config.userdata import Kind, UserData
-from services.lib import identity
+from services.lib.machine import identity
 
 DISKS = "is refused in a cluster's config, because it can erase disks"
 _STORAGE = ("disks", "filesystems", "luks", "raid")

@@ -27,7 +27,8 @@ from typing import Any, TypeVar
 
 from services.config.errors import ConfigError
 from services.config.group_config.file_copies import FileCopies, Tree
-from services.lib import files, locks
+from services.lib import files
+from services.lib.runtime import locks
 
 DIRECTORY = "/var/lib/strake/cluster-config"
 RUNTIME_DIRECTORY = "/run/strake/cluster-config"

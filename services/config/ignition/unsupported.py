@@ -15,7 +15,7 @@ from services.config.desired import BOOT_DISK
 from services.config.ignition import kernel, luks, raid, schema, system_disk, values
 from services.config.ignition.convert import convert_disk
 from services.config.ignition.report import Path, Report
-from services.lib import flavors
+from services.lib.release import flavors
 from services.lib.systemd import unit_file
 
 Object = Mapping[str, Any]

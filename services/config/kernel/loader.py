@@ -14,9 +14,10 @@ from services.config.desired import KernelArguments
 from services.config.errors import ConfigError
 from services.config.esp import mounted_esp
 from services.config.kernel import arguments
-from services.lib import architectures, files
+from services.lib import files
 from services.lib.disk import addon
 from services.lib.errors import StrakeError
+from services.lib.release import architectures
 from services.lib.secureboot import pcr7, signed
 from services.lib.secureboot.esp import running_uki
 from services.lib.secureboot.firmware import Firmware

@@ -9,7 +9,7 @@ from services.config.predict import units
 from services.config.predict.inventory import UNKNOWN
 from services.config.predict.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
-from services.lib import etcdctl_hint
+from services.lib.machine import etcdctl_hint
 
 _FOR_ALL_UNITS = re.compile(
     rf"^[^#\n]*(?:DefaultEnvironment=|set-environment |/etc/environment).*{etcdctl_hint.VARIABLE}"

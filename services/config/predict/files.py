@@ -13,7 +13,7 @@ from services.config.predict import rebuilders
 from services.config.predict.notice import Notice, about_file, did_you_mean, misspelling_of
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.unit_files import TYPES
-from services.lib import extension_names
+from services.lib.release import extension_names
 
 _TIME = "systemd-timesyncd sets the time; use /etc/systemd/timesyncd.conf"
 _TIMER = "use a timer unit"

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from services.config.predict import settings
 from services.config.predict.notice import Notice
 from services.config.predict.setup import ProvisionedMachine
-from services.lib import identity
+from services.lib.machine import identity
 
 _SECURE = tuple(map(str, (identity.MEMBER_SEED, identity.WORKER_SEED, identity.PATHS.settings)))
 _URL = re.compile(r"(https?)://(\[[^\]]*\]|[^:/,\s\"']*)")

@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from services.config.predict.inventory import UNKNOWN
 from services.config.predict.notice import Notice, about_file
 from services.config.predict.setup import ProvisionedMachine
-from services.lib import rebuilders, textfile
-from services.lib.rebuilders import DIRECTORY, KEY, DemandError
+from services.lib.release import rebuilders
+from services.lib.release.rebuilders import DIRECTORY, KEY, DemandError
+from services.lib.text import textfile
 
 _UPDATE_CONF = "/etc/coreos/update.conf"
 _ASSIGNMENT = re.compile(r"""(?:export\s+)?([^\s=]+)\s*=\s*(["']?)(.*?)\2(?:\s+#.*)?""")

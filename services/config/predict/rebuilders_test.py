@@ -3,8 +3,8 @@
 import pytest
 
 from services.config.predict.testkit import butane, cloud, file, messages
-from services.lib.rebuilders import DIRECTORY
-from services.lib.testkit_rebuilders import public_key
+from services.lib.release.rebuilders import DIRECTORY
+from services.lib.release.testkit_rebuilders import public_key
 
 KEY = file(f"{DIRECTORY}/a.pem", public_key(1))
 

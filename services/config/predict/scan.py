@@ -14,7 +14,7 @@ from services.config.machine import Node
 from services.config.predict import directives
 from services.config.predict.accounts import Accounts
 from services.config.predict.inventory import UNLISTED, Inventory
-from services.lib import extension_names
+from services.lib.release import extension_names
 from services.lib.systemd import unit_file
 
 _LISTED = re.compile(

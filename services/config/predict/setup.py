@@ -11,7 +11,7 @@ from services.config.predict.intent import Intent
 from services.config.predict.inventory import UNKNOWN
 from services.config.predict.simulation import Simulation
 from services.config.predict.unit_files import UnitFiles
-from services.lib import extension_names
+from services.lib.release import extension_names
 
 _MAX_TEXTS = 4 << 20
 """The total size of the texts that are examined, which bounds the time of a check."""

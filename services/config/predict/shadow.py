@@ -1,6 +1,6 @@
 """A model of useradd(8) and its sibling programs, as Debian builds them.
 
-tests/boot/config_check_test.py compares it with the programs in the image.
+tests/machine/config_check_test.py compares it with the programs in the image.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Helpers and cases that the unit tests share with tests/boot/config_check_test.py."""
+"""Helpers and cases that the unit tests share with tests/machine/config_check_test.py."""
 
 from __future__ import annotations
 

@@ -14,10 +14,10 @@ from services.config.encryption import change
 from services.config.errors import ConfigError
 from services.config.secureboot import enrollment, status, updates
 from services.config.secureboot.host import Host
-from services.lib import textfile
 from services.lib.cli.exits import report_errors
 from services.lib.secureboot import pcr7
 from services.lib.secureboot.firmware import Firmware
+from services.lib.text import textfile
 
 _MAX_CERTIFICATE_BYTES = 16 << 10
 

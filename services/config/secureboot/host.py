@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.config.errors import ConfigError
-from services.lib import architectures, files
+from services.lib import files
+from services.lib.release import architectures
 from services.lib.secureboot import boot_files, signed
 from services.lib.secureboot.boot_files import BootFiles, Places
 from services.lib.secureboot.esp import Esp, running_uki

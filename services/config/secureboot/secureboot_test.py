@@ -14,7 +14,8 @@ from services.config.encryption.testkit import Cryptenroll, PowerCutError
 from services.config.secureboot import after_boot, host, install, status
 from services.config.secureboot.__main__ import main
 from services.config.secureboot.host import Host
-from services.lib import architectures, debian_version, problems
+from services.lib.machine import problems
+from services.lib.release import architectures, debian_version
 from services.lib.secureboot import pcr7, sbat, signature_lists, testkit
 from services.lib.secureboot.boot_files import Places
 from services.lib.secureboot.esp import loader_version, shim_version

@@ -7,7 +7,7 @@ from typing import Any
 
 from services.config.secureboot import enrollment, updates
 from services.config.secureboot.host import Host
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.secureboot import pcr7
 from services.lib.secureboot.esp import loader_version, shim_version
 from services.lib.secureboot.firmware import LOADER, SHIM, Firmware

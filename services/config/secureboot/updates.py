@@ -15,8 +15,9 @@ import io
 from dataclasses import dataclass, field
 
 from services.config.secureboot.host import Host
-from services.lib import debian_version, problems
-from services.lib.problems import Problem
+from services.lib.machine import problems
+from services.lib.machine.problems import Problem
+from services.lib.release import debian_version
 from services.lib.secureboot import boot_files, pcr7, sbat, signed
 from services.lib.secureboot.esp import is_on_trial, loader_version, shim_version
 

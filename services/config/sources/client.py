@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from services.config.sources.metadata import LIMIT, Metadata, SourceError
 from services.config.sources.system import System
 from services.lib.http import http1
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 RETRYABLE = frozenset({408, 429, 500, 502, 503, 504})
 _NOT_FOUND = 404

@@ -7,11 +7,11 @@ import socket
 
 import pytest
 
-from qa.cloud_mocks import Fault, Instance, serve_metadata
-from qa.cloud_mocks.service import MockRequest, MockResponse
 from services.config.sources.client import Client, Request
 from services.config.sources.metadata import SourceError, valid_hostname
-from tools.testing import ports
+from tests.harness import ports
+from tests.harness.mocks.clouds import Fault, Instance, serve_metadata
+from tests.harness.mocks.clouds.service import MockRequest, MockResponse
 
 CLOSED = f"http://127.0.0.1:{ports.reserve_one()}"
 

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from qa.cloud_mocks import SSH_KEY
 from services.config.sources import gce
 from services.config.sources.metadata import Metadata
+from tests.harness.mocks.clouds import SSH_KEY
 
 OTHER = SSH_KEY.replace("GKJl owner@laptop", "GKJm")
 GOOGLE = 'owner:{} google-ssh {{"userName":"owner@example.com","expireOn":"{}"}}'

@@ -6,13 +6,13 @@ import json
 
 import pytest
 
-from qa.cloud_mocks import Instance, digitalocean
 from services.config.sources import digitalocean as source
 from services.config.sources import interfaces, network_config, network_data
 from services.config.sources.decoding import parse_yaml
 from services.config.sources.links import Link, Route, address, assign_macs
 from services.config.sources.network_files import links_to_metadata
 from services.config.sources.networkd import files
+from tests.harness.mocks.clouds import Instance, digitalocean
 
 
 def texts(links: tuple[Link, ...]) -> dict[str, str]:

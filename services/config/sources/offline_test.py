@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from qa.cloud_mocks import SSH_KEY, Instance, drives
 from services.config.sources import Metadata, local, platform
 from services.config.sources.testkit import MAC, FakeSystem
+from tests.harness.mocks.clouds import SSH_KEY, Instance, drives
 
 GIVEN = Instance()
 FW_CFG = "/sys/firmware/qemu_fw_cfg/by_name/opt"

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from qa.cloud_mocks import CLOUDS, SSH_KEY, Fault, Instance, drives, serve_metadata
-from qa.cloud_mocks.service import NOT_FOUND, MockRequest, MockResponse
 from services.config.sources import MACHINE, PLATFORMS, network, platform
 from services.config.sources.client import Client
 from services.config.sources.testkit import FakeSystem
+from tests.harness.mocks.clouds import CLOUDS, SSH_KEY, Fault, Instance, drives, serve_metadata
+from tests.harness.mocks.clouds.service import NOT_FOUND, MockRequest, MockResponse
 
 GIVEN = Instance()
 FILES = {

@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from qa.cloud_mocks import CLOUDS, SSH_KEY, Instance, drives, serve_metadata
-from qa.cloud_mocks.service import MockRequest, MockResponse
 from services.config.apply import record
 from services.config.desired import Context, Level
 from services.config.read import is_first_boot_only, read
@@ -19,6 +17,8 @@ from services.config.sources import PLATFORMS, erase_applied_config, local, netw
 from services.config.sources.client import Client, Request
 from services.config.sources.metadata import Metadata, SourceError
 from services.config.sources.testkit import FakeSystem
+from tests.harness.mocks.clouds import CLOUDS, SSH_KEY, Instance, drives, serve_metadata
+from tests.harness.mocks.clouds.service import MockRequest, MockResponse
 
 GIVEN = Instance()
 ROWS = {row.name: row for row in PLATFORMS}
@@ -211,7 +211,9 @@ def test_other_configs_are_not_erased(tmp_path: Path, case: str) -> None:
 
 
 def test_a_failure_to_erase_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("qa.cloud_mocks.vmware.Hypervisor._handle_rpc", lambda *_: b"0 denied")
+    monkeypatch.setattr(
+        "tests.harness.mocks.clouds.vmware.Hypervisor._handle_rpc", lambda *_: b"0 denied"
+    )
     machine = FakeSystem(tmp_path, VMWARE, APPLIED, variables={"userdata": IGNITION.decode()})
     (problem,) = erase_applied_config(platform(machine), machine)
     assert problem.endswith("refused to set guestinfo.userdata: denied")

@@ -6,10 +6,10 @@ import re
 
 import pytest
 
-from qa.cloud_mocks import CLOUDS, SSH_KEY, Fault, Instance, serve_metadata
 from services.config.sources import azure, digitalocean, ec2, gce, hetzner, openstack, vultr
 from services.config.sources.client import Client, Provider, run_provider
 from services.config.sources.metadata import Metadata, SourceError
+from tests.harness.mocks.clouds import CLOUDS, SSH_KEY, Fault, Instance, serve_metadata
 
 GIVEN = Instance()
 SOURCES = {

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from qa.cloud_mocks import iso, udf
 from services.config.sources.metadata import LIMIT, SourceError
 from services.config.sources.system import Drive, System
+from tests.harness.mocks.clouds import iso, udf
 
 FILES = {"user-data": b"#cloud-config\n"}
 

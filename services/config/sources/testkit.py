@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from qa.cloud_mocks.drives import Disk
-from qa.cloud_mocks.vmware import Hypervisor
 from services.config.sources import vmware_rpc
 from services.config.sources.system import Drive, System
+from tests.harness.mocks.clouds.drives import Disk
+from tests.harness.mocks.clouds.vmware import Hypervisor
 
 MAC = "52:54:00:12:34:56"
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from qa.cloud_mocks.vmware import Hypervisor
 from services.config.sources import vmware_rpc
 from services.config.sources.metadata import SourceError
+from tests.harness.mocks.clouds.vmware import Hypervisor
 
 VARIABLES = {
     "hostname": "web",

@@ -18,8 +18,8 @@ from typing import Any
 from services.console.cluster import keys, members, permissions, settings, text
 from services.console.cluster.text import InputError
 from services.etcd.client import Client, EtcdError, Event, Watch
-from services.lib import tasks
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 
 Json = dict[str, Any]
 

@@ -22,7 +22,7 @@ from services.etcd.client import Client, ClientConfig, ConfigError, Put, Txn
 from services.etcd.client.results import Permission, PermissionType
 from services.etcd.client.testkit import cluster, python_env
 from services.fleet.registry.store import PREFIX
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 
 class Page:

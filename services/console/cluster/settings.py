@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from services.etcd.client import ClientConfig, ConfigError, Credentials, Tls
-from services.lib import identity
 from services.lib.cli.values import words
+from services.lib.machine import identity
 
 FIELDS = ("endpoints", "cacert", "cert", "key", "user", "password")
 

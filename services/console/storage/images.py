@@ -12,8 +12,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypedDict
 
-from services.lib import podman, proc
+from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/etc/containers/systemd", "/run/fleet/units")
 

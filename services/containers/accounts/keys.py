@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass
 
 from services.containers.api.errors import Invalid
-from services.lib import textfile
+from services.lib.text import textfile
 
 KEY_VARIABLE = "GEAR_KEY"
 """Tells the session which key has logged in."""

@@ -12,7 +12,8 @@ from contextlib import contextmanager, suppress
 from typing import IO, Any
 
 from services.containers.api.messages import Stream
-from services.lib import podman, proc
+from services.lib import proc
+from services.lib.machine import podman
 
 CHUNK_BYTES = 256 * 1024
 

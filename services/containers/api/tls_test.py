@@ -12,7 +12,7 @@ from services.containers.api.testkit import route, serving
 from services.containers.client import Client, Host, http_transport
 from services.containers.daemon.ca import open_ca
 from services.fleet.features.ca.issuer import new_authority
-from services.lib import pki
+from services.lib.certificates import pki
 
 
 def refuse(request):

@@ -12,7 +12,7 @@ from services.containers.build import s2i
 from services.containers.build.spec import Pusher
 from services.containers.model.names import check_image
 from services.containers.trust import admission, names
-from services.lib import podman
+from services.lib.machine import podman
 
 _TRANSPORT = re.compile(r"(containers-storage|docker-daemon|\w+-archive|oci|dir|tarball|sif):|.*:/")
 _ORIGIN = f"{s2i.LABELS}build.source-location"

@@ -24,7 +24,7 @@ from services.containers.build import engine, source
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import local_images, paths
 from services.containers.trust import admission
-from services.lib import podman
+from services.lib.machine import podman
 
 if TYPE_CHECKING:
     from services.lib.buildkit import Client, Dockerfile, Event, OciLayout, Result

@@ -12,8 +12,8 @@ from services.containers.build.testkit import FakeEngine, call, write
 from services.containers.host import local_images, paths
 from services.containers.trust import admission
 from services.lib import buildkit as library
-from services.lib import podman
 from services.lib.buildkit.plan import Daemon
+from services.lib.machine import podman
 
 SOCKETS = buildkit.SOCKETS
 IMAGE = "c" * 64

@@ -14,7 +14,7 @@ from typing import IO
 from services.containers.build import sandbox
 from services.containers.build.s2i import Builder
 from services.containers.build.steps import Steps
-from services.lib import podman
+from services.lib.machine import podman
 
 _PODMAN_LIMIT = 1 << 20
 _STORED = re.compile(r"--> ([0-9a-f]{11,64})")

@@ -15,8 +15,9 @@ from pathlib import Path
 from typing import Any
 
 from services.containers.host import paths
-from services.lib import files, locks
+from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.runtime import locks
 
 FORMAT = 1
 DIRECTORY = paths.STATE / "builds"

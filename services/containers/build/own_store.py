@@ -24,7 +24,9 @@ from services.containers.build.spec import Pusher, Spec, full_tag
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import local_images, paths
 from services.containers.trust import admission, names
-from services.lib import files, image_policy, locks, podman, proc
+from services.lib import files, proc
+from services.lib.machine import image_policy, podman
+from services.lib.runtime import locks
 
 DIRECTORY = PurePosixPath("/var/lib/containers/gear-builds")
 """Beside podman's own store, so that it has the same file system and the same SELinux label."""

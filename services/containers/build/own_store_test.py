@@ -1,4 +1,4 @@
-"""The decisions of a build in its own store. tests/boot/gear_push_test.py has the real podman."""
+"""The decisions of a build in its own store. tests/containers/gear_push_test.py runs podman."""
 
 from types import SimpleNamespace
 

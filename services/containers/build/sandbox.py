@@ -18,7 +18,8 @@ from services.containers.api.errors import ApiError
 from services.containers.api.messages import Progress
 from services.containers.build.steps import StepFailed, Steps
 from services.containers.host import paths
-from services.lib import files, podman, proc
+from services.lib import files, proc
+from services.lib.machine import podman
 from services.lib.systemd import systemctl
 
 NETWORK = "gear-build"

@@ -12,7 +12,8 @@ from typing import Protocol
 from services.containers import urls
 from services.containers.api.errors import Invalid
 from services.containers.build.steps import StepFailed, Steps
-from services.lib import proc, textfile
+from services.lib import proc
+from services.lib.text import textfile
 
 CLONE = ("git", "-c", "init.defaultBranch=master", "clone", "--quiet", "--no-local", "--template=")
 _GIT_URL = re.compile(r"(https?|git|ssh|file)://.+|[\w.@\[][\w.@\[\]:-]*:(?![:/]/|:).+", re.I)

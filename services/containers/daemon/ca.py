@@ -15,7 +15,9 @@ from pathlib import Path
 
 from services.containers.api.errors import Invalid
 from services.containers.client.transports import CA, CERTIFICATE, KEY
-from services.lib import files, locks, pki
+from services.lib import files
+from services.lib.certificates import pki
+from services.lib.runtime import locks
 
 CA_KEY = "ca.key"
 _CA_LIFETIME_S = 30 * 365 * 86400

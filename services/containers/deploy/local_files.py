@@ -10,7 +10,7 @@ from services.containers.api.errors import Invalid
 from services.containers.model import environment
 from services.containers.model.environment import Variables
 from services.containers.model.settings import MAX_SECRET_BYTES
-from services.lib import textfile
+from services.lib.text import textfile
 
 
 @dataclass

@@ -24,8 +24,10 @@ from services.containers.model import documents
 from services.containers.model.container import Container
 from services.containers.model.names import check_image, check_name
 from services.containers.units import sockets
-from services.lib import files, locks, podman, proc
+from services.lib import files, proc
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
+from services.lib.runtime import locks
 from services.lib.systemd import machine_id
 
 _LEASES = PurePosixPath("/run/gear-deployments")

@@ -15,7 +15,7 @@ from services.containers.api.errors import Invalid
 from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
 from services.containers.deploy.local_files import LocalFiles, Unread
-from services.lib import textfile
+from services.lib.text import textfile
 
 _MAX_BYTES = 1 << 20
 _REMOTE = ("http://", "https://")

@@ -14,8 +14,9 @@ from services.containers.api.messages import Progress
 from services.containers.model.container import normal_path
 from services.containers.model.names import check_image
 from services.containers.trust import admission
-from services.lib import podman, proc
+from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 
 PINNED = "localhost/gear-pinned"
 """Images that gear needs have a tag here, so that `podman image prune` leaves them alone."""

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from services.containers.host import paths
-from services.lib import podman
+from services.lib.machine import podman
 
 _LISTEN = "0A"
 _IN_USE = frozenset({"01", "03", "04", "08", "09"})

@@ -26,7 +26,8 @@ from services.containers.model.container import Container, Port
 from services.containers.model.environment import Variables
 from services.containers.model.names import canary_name
 from services.containers.units import quadlet
-from services.lib import locks, proc
+from services.lib import proc
+from services.lib.runtime import locks
 
 DRAIN_S = 10.0
 _TABLE = "ip gear_handover"

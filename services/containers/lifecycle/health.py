@@ -10,7 +10,8 @@ from collections.abc import Collection
 from services.containers.api.errors import ApiError
 from services.containers.host import network, systemd
 from services.containers.model.container import Container
-from services.lib import podman, proc
+from services.lib import proc
+from services.lib.machine import podman
 
 SETTLE_S = 2.0
 """How long a replacement without a health check must keep running."""

@@ -14,8 +14,8 @@ from services.containers.api.interrupts import uninterrupted
 from services.containers.api.messages import Progress
 from services.containers.host import local_images
 from services.containers.lifecycle import deployments, inventory, store
-from services.lib import podman
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 
 POD = "gear-holds"
 

@@ -9,7 +9,8 @@ from services.containers.host import paths, systemd
 from services.containers.lifecycle.transaction import read
 from services.containers.model.names import PREFIX, service_name, volume_owner
 from services.containers.units import syntax
-from services.lib import files, podman
+from services.lib import files
+from services.lib.machine import podman
 
 UNIT_DIRECTORIES = (paths.QUADLETS, paths.RUNTIME_QUADLETS, paths.UNITS)
 ENABLED_SOCKETS = paths.UNITS / "sockets.target.wants"

@@ -19,7 +19,9 @@ from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.link import podman_arguments
 from services.containers.units import networks, options, secrets, syntax
-from services.lib import locks, podman, proc
+from services.lib import proc
+from services.lib.machine import podman
+from services.lib.runtime import locks
 
 
 class Failed(ApiError):

@@ -38,9 +38,9 @@ from services.containers.model.environment import Variables
 from services.containers.model.link import Link
 from services.containers.model.names import canary_name, volume_owner
 from services.containers.units import quadlet, sockets, syntax, updates
-from services.lib import podman
 from services.lib.errors import StrakeError
 from services.lib.files import sync_directory
+from services.lib.machine import podman
 
 DELETE_HOOKS: Sequence[tuple[str, str]] = (
     ("services.containers.accounts.access", "revoke_container"),

@@ -19,7 +19,7 @@ from services.containers.model.container import Container
 from services.containers.model.names import service_name
 from services.containers.trust import admission
 from services.containers.units import quadlet, sockets
-from services.lib import podman
+from services.lib.machine import podman
 
 
 def summaries(*, include_inactive: bool) -> list[dict[str, Any]]:

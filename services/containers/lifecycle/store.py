@@ -20,8 +20,8 @@ from services.containers.model import documents, environment
 from services.containers.model.container import Container
 from services.containers.model.environment import Variables
 from services.containers.model.names import check_name
-from services.lib import locks
 from services.lib.errors import StrakeError
+from services.lib.runtime import locks
 
 FORMAT = 2
 """Only a record that needs it has format 2, so that an older gear cannot drop its settings."""

@@ -19,7 +19,8 @@ from services.containers.model.link import (
     is_ipv4,
     parse_links,
 )
-from services.lib import files, podman, proc
+from services.lib import files, proc
+from services.lib.machine import podman
 
 STATE = Path("/run/gear-links")
 HOOKS = Path(HOOK_DIRECTORY)

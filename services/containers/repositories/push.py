@@ -23,7 +23,8 @@ from services.containers.model import documents
 from services.containers.model.container import Container, Health, parse_ports
 from services.containers.repositories import limits, repository
 from services.containers.repositories.repository import Repository
-from services.lib import podman, proc
+from services.lib import proc
+from services.lib.machine import podman
 
 _BRANCHES = "refs/heads/"
 _TAG_LENGTH = 12

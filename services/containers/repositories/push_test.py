@@ -13,7 +13,7 @@ from services.containers.host import paths
 from services.containers.lifecycle import operations
 from services.containers.repositories import limits, push, repository, routes
 from services.containers.ssh.git import service_for
-from services.lib import podman
+from services.lib.machine import podman
 
 IMAGE = {"Containerfile": "FROM scratch"}
 

@@ -23,7 +23,8 @@ from services.containers.lifecycle.store import Damaged
 from services.containers.model.container import parse_ports
 from services.containers.model.names import check_image, check_name
 from services.containers.model.settings import parse_size
-from services.lib import files, locks, proc
+from services.lib import files, proc
+from services.lib.runtime import locks
 
 FORMAT = 1
 DIRECTORY = paths.STATE / "repositories"

@@ -17,7 +17,8 @@ from services.containers.lifecycle import store
 from services.containers.lifecycle.clean import Finding
 from services.containers.repositories import repository
 from services.containers.repositories.repository import FIELDS, Repository
-from services.lib import files, podman
+from services.lib import files
+from services.lib.machine import podman
 
 
 def create(request: Request) -> Response:

@@ -6,9 +6,9 @@ import tarfile
 
 import pytest
 
-from qa.scenarios.mocks.signed_images import aci as build
 from services.containers.rkt import aci
 from services.lib.errors import StrakeError
+from tests.harness.mocks.signed_images import aci as build
 
 
 def entry(name, kind=tarfile.REGTYPE, link="", **attributes):

@@ -8,8 +8,8 @@ from typing import Any
 
 from services.containers.rkt.flags import Settings, Unsupported
 from services.containers.trust import names
-from services.lib import textfile
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 
 _HOSTS = {"auth": "domains", "dockerAuth": "registries"}
 

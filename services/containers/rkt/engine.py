@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from services.lib import podman
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 
 _FIRST_SOCKET = 3
 

@@ -20,8 +20,8 @@ from services.containers.rkt.flags import Flags, Settings, Table, Unsupported
 from services.containers.rkt.images import Image, Store
 from services.containers.trust import admission, names
 from services.containers.urls import redact
-from services.lib import image_policy
 from services.lib.errors import StrakeError
+from services.lib.machine import image_policy
 
 FLAGS: Table = {"pull-policy": None, "store-only": "true", "no-store": "true", "signature": None}
 

@@ -8,12 +8,12 @@ import tarfile
 
 import pytest
 
-from qa.scenarios.mocks.signed_images import GpgKey, aci
 from services.containers.rkt import credentials, engine, formats, pods
 from services.containers.rkt.__main__ import main
 from services.containers.rkt.flags import Settings, duration
 from services.containers.trust import admission
 from services.lib.http.testkit import ScriptedServer, answer, running
+from tests.harness.mocks.signed_images import GpgKey, aci
 
 UUID = "5bc080ca-9e03-480d-b705-5928af396cc5"
 KEY = GpgKey("team")

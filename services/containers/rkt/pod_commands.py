@@ -16,9 +16,10 @@ from services.containers.rkt import engine, formats, pods, supervisor
 from services.containers.rkt.flags import Flags, Settings, duration
 from services.containers.rkt.plan import container_name
 from services.containers.rkt.pods import Pod
-from services.lib import podman, textfile
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
+from services.lib.text import textfile
 
 FAILED = 254
 _POLL_S = 0.05

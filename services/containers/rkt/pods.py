@@ -22,8 +22,9 @@ from pathlib import Path
 
 from services.containers.rkt import engine
 from services.containers.rkt.plan import container_name
-from services.lib import files, locks
+from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.runtime import locks
 
 _FORMAT = 1
 

@@ -17,9 +17,10 @@ from uuid import uuid4
 
 from services.containers.rkt import engine, fetch, network, options, plan, pods, supervisor
 from services.containers.rkt.flags import Flags, Settings
-from services.lib import podman, textfile
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 from services.lib.systemd.notify import sd_notify
+from services.lib.text import textfile
 
 _KEEP_EXITED_S = 24 * 3600
 """CoreOS ran `rkt gc` from a timer, with this grace period."""

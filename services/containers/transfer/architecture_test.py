@@ -7,7 +7,7 @@ import pytest
 
 from services.containers.api.errors import Invalid
 from services.containers.transfer import images
-from services.lib import architectures
+from services.lib.release import architectures
 
 
 def check(architecture):

@@ -19,7 +19,8 @@ from services.containers.host.local_images import PINNED
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import inspect
 from services.containers.trust import admission
-from services.lib import architectures, podman
+from services.lib.machine import podman
+from services.lib.release import architectures
 
 SPOOL = "/var/tmp"
 _EMULATORS = Path("/proc/sys/fs/binfmt_misc")

@@ -9,7 +9,7 @@ import pytest
 from services.containers.api.errors import Forbidden, Invalid
 from services.containers.api.messages import Request
 from services.containers.transfer import checksum, images
-from services.lib import podman
+from services.lib.machine import podman
 
 CONFIG = b"{}"
 ID = hashlib.sha256(CONFIG).hexdigest()

@@ -8,7 +8,8 @@ from typing import Any
 
 from services.containers.api.errors import Invalid, NotFound
 from services.containers.model.names import check_image
-from services.lib import podman, proc
+from services.lib import proc
+from services.lib.machine import podman
 
 _MISSING = re.compile(r"image not known|no such (volume|object)")
 

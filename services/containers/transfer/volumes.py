@@ -22,7 +22,9 @@ from services.containers.api.programs import feed, output_of
 from services.containers.host import paths
 from services.containers.transfer import checksum
 from services.containers.transfer.lookup import check_volume, inspect
-from services.lib import files, locks, podman, proc
+from services.lib import files, proc
+from services.lib.machine import podman
+from services.lib.runtime import locks
 
 _TAR = (
     "tar",

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from services.containers.api.errors import Forbidden
 from services.containers.trust import names, policy
-from services.lib import image_policy, podman
 from services.lib.errors import StrakeError
+from services.lib.machine import image_policy, podman
 
 PINNED = "localhost/gear-pinned:"
 """gear tags the images of its containers here. Such a name says nothing about their origin."""

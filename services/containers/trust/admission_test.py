@@ -4,9 +4,10 @@ from types import SimpleNamespace
 import pytest
 
 from services.containers.trust import admission
-from services.lib import image_policy, proc
+from services.lib import proc
 from services.lib.errors import StrakeError
-from services.lib.image_policy import ACCEPT, REJECT
+from services.lib.machine import image_policy
+from services.lib.machine.image_policy import ACCEPT, REJECT
 
 ID = "ab" * 32
 UNSIGNED = "Error: Source image rejected: A signature was required, but no signature exists"

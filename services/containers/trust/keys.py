@@ -11,8 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.containers.api.errors import Invalid
-from services.lib import proc, textfile
+from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 
 _GPG = ("gpg", "--batch", "--no-tty", "--no-autostart", "--no-options")
 _UNUSABLE = {"e": "has expired", "r": "is revoked"}

@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 
 from services.containers.api.errors import Conflict, NotFound
 from services.containers.trust import names
-from services.lib.image_policy import ACCEPT, PATH, REJECT, Policy, Requirement, scopes
+from services.lib.machine.image_policy import ACCEPT, PATH, REJECT, Policy, Requirement, scopes
 
 KEY_DIRECTORY = "/etc/containers/trusted-keys"
 SUFFIXES = {"gpg": ".gpg", "sigstore": ".pub"}

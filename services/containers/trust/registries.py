@@ -15,8 +15,8 @@ import yaml
 
 from services.containers.api.errors import Conflict
 from services.containers.trust import names
-from services.lib import textfile
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 
 DIRECTORY = "etc/containers/registries.d"
 OUR_FILE = "gear.yaml"

@@ -11,7 +11,8 @@ from typing import Any
 from services.containers.api.errors import Conflict, Invalid
 from services.containers.api.messages import Request, Response, known_fields
 from services.containers.trust import keys, names, policy, store
-from services.lib import image_policy, podman, proc
+from services.lib import proc
+from services.lib.machine import image_policy, podman
 
 ROOT = Path("/")
 

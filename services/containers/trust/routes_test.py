@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from qa.scenarios.mocks.signed_images import GpgKey, SigstoreKey
 from services.containers.api.messages import Request
 from services.containers.api.routes import handle
 from services.containers.trust import keys, names, routes
-from services.lib import image_policy
 from services.lib.errors import StrakeError
-from services.lib.image_policy import ACCEPT, REJECT
+from services.lib.machine import image_policy
+from services.lib.machine.image_policy import ACCEPT, REJECT
+from tests.harness.mocks.signed_images import GpgKey, SigstoreKey
 
 COSIGN, OTHER_COSIGN, GPG = SigstoreKey("one"), SigstoreKey("two"), GpgKey("one")
 OWNERS = {

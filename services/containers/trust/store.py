@@ -15,8 +15,10 @@ from typing import Any
 
 from services.containers.trust import policy, registries
 from services.containers.trust.keys import Key
-from services.lib import files, image_policy, locks
-from services.lib.image_policy import Policy
+from services.lib import files
+from services.lib.machine import image_policy
+from services.lib.machine.image_policy import Policy
+from services.lib.runtime import locks
 
 _KEYS = policy.KEY_DIRECTORY.lstrip("/")
 _BEFORE = f"{_KEYS}/policy-before.json"

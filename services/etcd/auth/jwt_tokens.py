@@ -26,7 +26,7 @@ from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.auth.errors import TokenOptionsError
 from services.etcd.auth.model import AuthInfo
 from services.lib.cli.durations import parse_duration
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 
 DEFAULT_TTL = 300.0
 

@@ -11,7 +11,7 @@ from services.etcd.client.diagnosis import diagnose
 from services.etcd.client.endpoints import Endpoint
 from services.etcd.client.testkit import cluster, python_env
 from services.etcd.v2.client.testkit import dead_url, reply, server
-from services.lib import pki
+from services.lib.certificates import pki
 
 
 @pytest.fixture(autouse=True)

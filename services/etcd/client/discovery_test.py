@@ -6,7 +6,7 @@ from services.etcd.client.discovery import Discovery, check_url, has_token
 from services.etcd.client.errors import DiscoveryError
 from services.etcd.client.testkit import cluster
 from services.etcd.v2.client.testkit import reply, server
-from tools.testing import ports
+from tests.harness import ports
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ import pytest
 
 from services.etcd.client import Client, ClientConfig, EtcdError, ServerError
 from services.etcd.rpc.testkit import serve
-from tools.testing import ports
+from tests.harness import ports
 
 SECONDS = 60.0
 

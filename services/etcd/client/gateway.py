@@ -19,9 +19,9 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 from services.etcd.client.errors import GatewayError, ResponseError
-from services.lib import tasks
 from services.lib.http.http1 import AsyncConnection, encode_request
 from services.lib.http.reloading_tls import ClientTls
+from services.lib.runtime import tasks
 
 Json = dict[str, Any]
 

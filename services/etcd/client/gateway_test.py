@@ -8,7 +8,7 @@ import pytest
 from services.etcd.client.errors import GatewayError
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.etcd.client.testkit import cluster, python_env
-from tools.testing import ports
+from tests.harness import ports
 
 ROOT = {"name": "root", "password": "sesame"}
 RANGE = "kv/range", {"key": "YQ=="}

@@ -18,7 +18,7 @@ from services.etcd.client.diagnosis import diagnose
 from services.etcd.client.endpoints import Endpoint
 from services.etcd.client.errors import DeadlineError, UnusableEndpointError
 from services.etcd.client.methods import STATUS
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 FOREVER = float("inf")
 ROUND_PAUSE_S = 0.05

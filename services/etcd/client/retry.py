@@ -20,7 +20,7 @@ from services.etcd.client.errors import (
     OLD_AUTH_REVISION,
     USER_EMPTY,
 )
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 FIRST_PAUSE_S = 0.025
 MAX_PAUSE_S = 1.0

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from services.etcd.client.errors import EtcdError, LeaseLostError, LeaseNotFoundError
 from services.etcd.client.leases import Leases
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 DEFAULT_TTL_S = 60
 

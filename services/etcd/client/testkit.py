@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tools.testing.ports import reserve
-from tools.testing.programs import programs
+from tests.harness.ports import reserve
+from tests.harness.programs import programs
 
 START_TIMEOUT_S = 60.0
 

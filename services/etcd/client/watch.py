@@ -25,7 +25,7 @@ from services.etcd.client.calls import Calls, Stream
 from services.etcd.client.errors import INVALID_TOKEN, EtcdError
 from services.etcd.client.results import Header, WatchBatch
 from services.etcd.client.watch_state import BROADCAST, WatchSpec, WatchState
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 MAX_WAITING = 1024
 """The maximum number of unread batches that are buffered per watch."""

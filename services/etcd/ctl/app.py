@@ -65,7 +65,7 @@ def _run(invocation: Invocation) -> int:
 
 def _run_async(work: Coroutine[Any, Any, int | None]) -> int:
     """Run a handler's coroutine and return its exit status. A result of None means success."""
-    from services.lib import tasks
+    from services.lib.runtime import tasks
 
     if signal.getsignal(signal.SIGINT) is signal.SIG_DFL:
         # asyncio cancels the main task on SIGINT only if Python's default handler is installed.

@@ -12,7 +12,7 @@ from functools import partial
 
 from services.lib.cli.durations import parse_duration
 from services.lib.cli.flags import Flag
-from services.lib.gotext import parse_bool, parse_int
+from services.lib.text.gotext import parse_bool, parse_int
 
 VERSION = "3.5.16"
 API_VERSION = "3.5"

@@ -16,7 +16,7 @@ import services.etcd.server.__main__ as server
 from services.etcd.client.testkit import cluster, upstream_programs
 from services.etcd.ctl.testkit import Outcome, ScenarioRunner
 from services.etcd.ctl.testkit_scenario import SCENARIO, Step
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 Record = dict[str, list[tuple[Step, Outcome]]]
 

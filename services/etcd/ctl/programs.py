@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 
 from services.etcd.ctl.errors import CtlError
 from services.etcd.ctl.variables import GRPC_VERBOSITY, QUIET
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 
 
 async def run_program(argv: Sequence[str], env: Mapping[str, str]) -> int:

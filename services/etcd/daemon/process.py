@@ -9,7 +9,7 @@ import signal
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 _T = TypeVar("_T")
 

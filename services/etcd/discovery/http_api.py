@@ -12,7 +12,7 @@ from services.etcd.discovery.public_url import public_url
 from services.etcd.discovery.registry import ENTRY, ROOT, TOKEN, Parameters, Registry, StoreError
 from services.etcd.v2.responses import json_response, method_not_allowed
 from services.lib import metrics
-from services.lib.gotext import GoError, parse_int
+from services.lib.text.gotext import GoError, parse_int
 from services.lib.transport.errors import HttpError
 from services.lib.transport.http import HttpRequest, HttpResponse, Reply, shielded, text_response
 

@@ -16,7 +16,7 @@ from services.etcd.discovery.grpc_api import GrpcApi
 from services.etcd.discovery.http_api import HttpApi, log_store_error
 from services.etcd.discovery.registry import Registry, StoreError
 from services.etcd.discovery.settings import Settings
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.systemd.notify import sd_notify
 from services.lib.transport.limits import Keepalive, Limits
 from services.lib.transport.methods import Method, MethodTable

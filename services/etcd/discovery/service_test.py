@@ -17,7 +17,7 @@ from services.etcd.discovery.registry import ROOT, SPARE_ENTRIES, Registry, Stor
 from services.etcd.discovery.testkit import Processes, eventually, exit_status, wait_for_log
 from services.etcd.v2.testkit import send
 from services.lib.transport.testkit_certs import write_pem
-from tools.testing.ports import reserve_one
+from tests.harness.ports import reserve_one
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from services.etcd.client.testkit import START_TIMEOUT_S, Node, upstream_programs
 from services.etcd.v2.testkit import OURS
-from tools.testing.ports import reserve, reserve_one
+from tests.harness.ports import reserve, reserve_one
 
 
 class Processes:

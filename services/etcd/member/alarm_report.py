@@ -12,8 +12,8 @@ from services.etcd.client.errors import CORRUPT_HINT, NO_SPACE_HINT
 from services.etcd.state.alarms import CORRUPT, NOSPACE
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.errors import StorageFailed
-from services.lib import problems
-from services.lib.problems import Problem
+from services.lib.machine import problems
+from services.lib.machine.problems import Problem
 
 log = logging.getLogger("strake.etcd.server")
 

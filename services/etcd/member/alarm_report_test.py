@@ -3,7 +3,7 @@ import pytest
 from services.etcd.api import rpc_pb2 as pb
 from services.etcd.member.alarm_report import AlarmReport
 from services.etcd.state.state_machine import StateMachine
-from services.lib import problems
+from services.lib.machine import problems
 
 
 @pytest.mark.parametrize(("kind", "cause"), [(pb.NOSPACE, "quota of 9"), (pb.CORRUPT, "member ab")])

@@ -29,7 +29,7 @@ from services.etcd.peers.hub import Hub
 from services.etcd.rpc.maintenance import run_in_steps
 from services.etcd.state.results import wait_for_callback
 from services.etcd.state.state_machine import StateMachine
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 log = logging.getLogger("strake.etcd.corruption")
 

@@ -40,7 +40,7 @@ from services.etcd.storage.errors import StorageFailed
 from services.etcd.storage.layout import DataDir
 from services.etcd.storage.snapshots import SnapshotStore
 from services.etcd.storage.wal import SnapshotMark
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.transport.sockets import Sockets
 
 log = logging.getLogger("strake.etcd.server")

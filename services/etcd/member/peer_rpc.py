@@ -11,7 +11,7 @@ from typing import Any
 
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.daemon.errors import PeerError
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 Payload = dict[str, Any]
 Handler = Callable[[Payload], Awaitable[Payload]]

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from qa.bench.etcd.certificate import write_certificate
 from services.etcd.client.testkit import cluster
-from tools.testing.npm import node, npm_packages
+from tests.bench.etcd.certificate import write_certificate
+from tools.buildsystem.npm import node, npm_packages
 
 HERE = Path(__file__).parent
 SUITES = ("grpc_js.test.mjs", "etcd3.test.mjs")

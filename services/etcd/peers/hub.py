@@ -25,7 +25,7 @@ from services.etcd.storage.errors import StorageError
 from services.etcd.storage.files import PosixFiles
 from services.etcd.storage.wal import SnapshotMark
 from services.etcd.urls import address_of
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.transport.sockets import Sockets, accept
 
 log = logging.getLogger("strake.etcd.peers")

@@ -19,7 +19,7 @@ from services.etcd.daemon.errors import PeerError, RemovedError
 from services.etcd.peers.rpc_client import RpcClient
 from services.etcd.peers.stream import Stream, dial
 from services.etcd.peers.wire import ConnectionPurpose, FrameKind, Hello, frame
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.etcd.peers")
 

@@ -76,7 +76,7 @@ def write_certificate(
     # Imported lazily: few members need it, and it would add 0.1 s to every startup.
     from cryptography import x509
 
-    from services.lib import pki
+    from services.lib.certificates import pki
 
     key, now = pki.new_key(), time.time()
     name = x509.Name([x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "etcd")])

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from qa.faults.processes import LocalCluster, our_server
 from services.etcd.client.errors import OptionError
 from services.etcd.client.options.sources import parse
 from services.etcd.daemon.config import Config, configure
 from services.etcd.ports.certificates import ensure_auto_tls
+from tests.faults.processes import LocalCluster, our_server
 
 
 def config(data_dir: Path, *argv: str) -> Config:

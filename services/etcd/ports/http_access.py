@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from services.etcd.api.errors import ErrorCode, EtcdError
 from services.etcd.rpc.gateway import PREFIXES, error_response
 from services.etcd.state.strict_auth import StrictAuth
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 from services.lib.transport.http import (
     Headers,
     HttpHandler,

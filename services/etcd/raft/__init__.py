@@ -5,7 +5,7 @@ feeds ticks and messages to `node.Node` and processes each `Ready` that it retur
 of randomness is `Config.random_below`.
 
 The behaviour follows etcd-io/raft, including its message type numbers and its recorded traces
-(tests/conformance/raft). It covers elections with PreVote and CheckQuorum, log replication with
+(tests/compatibility/raft). It covers elections with PreVote and CheckQuorum, log replication with
 flow control, snapshots, leadership transfer, learners, joint consensus, ReadIndex and lease-based
 reads, and asynchronous storage writes.
 

@@ -11,7 +11,7 @@ import pytest
 from services.etcd.rpc.testkit_upstream import ServerClient, ServerPair, server_pair
 from services.etcd.state.backend import Settings
 from services.lib.proc import ProgramFailed, run
-from tools.testing.programs import programs
+from tests.harness.programs import programs
 
 TIMEOUT = 30.0
 FORMATS = ("simple", "json", "fields", "table")

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from http import HTTPStatus
 
-from services.lib.tasks import running
+from services.lib.runtime.tasks import running
 from services.lib.transport.http import (
     Body,
     Headers,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import NoReturn
 
-from services.lib.gotext import escape_char
+from services.lib.text.gotext import escape_char
 
 _MAX_DEPTH = 10_000
 _SPACE = re.compile(r"[ \t\r\n]*")

@@ -13,11 +13,11 @@ from pathlib import Path
 import grpc
 import pytest
 
-from qa.faults.disks import small_disk
-from qa.faults.processes import LocalCluster, Member, our_server, traceable, wait_healthy
 from services.etcd.api import rpc_pb2 as p
 from services.etcd.api import rpc_pb2_grpc as rpc
 from services.etcd.server.testkit_strace import traced
+from tests.faults.disks import small_disk
+from tests.faults.processes import LocalCluster, Member, our_server, traceable, wait_healthy
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 TIMEOUT = 60.0

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from services.etcd.client.testkit import TestCluster, cluster, python_env, upstream_programs
 from services.lib.transport.testkit_certs import write_pem
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 PROGRAMS: dict[str, tuple[str, ...]] = {
     "upstream": (),

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from qa.faults.processes import LocalCluster, Member, our_server, wait_healthy
-from tools.testing import ports
+from tests.faults.processes import LocalCluster, Member, our_server, wait_healthy
+from tests.harness import ports
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 TIMEOUT = 60.0

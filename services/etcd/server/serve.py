@@ -29,7 +29,7 @@ from services.etcd.ports.client_ports import ClientPorts
 from services.etcd.state.backend import Settings
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.layout import DataDir
-from services.lib import compiled, tasks
+from services.lib.runtime import compiled, tasks
 from services.lib.systemd.notify import sd_notify
 
 log = logging.getLogger("strake.etcd.server")

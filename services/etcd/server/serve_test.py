@@ -14,11 +14,11 @@ from pathlib import Path
 import grpc
 import pytest
 
-from qa.bench.etcd.certificate import write_certificate
-from qa.faults.processes import LocalCluster, Member, our_server, traceable, wait_healthy
 from services.etcd.api import rpc_pb2, rpc_pb2_grpc
 from services.etcd.server.testkit_strace import traced
-from tools.testing import ports
+from tests.bench.etcd.certificate import write_certificate
+from tests.faults.processes import LocalCluster, Member, our_server, traceable, wait_healthy
+from tests.harness import ports
 
 FAST_ELECTIONS = ("--heartbeat-interval=50", "--election-timeout=500")
 TIMEOUT = 60.0

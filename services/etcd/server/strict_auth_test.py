@@ -16,7 +16,7 @@ from services.etcd.client.errors import OptionError
 from services.etcd.client.options.sources import parse
 from services.etcd.daemon.config import configure
 from services.etcd.server.testkit_pki import Authority, replace
-from tools.testing import ports
+from tests.harness import ports
 
 DENIED = 403
 

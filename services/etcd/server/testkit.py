@@ -20,7 +20,7 @@ from services.etcd.raft.tracker import ProgressState
 from services.etcd.state.backend import Settings
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.layout import DataDir
-from tools.testing import ports
+from tests.harness import ports
 
 NAMES = ("a", "b", "c")
 

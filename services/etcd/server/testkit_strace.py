@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tools.testing.programs import programs
+from tests.harness.programs import programs
 
 
 @contextmanager

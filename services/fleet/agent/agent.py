@@ -31,11 +31,11 @@ from services.fleet.agent.reconcile import (
 )
 from services.fleet.agent.unit_files import now
 from services.fleet.model import CutOff, FleetMachine, JobState, Outcome, Unit, UnitState
-from services.fleet.periods import Periods
 from services.fleet.registry import Registry, StoreError, changes
 from services.fleet.registry.retry import Retry, is_denial
+from services.fleet.scoped_tasks import Periods
+from services.lib.runtime.tasks import until_first_error
 from services.lib.systemd.manager import SystemdError
-from services.lib.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.agent")
 

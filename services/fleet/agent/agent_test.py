@@ -19,8 +19,8 @@ from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.engine.leader import Engine
 from services.fleet.model import Assignment, JobState, Placement
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError, changes
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 TTL_S = 1.0
 

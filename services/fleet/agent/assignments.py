@@ -10,7 +10,7 @@ from services.fleet.agent.reconcile import AssignedUnit
 from services.fleet.model import JobState, Unit
 from services.fleet.registry import Item, Store, StoreError, changes
 from services.fleet.registry.feed import decode_units
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 
 class Assignments:

@@ -22,7 +22,7 @@ from services.fleet.model import CutOff, Option, Unit
 from services.fleet.registry.coalescer import Coalescer
 from services.fleet.unit import service
 from services.lib.errors import StrakeError
-from services.lib.tasks import run_process, until_first_error
+from services.lib.runtime.tasks import run_process, until_first_error
 
 LABEL = "PODMAN_SYSTEMD_UNIT"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -6,7 +6,7 @@ import pytest
 
 from services.fleet import unit as units
 from services.fleet.agent.containers import LABEL, ContainerError, Containers, drop_in
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 WEB = units.unit("web@1.service", "[Service]\nExecStart=/usr/bin/docker start -a old-%i\n")
 PODMAN = [

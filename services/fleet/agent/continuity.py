@@ -21,8 +21,8 @@ from services.fleet.agent.reconcile import AssignedUnit, LocalUnit, agrees
 from services.fleet.agent.unit_files import now
 from services.fleet.model import JobState, Outcome, Unit
 from services.fleet.registry import Change, Guard, Store, StoreError, changes
-from services.fleet.registry.kept import announcements
-from services.lib.tasks import until_first_error
+from services.fleet.registry.retained_units import announcements
+from services.lib.runtime.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.agent")
 

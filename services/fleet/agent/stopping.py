@@ -13,8 +13,8 @@ from services.fleet.agent.reconcile import RUNNING
 from services.fleet.agent.unit_files import UnitFiles, now
 from services.fleet.model import CutOff, Unit
 from services.fleet.unit import service
+from services.lib.runtime.tasks import cancel, running
 from services.lib.systemd.manager import Systemd, SystemdError, UnitStatus
-from services.lib.tasks import cancel, running
 
 log = logging.getLogger("strake.fleet.agent")
 

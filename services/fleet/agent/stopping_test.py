@@ -12,7 +12,7 @@ from services.fleet import unit as units
 from services.fleet.agent.containers import Containers, kill_processes
 from services.fleet.agent.stopping import Stopper
 from services.fleet.agent.unit_files import now
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 WRITER = units.unit("db.service", "[Service]\nExecStart=/bin/db\n[X-Fleet]\nCutOff=stop\n")
 

@@ -20,8 +20,8 @@ from services.fleet.agent.unit_files import UnitFiles
 from services.fleet.agent.unit_states import Entry, UnitStates
 from services.fleet.model import CutOff, Option, Outcome, Unit, UnitState
 from services.fleet.unit import fleet_section, service
+from services.lib.runtime.tasks import Owner, until_first_error
 from services.lib.systemd.manager import Systemd, SystemdError
-from services.lib.tasks import Owner, until_first_error
 
 log = logging.getLogger("strake.fleet.agent")
 

@@ -8,9 +8,9 @@ from services.fleet import unit as units
 from services.fleet.agent import unit_manager
 from services.fleet.agent.containers import Containers
 from services.fleet.agent.unit_files import UnitFiles
-from services.lib import tasks
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 from services.lib.systemd.manager import JobEnded, UnitChanged, UnitStatus
-from services.lib.tasks import cancel
 
 DB, APP = "example-db.service", "example-app.service"
 SERVICE = "[Service]\nExecStart=/bin/sleep infinity\n"

@@ -14,9 +14,9 @@ from services.fleet.api.handler import Api
 from services.fleet.api.memory_backend import MemoryBackend
 from services.fleet.api.server import activated, listen, serve
 from services.fleet.model import FleetMachine
-from services.lib import tasks
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 from services.lib.transport.tls import TlsConfig
 
 

@@ -18,8 +18,8 @@ from enum import IntEnum
 from hashlib import sha256
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 from services.lib.transport.peer import Peer
 
 _TCP = re.compile(r".+:\d+")

@@ -13,8 +13,8 @@ from dataclasses import replace
 from services.fleet.api.access import Access, Role, is_tcp
 from services.fleet.api.routes import Caller, RequestError, Route, worker_error
 from services.fleet.registry.store import StoreError
-from services.lib.identity import ADMIN_NAME, MACHINE_PREFIX, PEER_NAME, USER_PREFIX
-from services.lib.tasks import cancel
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, PEER_NAME, USER_PREFIX
+from services.lib.runtime.tasks import cancel
 from services.lib.transport.http import HttpRequest, HttpResponse
 from services.lib.transport.peer import Peer
 

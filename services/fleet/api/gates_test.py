@@ -6,7 +6,7 @@ import pytest
 from services.fleet.api.access import Access, Role
 from services.fleet.api.gates import SharedGate, Users
 from services.fleet.api.routes import RequestError
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.transport.peer import Peer
 
 CA, RETIRED = "prod cluster CA 0123abcd", "prod cluster CA 99999999"

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from threading import Thread
 
 from services.fleet.api.server import listen, serve
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.transport.http import HttpHandler
 from services.lib.transport.tls import TlsConfig
 

@@ -19,9 +19,9 @@ from services.fleet.api.backend import QueryResult, UnitQuery
 from services.fleet.reachability import can_connect
 from services.fleet.registry import Change, Item, Store, StoreError, changes
 from services.fleet.registry.retry import Retry
-from services.lib.identity import API_PORT, CLIENT_PORT, PEER_PORT
+from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT
+from services.lib.runtime.tasks import run_process, until_first_error
 from services.lib.systemd import systemctl
-from services.lib.tasks import run_process, until_first_error
 
 log = logging.getLogger("strake.fleet.journal_relay")
 

@@ -15,7 +15,7 @@ from services.fleet.api.backend import (
 from services.fleet.api.discovery import document
 from services.fleet.api.routes import Request, Route, reply
 from services.fleet.metrics import CONTENT_TYPE, Metrics
-from services.lib.tasks import cancel
+from services.lib.runtime.tasks import cancel
 from services.lib.transport.http import HttpResponse
 
 _KEEPALIVE_S = 15.0

@@ -36,11 +36,19 @@ from services.fleet.engine import ClusterState, explain, step
 from services.fleet.engine.explain import global_targets
 from services.fleet.events import Ready
 from services.fleet.model import FleetMachine, JobState, Removal, Unit, UnitState
-from services.fleet.registry import Change, Guard, Item, Registry, StoreError, changes, kept
+from services.fleet.registry import (
+    Change,
+    Guard,
+    Item,
+    Registry,
+    StoreError,
+    changes,
+    retained_units,
+)
 from services.fleet.registry.feed import decode_unit, decode_units
 from services.fleet.registry.members import MemberHealth
 from services.lib.errors import StrakeError
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 _EPSILON_S = 0.001
 _DISCARD_TTL_S = 30
@@ -237,7 +245,7 @@ class RegistryBackend:
     ) -> None:
         store = self._registry.store
         with _translate_errors():
-            current, obsolete = await kept.announcements(store)
+            current, obsolete = await retained_units.announcements(store)
             await store.commit(
                 [Change((Guard(i.key, revision=i.revision),), (), (i.key,)) for i in obsolete]
             )
@@ -258,9 +266,13 @@ class RegistryBackend:
 
     async def _refuse_workers_files(self, announcements: Sequence[Item]) -> None:
         """Raise if a worker supplies a unit file. Once submitted, it may run on any machine."""
-        on_members = {kept.unit_file(item) for item in announcements if not kept.is_by_worker(item)}
+        on_members = {
+            retained_units.unit_file(item)
+            for item in announcements
+            if not retained_units.is_by_worker(item)
+        }
         for item in announcements:
-            (name, text), machine = kept.unit_file(item), item.key.rpartition("/")[2]
+            (name, text), machine = retained_units.unit_file(item), item.key.rpartition("/")[2]
             if (name, text) in on_members:
                 continue
             known = await self._registry.unit(name)

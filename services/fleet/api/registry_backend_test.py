@@ -17,8 +17,8 @@ from services.fleet.model import FleetMachine, JobState, Placement, Removal, Uni
 from services.fleet.registry import MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway
 from services.fleet.unit import unit
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 ONE = FleetMachine("113f16a7" + "1" * 24, "172.17.8.103", {"disk": "ssd"})
 TWO = FleetMachine("d16f9669" + "2" * 24, "10.0.33.214")

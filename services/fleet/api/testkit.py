@@ -20,7 +20,7 @@ from services.fleet.engine.leader import Engine
 from services.fleet.model import FleetMachine, JobState, Outcome, UnitState
 from services.fleet.registry import Item, MemoryStore, Registry, Store, changes
 from services.fleet.registry.members import MemberHealth
-from services.lib.tasks import cancel
+from services.lib.runtime.tasks import cancel
 from services.lib.transport.http import HttpRequest, HttpResponse
 
 FAILURE_MARKER = "fails-here"

@@ -14,8 +14,8 @@ from hashlib import sha256
 from importlib.resources import files
 from pathlib import Path
 
-from services.lib import web
 from services.lib.transport.http import HttpResponse
+from services.lib.web import style_sheet
 
 ROOT = Path("/")
 
@@ -212,7 +212,7 @@ HTML = """<!doctype html>
 def response() -> HttpResponse:
     """Return the dashboard page with its security headers."""
     script = (files(__package__) / "static/dashboard.js").read_text("utf-8") + SCRIPT
-    style = web.stylesheet(_brand_colour()) + STYLE + web.brand_rules(ROOT)
+    style = style_sheet.stylesheet(_brand_colour()) + STYLE + style_sheet.brand_rules(ROOT)
     allowed = (
         "default-src 'none'",
         f"script-src '{_digest(script)}'",
@@ -237,9 +237,9 @@ def response() -> HttpResponse:
 
 def _brand_colour() -> str:
     try:
-        return web.brand_colour(platform.freedesktop_os_release().get("ANSI_COLOR", ""))
+        return style_sheet.brand_colour(platform.freedesktop_os_release().get("ANSI_COLOR", ""))
     except OSError:
-        return web.COLOUR
+        return style_sheet.COLOUR
 
 
 def _digest(text: str) -> str:

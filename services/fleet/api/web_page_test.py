@@ -12,7 +12,7 @@ from services.fleet.api.inprocess import serving
 from services.fleet.api.testkit import CRASH_MARKER, FAILURE_MARKER, ClusterApi
 from services.fleet.ctl.__main__ import main as fleetctl
 from services.fleet.model import FleetMachine, Resources
-from tools.testing.browser import Browser, chromium
+from tests.harness.browser import Browser, chromium
 
 MACHINES = (
     FleetMachine("a" * 32, "192.0.2.1", {"disk": "ssd"}, Resources(4, 8 << 30), hostname="one"),

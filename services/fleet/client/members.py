@@ -16,11 +16,11 @@ from services.fleet.client import wire
 from services.fleet.client.errors import ApiError
 from services.fleet.client.wire import Json
 from services.fleet.registry.store import StoreError
-from services.lib import identity
 from services.lib.http.http1 import AsyncConnection, Response
 from services.lib.http.reloading_tls import ClientTls
-from services.lib.identity import API_PORT, PATHS, Paths
-from services.lib.tasks import cancel
+from services.lib.machine import identity
+from services.lib.machine.identity import API_PORT, PATHS, Paths
+from services.lib.runtime.tasks import cancel
 
 _CONNECT_TIMEOUT_S, _TIMEOUT_S = 5.0, 15.0
 _HEAD_START_S = 0.5

@@ -11,9 +11,9 @@ from services.etcd.client.gateway import GatewayConfig
 from services.fleet.addresses import is_ip
 from services.fleet.client import fleet_conf
 from services.fleet.registry.store import PREFIX
-from services.lib import textfile
 from services.lib.errors import StrakeError
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
+from services.lib.text import textfile
 from services.lib.transport.tls import TlsConfig
 
 

@@ -7,7 +7,7 @@ import pytest
 from services.etcd.client.gateway import GatewayConfig
 from services.fleet.client import settings
 from services.fleet.client.settings import Settings, SettingsError, load, read
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
 
 CASES = {
     "defaults": ("", {}, Settings()),

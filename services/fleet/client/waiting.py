@@ -12,7 +12,7 @@ from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.units import is_global, machine_label_for, requirements_of
 from services.fleet.client.verdicts import ExpectedState, Verdict, is_running, judge
 from services.fleet.model import MIN_HEALTHY_S, NEVER_RAN, CutOff, Outcome
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 ATTEMPT_S = 2.0
 """The duration of one attempt of `--block-attempts`."""

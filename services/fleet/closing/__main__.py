@@ -20,9 +20,9 @@ from services.fleet.features.secure import local, machine_steps
 from services.fleet.features.secure.audit import audit
 from services.fleet.features.secure.etcd_steps import EtcdSteps
 from services.fleet.features.setup import system
-from services.lib import tasks
 from services.lib.errors import StrakeError
-from services.lib.identity import PATHS
+from services.lib.machine.identity import PATHS
+from services.lib.runtime import tasks
 
 _Step = Callable[..., Awaitable[Mapping[str, Any] | None]]
 _ETCD_TIMEOUT_S = 30.0

@@ -12,11 +12,11 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.features.setup import lifetimes
-from services.lib import textfile
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 from services.lib.cli.values import boolean
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 
 CONFIG_FLAGS = (
     Flag("butane", "Print a Butane file instead of a cloud-config", boolean),

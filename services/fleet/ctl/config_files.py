@@ -10,7 +10,7 @@ import zlib
 
 from services.fleet.client.errors import FleetError
 from services.fleet.features.group_config.model import MAX_CONFIG_BYTES, too_large
-from services.lib import textfile
+from services.lib.text import textfile
 
 _GZIP = b"\x1f\x8b"
 _MAX_TEXT_BYTES = 64 << 20

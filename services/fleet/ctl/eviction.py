@@ -16,7 +16,7 @@ from services.fleet.client.units import requirements_of
 from services.fleet.ctl import arguments
 from services.fleet.ctl.flags import Arguments
 from services.fleet.model import CutOff
-from services.lib.identity import API_PORT, member_url
+from services.lib.machine.identity import API_PORT, member_url
 
 _GONE = ("evicted", "evicting")
 LOSES_OWN_CA = (

@@ -33,11 +33,12 @@ from services.fleet.features.health.diagnosis import decode, encode
 from services.fleet.features.health.survey import EtcdMember, State, Surveyor
 from services.fleet.features.setup import markers
 from services.fleet.features.setup.markers import Stage
-from services.lib import identity, tasks
 from services.lib.cli.table import printable, table_lines
 from services.lib.errors import StrakeError
-from services.lib.identity import API_PORT, CLIENT_PORT, PATHS, member_url
-from services.lib.problems import Problem
+from services.lib.machine import identity
+from services.lib.machine.identity import API_PORT, CLIENT_PORT, PATHS, member_url
+from services.lib.machine.problems import Problem
+from services.lib.runtime import tasks
 
 _T = TypeVar("_T")
 _WAIT_S = 40.0

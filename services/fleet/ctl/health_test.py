@@ -17,7 +17,7 @@ from services.fleet.features.health.survey import EtcdMember, State
 from services.fleet.features.setup import markers
 from services.fleet.model import FleetMachine
 from services.fleet.registry.members import MemberHealth
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 MACHINES = [FleetMachine(str(n) * 32, f"10.0.0.{n}") for n in (1, 2, 3)]
 GOOD, LOST, DOWN = State.HEALTHY, State.NO_QUORUM, State.DOWN

@@ -12,11 +12,12 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.features.ca import seed, token
 from services.fleet.features.ca.token import Token
 from services.fleet.features.setup import markers, system, worker
-from services.lib import identity, textfile
 from services.lib.errors import StrakeError
-from services.lib.identity import PATHS
+from services.lib.machine import identity
+from services.lib.machine.identity import PATHS
 from services.lib.systemd import systemctl
 from services.lib.systemd.machine_id import read as read_machine_id
+from services.lib.text import textfile
 
 _TOKEN_LINE = re.compile(r"^\s*(fleet1\.\S+)\s*$", re.MULTILINE)
 

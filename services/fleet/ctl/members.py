@@ -19,11 +19,12 @@ from services.fleet.ctl.flags import Arguments
 from services.fleet.ctl.local import say
 from services.fleet.features.ca import joining, signing
 from services.fleet.features.setup import calls, env_file, markers, system
-from services.lib import files, identity
+from services.lib import files
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.errors import StrakeError
-from services.lib.identity import API_PORT, MACHINE_PREFIX, PATHS, member_url
+from services.lib.machine import identity
+from services.lib.machine.identity import API_PORT, MACHINE_PREFIX, PATHS, member_url
 from services.lib.systemd.machine_id import read as read_machine_id
 
 _ADDRESS = Flag("address", "This machine's address, if it has several", default="")

@@ -17,13 +17,13 @@ from services.fleet.ctl import arguments, backups, local
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.ctl.local import say
 from services.fleet.features.backup import archive, restoring
-from services.fleet.features.backup.aftercare import Findings
 from services.fleet.features.backup.archive import BackupError, Manifest
+from services.fleet.features.backup.restored_registry import Findings
 from services.fleet.features.ca.seed import MemberSeed
 from services.fleet.features.setup import member, system
 from services.fleet.features.setup.etcd_api import LOOPBACK
-from services.lib import identity
-from services.lib.identity import MEMBER_SEED, PATHS
+from services.lib.machine import identity
+from services.lib.machine.identity import MEMBER_SEED, PATHS
 from services.lib.systemd import systemctl
 
 _QUORUM_CHECKS, _QUORUM_PAUSE_S = 3, 2.0

@@ -16,7 +16,8 @@ from services.fleet.client.submission import Outcome, Submission
 from services.fleet.client.units import find, is_pattern, is_template, unit_contents
 from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.unit.text import MAX_FILE_BYTES
-from services.lib import etcdctl_hint, textfile
+from services.lib.machine import etcdctl_hint
+from services.lib.text import textfile
 
 _REPLACEABLE = {
     "submit": ("inactive",),

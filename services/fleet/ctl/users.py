@@ -47,7 +47,7 @@ def add(client: Client, flags: Arguments) -> int:
     """Create credentials. The key is made here, and is stored before the name is taken."""
     from services.fleet.features.ca import proof
     from services.fleet.features.setup import creation, env_file
-    from services.lib import pki
+    from services.lib.certificates import pki
 
     name = arguments.expect(flags, "name")
     role = flags.role or ("admin" if name == "root" else "")

@@ -16,11 +16,11 @@ from pathlib import Path
 from services.fleet.client import fleet_conf
 from services.fleet.daemon.fleetd import Daemon
 from services.fleet.model import VERSION
-from services.lib import tasks
 from services.lib.cli import flags
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 
 _FLAGS = (
     Flag("config", f"Configuration file (default: {fleet_conf.PATH})", Path),

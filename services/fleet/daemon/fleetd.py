@@ -29,12 +29,12 @@ from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.supervision import supervise
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
-from services.fleet.periods import Periods
 from services.fleet.registry import Registry
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members
-from services.lib import identity
+from services.fleet.scoped_tasks import Periods
 from services.lib.errors import StrakeError
+from services.lib.machine import identity
 from services.lib.systemd import machine_id
 from services.lib.systemd.manager import Systemd, connected
 from services.lib.systemd.notify import sd_notify

@@ -18,9 +18,9 @@ from services.fleet.features.dns import feature as dns
 from services.fleet.features.dns.testkit import until
 from services.fleet.model import JobState
 from services.fleet.registry import MemoryStore, Registry, members
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.systemd.manager import JobEnded, UnitChanged, UnitStatus
-from tools.testing import ports
+from tests.harness import ports
 
 
 class FakeSystemd:

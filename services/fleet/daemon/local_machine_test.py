@@ -7,7 +7,7 @@ import pytest
 from services.fleet.client import settings
 from services.fleet.daemon import local_machine
 from services.fleet.daemon.local_machine import disk_capacity, is_full
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
 
 DISKS = {
     "empty": (3200, 0, 3200),

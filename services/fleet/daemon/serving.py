@@ -12,7 +12,7 @@ from functools import partial
 from services.fleet.api.access import Access
 from services.fleet.api.gates import SharedGate, Users
 from services.fleet.api.server import Listener, ListenError, listen, serve
-from services.lib.identity import API_PORT, Paths
+from services.lib.machine.identity import API_PORT, Paths
 from services.lib.transport.http import HttpHandler
 from services.lib.transport.tls import TlsConfig, TlsError
 

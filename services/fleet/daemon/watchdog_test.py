@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from services.fleet.daemon import watchdog
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 
 @pytest.fixture

@@ -31,10 +31,12 @@ from services.fleet.features.ca.issuer import new_authority
 from services.fleet.metrics import Metrics
 from services.fleet.model import Assignment, FleetMachine, JobState, Outcome, Placement, Removal
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
-from services.lib import files, pki, tasks
+from services.lib import files
+from services.lib.certificates import pki
 from services.lib.http.http1 import AsyncConnection, encode_request
 from services.lib.http.reloading_tls import ClientTls
-from services.lib.identity import Identity, Paths
+from services.lib.machine.identity import Identity, Paths
+from services.lib.runtime import tasks
 from services.lib.transport.tls import TlsConfig
 
 OTHER = FleetMachine("b" * 32, "10.0.0.2")

@@ -11,7 +11,8 @@ from services.fleet.engine.leader import Engine
 from services.fleet.model import FleetMachine, JobState, Unit
 from services.fleet.registry import MemoryStore, Registry
 from services.fleet.unit import fleet_section
-from services.lib import architectures, tasks
+from services.lib.release import architectures
+from services.lib.runtime import tasks
 
 ARM = {"architecture": "arm64"}
 

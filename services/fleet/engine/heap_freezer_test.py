@@ -10,7 +10,7 @@ from services.fleet.engine.leader import Engine
 from services.fleet.engine.records import Job
 from services.fleet.model import FleetMachine, Unit
 from services.fleet.registry import MemoryStore, Registry
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 UNITS = 3 * FREEZE_THRESHOLD + 10
 

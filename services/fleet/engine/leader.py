@@ -18,10 +18,10 @@ from services.fleet.engine.scheduler import Decision, step
 from services.fleet.engine.state import ClusterState
 from services.fleet.metrics import Metrics
 from services.fleet.model import MIN_HEALTHY_S, Placement, Removal
-from services.fleet.periods import Periods
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.election import campaign
 from services.fleet.registry.retry import Retry
+from services.fleet.scoped_tasks import Periods
 
 log = logging.getLogger("strake.fleet.engine")
 

@@ -8,7 +8,7 @@ from services.fleet.engine.leader import Engine
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine, JobState, Unit
 from services.fleet.registry import MemoryStore, Registry, StoreError
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 class Store(MemoryStore):

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from subprocess import PIPE, CompletedProcess
 
-from services.lib.tasks import run_process
+from services.lib.runtime.tasks import run_process
 
 _SOURCE_ROOT = Path(__file__).parents[3]
 

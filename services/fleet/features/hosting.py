@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from services.fleet.client.settings import Settings
     from services.fleet.metrics import Metrics
     from services.fleet.model import FleetMachine
-    from services.fleet.periods import Periods
     from services.fleet.registry import Guard, Registry
-    from services.lib.identity import Identity
+    from services.fleet.scoped_tasks import Periods
+    from services.lib.machine.identity import Identity
     from services.lib.systemd.manager import Systemd
 
 

@@ -8,7 +8,7 @@ import re
 from collections.abc import Awaitable, Callable
 
 from services.lib.errors import StrakeError
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.fleet")
 

@@ -1,7 +1,7 @@
 from services.fleet.features import supervision
 from services.fleet.registry import StoreError
-from services.lib import tasks
-from services.lib.retry import Backoff
+from services.lib.runtime import tasks
+from services.lib.runtime.retry import Backoff
 
 
 def test_repeated_failure_is_logged_once(monkeypatch, caplog):

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Any
 
 from services.fleet.registry.store import Change, Item
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 MAX_TXN_OPS = 120
 """The limit for comparisons, and for operations, per transaction. etcd's default limit is 128."""

@@ -5,7 +5,7 @@ import asyncio
 from services.fleet.model import JobState, Outcome, UnitState
 from services.fleet.registry import MemoryStore, Registry, changes
 from services.fleet.unit import unit
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 STATE = UnitState("a.service", "m", "h", "loaded", "failed", "failed", 5.0)
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Generic, TypeVar
 
-from services.lib.tasks import cancel
+from services.lib.runtime.tasks import cancel
 
 Request = TypeVar("Request")
 Result = TypeVar("Result")

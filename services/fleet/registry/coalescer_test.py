@@ -6,8 +6,8 @@ import random
 import pytest
 
 from services.fleet.registry.coalescer import Coalescer
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 
 class SlowDoubler:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from services.fleet.registry.store import Change, Guard, Store, StoreError
-from services.lib.tasks import running
+from services.lib.runtime.tasks import running
 
 
 async def campaign(

@@ -3,7 +3,7 @@ import asyncio
 from services.fleet.registry import MemoryStore
 from services.fleet.registry.election import campaign
 from services.fleet.registry.store import Change
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_a_term_ends_when_the_key_is_deleted_although_the_lease_lives():

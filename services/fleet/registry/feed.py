@@ -24,7 +24,7 @@ from services.fleet.events import (
 from services.fleet.model import Assignment, JobState, Requirements, Unit
 from services.fleet.registry import changes
 from services.fleet.registry.store import Item, Store, StoreError
-from services.lib.tasks import cancel
+from services.lib.runtime.tasks import cancel
 
 log = logging.getLogger("strake.fleet.registry")
 

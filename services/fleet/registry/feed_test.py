@@ -4,7 +4,7 @@ import pytest
 
 from services.fleet.registry import MemoryStore, StoreError
 from services.fleet.registry.feed import Feed
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_a_feed_that_cannot_start_leaves_no_watch_behind():

@@ -1,7 +1,7 @@
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import Change
 from services.fleet.registry.testkit import gateway
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_a_key_need_not_be_utf_8(tmp_path):

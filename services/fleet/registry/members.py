@@ -19,7 +19,7 @@ from services.etcd.client.gateway import GatewayClient, GatewayConfig, Json
 from services.fleet.registry.retry import Retry
 from services.fleet.registry.store import StoreError
 from services.lib import files
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.registry")
 

@@ -11,7 +11,7 @@ from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.members import Members, usable_urls
 from services.fleet.registry.store import Change, StoreError
 from services.fleet.registry.testkit import node, upstream_node
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_usable_urls():

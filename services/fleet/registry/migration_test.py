@@ -9,15 +9,15 @@ from urllib.parse import urlencode
 
 import pytest
 
-from qa.faults.processes import LocalCluster, upstream
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.fleet.model import FleetMachine, JobState
 from services.fleet.registry import Change, MemoryStore, Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.migration import PREFIX, V2Keys, migrate
 from services.fleet.registry.testkit import gateway
-from services.lib import tasks
-from tools.testing.programs import package_tree
+from services.lib.runtime import tasks
+from tests.faults.processes import LocalCluster, upstream
+from tests.harness.programs import package_tree
 
 HELLO = "[Service]\nExecStart=/bin/hello\n"
 OTHER = "[Service]\nExecStart=/bin/other\n"

@@ -22,8 +22,8 @@ from services.fleet.model import (
 )
 from services.fleet.registry import Change, Guard, MemoryStore, Registry, StoreError, changes
 from services.fleet.registry.testkit import gateway, upstream_node
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 A = FleetMachine("a" * 32, "10.0.0.1", {"zone": "x"}, Resources(cpu=4, memory=1 << 30))
 B = FleetMachine("b" * 32, "10.0.0.2", {"zone": "y"})

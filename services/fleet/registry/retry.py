@@ -6,7 +6,7 @@ import asyncio
 import time
 
 from services.etcd.client.errors import ResponseError
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 _FORBIDDEN = 403
 _GROWTH, _MAX_DELAY_S = 1.2, 30.0

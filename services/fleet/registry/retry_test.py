@@ -5,7 +5,7 @@ import asyncio
 from services.etcd.client.errors import ResponseError
 from services.fleet.registry import StoreError
 from services.fleet.registry.retry import Retry
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_pause_grows_only_while_access_is_denied(monkeypatch):

@@ -7,7 +7,6 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from qa.faults.processes import LocalCluster, Program
 from services.etcd.auth.tokens import create_token_provider
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
 from services.etcd.client.options.sources import parse
@@ -23,8 +22,9 @@ from services.etcd.state.backend import Settings
 from services.etcd.state.state_machine import StateMachine
 from services.etcd.storage.layout import DataDir
 from services.fleet.registry.gateway import GatewayStore
-from tools.testing import ports
-from tools.testing.programs import programs
+from tests.faults.processes import LocalCluster, Program
+from tests.harness import ports
+from tests.harness.programs import programs
 
 Server = Callable[[Path], AbstractAsyncContextManager[str]]
 

@@ -12,10 +12,10 @@ from services.fleet.api.registry_backend import RegistryBackend
 from services.fleet.engine import ClusterState, step
 from services.fleet.events import Ready, UnitSet
 from services.fleet.model import FleetMachine, JobState, Resources
-from services.fleet.registry import Change, Item, MemoryStore, Registry, changes, kept
+from services.fleet.registry import Change, Item, MemoryStore, Registry, changes, retained_units
 from services.fleet.registry.feed import EventDecoder
-from services.lib import tasks
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 
 ME = "a" * 32
 WEB = units.unit("web.service", "[Service]\nExecStart=/bin/web\n", JobState.LAUNCHED)
@@ -118,7 +118,7 @@ def test_workers_unit_file_is_submitted_only_on_request_and_while_it_is_kept():
         await api.recover([WEB.name], discard=False)  # The registry has the same file.
 
         await store.revoke(lease)
-        assert (await kept.announcements(store, WEB.name))[0] == []
+        assert (await retained_units.announcements(store, WEB.name))[0] == []
         await api.recover([], discard=False)
         assert not store.keys.read("kept/")
 

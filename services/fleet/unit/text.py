@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 
 from services.fleet.model import Option
 from services.fleet.unit.errors import UnitError
-from services.lib import textfile
+from services.lib.text import textfile
 
 MAX_LINE_BYTES = 2047
 """The limit of older systemd versions, which silently truncated longer lines."""

@@ -7,13 +7,13 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 from pathlib import Path
 
-from services.lib import tasks
 from services.lib.buildkit.errors import BuildKitError
 from services.lib.buildkit.session import header, method
 from services.lib.buildkit_api.session_pb2 import Chunk, Credentials, Name
 from services.lib.oci import logins
 from services.lib.oci.endpoints import Places
 from services.lib.oci.reference import Reference
+from services.lib.runtime import tasks
 from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.methods import Kind, Method
 from services.lib.transport.stream_calls import StreamCall

@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from services.lib import files, locks
+from services.lib import files
 from services.lib.buildkit.errors import BuildKitError
+from services.lib.runtime import locks
 
 LATEST = "latest"
 

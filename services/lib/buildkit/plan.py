@@ -16,13 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import files, textfile
+from services.lib import files
 from services.lib.buildkit import layout, llb
 from services.lib.buildkit.content import Store
 from services.lib.buildkit.errors import BuildKitError, DaemonError, MissingFeature
 from services.lib.buildkit.receive import Archive, Target
 from services.lib.buildkit.specs import Cache, Dockerfile, Graph, OciLayout, Output, Result
 from services.lib.buildkit_api.control_pb2 import SolveRequest
+from services.lib.text import textfile
 
 _FILE_NAMES = ("Dockerfile", "dockerfile", "Containerfile")
 _URL = re.compile(r"(?:https?|git|ssh)://|[\w.-]+@[\w.-]+:")

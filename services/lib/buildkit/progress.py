@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from services.lib.buildkit_api.control_pb2 import StatusResponse, Time
-from services.lib.gotext import format_size
+from services.lib.text.gotext import format_size
 
 _TASK_INTERVAL_S = 5.0
 _MAX_LINE = 1 << 16

@@ -14,12 +14,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from services.lib import tasks
 from services.lib.buildkit import modes
 from services.lib.buildkit.errors import BuildKitError
 from services.lib.buildkit.session import header, method
 from services.lib.buildkit.walk import Entry, walk
 from services.lib.buildkit_api.session_pb2 import Packet
+from services.lib.runtime import tasks
 from services.lib.transport.errors import GrpcError, Status
 from services.lib.transport.methods import Kind, Method
 from services.lib.transport.stream_calls import StreamCall

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 
-from services.lib.gotext import GoError, quote_text
+from services.lib.text.gotext import GoError, quote_text
 
 _SECOND = 10**9
 _MINUTE, _HOUR, _DAY = 60 * _SECOND, 3600 * _SECOND, 86400 * _SECOND

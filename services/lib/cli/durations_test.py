@@ -4,7 +4,7 @@ import random
 import pytest
 
 from services.lib.cli.durations import format_age, format_duration, parse_duration
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from services.lib.cli.values import boolean
 from services.lib.errors import StrakeError
-from services.lib.gotext import quote_text
+from services.lib.text.gotext import quote_text
 
 
 class FlagError(StrakeError):

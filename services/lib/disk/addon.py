@@ -5,9 +5,9 @@ from __future__ import annotations
 import io
 import struct
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
 from services.lib.disk import pe
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 
 _SECTOR, _PAGE = 0x200, 0x1000
 _PE_AT = 0x40

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from uuid import UUID
 
-from services.lib.architectures import ARM64, X86_64
+from services.lib.release.architectures import ARM64, X86_64
 
 ROOT = {
     X86_64: UUID("4f68bce3-e8cd-4db1-96e7-fbcaf984b709"),

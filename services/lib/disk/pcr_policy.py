@@ -14,7 +14,7 @@ import struct
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.disk import pe
 
 PCR = 11

@@ -3,11 +3,11 @@ import ssl
 
 import pytest
 
+from services.lib.certificates.testkit_tls import private_server
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError, StalledError, StatusError, TooLargeError
 from services.lib.http.testkit import ScriptedServer, answer, running
 from services.lib.http.tls import client_context
-from services.lib.testkit_tls import private_server
 
 OK = answer(200, b"content")
 DIRECT = Client(proxies={})

@@ -18,7 +18,7 @@ from services.lib.http.client import refusal
 from services.lib.http.errors import HttpError, NoRangesError, StalledError, StatusError
 from services.lib.http.pacing import MinimumRate, Progress
 from services.lib.http.route import Response
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 _BACKOFF, _RETRIES = Backoff(1.0), 3
 """The pauses between failed requests that have brought no new bytes."""

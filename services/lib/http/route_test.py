@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from services.lib.certificates.testkit_tls import BODY, PrivateServer, private_server
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError
 from services.lib.http.testkit import ScriptedServer, TunnelProxy, answer, running
-from services.lib.testkit_tls import BODY, PrivateServer, private_server
 
 
 @pytest.fixture(autouse=True)

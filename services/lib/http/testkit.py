@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
-from services.lib.testkit_tls import private_server
+from services.lib.certificates.testkit_tls import private_server
 
 _S = TypeVar("_S", bound=socketserver.ThreadingTCPServer)
 

@@ -3,8 +3,8 @@ import ssl
 
 import pytest
 
+from services.lib.certificates.testkit_tls import private_server
 from services.lib.http.tls import client_context
-from services.lib.testkit_tls import private_server
 
 
 @pytest.fixture

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from services.lib import textfile
 from services.lib.http.tls import client_context
 from services.lib.oci import reference as references
 from services.lib.oci.reference import OciError, Reference
+from services.lib.text import textfile
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,11 +11,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from services.lib import proc, textfile
+from services.lib import proc
 from services.lib.errors import StrakeError
 from services.lib.oci import endpoints
 from services.lib.oci.endpoints import Places
 from services.lib.oci.reference import OciError, Reference
+from services.lib.text import textfile
 
 TOKEN_USER = "<token>"
 """The user name that marks the password as an OAuth 2 refresh token."""

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import BinaryIO, Final
 
-from services.lib.architectures import Architecture
 from services.lib.disk import pe
+from services.lib.release.architectures import Architecture
 from services.lib.secureboot import signed
 
 SECTION: Final = ".loaders"

@@ -16,9 +16,12 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from services.lib import architectures, files, locks, mounts
+from services.lib import files
 from services.lib.disk import luks
 from services.lib.errors import StrakeError
+from services.lib.machine import mounts
+from services.lib.release import architectures
+from services.lib.runtime import locks
 from services.lib.secureboot.firmware import Firmware
 
 PCR: Final = 7

@@ -11,7 +11,7 @@ import warnings
 from collections.abc import Iterator
 from typing import BinaryIO, NamedTuple
 
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.secureboot.signature_lists import Database
 
 _PE32, _PE32_PLUS = 0x10B, 0x20B

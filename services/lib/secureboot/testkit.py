@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.disk import testkit as disk_testkit
 from services.lib.secureboot import boot_files as carried
 from services.lib.secureboot import firmware, signature_lists

@@ -12,7 +12,7 @@ from typing import Any
 from jeepney import DBusAddress, HeaderFields, Message, new_method_call
 from jeepney.io.asyncio import DBusConnection, open_dbus_connection
 
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.systemd.bus import CONNECTION_ERRORS, MANAGER, NAME, PATH, values_of
 from services.lib.systemd.bus import BusError as BusError
 from services.lib.systemd.bus import SystemdError as SystemdError

@@ -21,7 +21,9 @@ async def run_async(*words: str, with_stderr: bool = False) -> tuple[int, bytes]
 
     Cancellation kills systemctl. A job that it has queued continues.
     """
-    from services.lib import tasks  # asyncio is slow to import, and most callers do not need it.
+    from services.lib.runtime import (
+        tasks,  # asyncio is slow to import, and most callers do not need it.
+    )
 
     stderr = subprocess.STDOUT if with_stderr else subprocess.DEVNULL
     done = await tasks.run_process(["systemctl", *words], stderr=stderr)

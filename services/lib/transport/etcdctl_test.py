@@ -17,7 +17,7 @@ from services.lib.transport.server import Server
 from services.lib.transport.stream_calls import StreamCall
 from services.lib.transport.testkit_certs import write_pem
 from services.lib.transport.tls import TlsConfig
-from tools.testing.programs import programs
+from tests.harness.programs import programs
 
 TIMEOUT = 30.0
 ENV = {

@@ -12,7 +12,7 @@ from asyncio import Future, Task
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
-from services.lib.tasks import relay
+from services.lib.runtime.tasks import relay
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, HttpError
 from services.lib.transport.http import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from asyncio import Future, Task
 
-from services.lib.tasks import relay
+from services.lib.runtime.tasks import relay
 from services.lib.transport.dispatch import handler_error
 from services.lib.transport.errors import CallEnded, ErrorCode
 from services.lib.transport.hpack_table import Field

@@ -12,7 +12,7 @@ import h2.events
 
 from services.lib.proc import run
 from services.lib.transport.testkit_service import TIMEOUT, ServerThread
-from tools.testing.programs import programs
+from tests.harness.programs import programs
 
 
 def peer(name: str) -> str:

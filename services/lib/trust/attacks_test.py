@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 from tuf.api.metadata import MetaFile, Snapshot, TargetFile, Targets
 
-from release.keys.ceremony import Document
 from release.repository import Repository, refresh
+from release.signing.keys.ceremony import Document
 from release.testkit import DAY, HOUR, NOW, ONE, TWO, Mirror, resign, rotate_online_key
 from services.lib import trust
 from services.lib.trust.layout import TEST_KEY_CHANNEL, release_role, target_path

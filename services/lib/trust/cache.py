@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from services.lib import locks
+from services.lib.runtime import locks
 
 _LOCK = ".lock"
 _HISTORY = "root_history"

@@ -1,8 +1,8 @@
 import pytest
 from tuf.api.exceptions import DownloadError
 
+from services.lib.certificates.testkit_tls import BODY, private_server
 from services.lib.http.testkit import downgrading
-from services.lib.testkit_tls import BODY, private_server
 from services.lib.trust import HttpFetcher
 
 

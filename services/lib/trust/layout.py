@@ -56,13 +56,13 @@ from typing import Any
 from securesystemslib.signer import Key
 from tuf.api.metadata import Root, TargetFile, Targets
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
-from services.lib.flavors import DEFAULT, qualified
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.release.flavors import DEFAULT, qualified
+from services.lib.release.variants import Variant
+from services.lib.release.version import BRANCHES, STABLE, Version, VersionError, parse_version
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.file_names import MANIFEST, is_file_name
-from services.lib.variants import Variant
-from services.lib.version import BRANCHES, STABLE, Version, VersionError, parse_version
 
 CHANNELS = BRANCHES
 """The built-in channels. A repository can have more, which `delegated_channels` returns."""

@@ -1,8 +1,8 @@
 """Count the rebuilders who have reproduced the files that a machine is about to install.
 
 TUF shows that the vendor has published a file. A rebuilder's statement shows that the file is what
-the release's commit builds. The owner chooses the rebuilders (`services.lib.rebuilders`), and
-nothing in the repository can add one.
+the release's commit builds. The owner chooses the rebuilders (`services.lib.release.rebuilders`),
+and nothing in the repository can add one.
 
 What always holds: `require` returns only if, for each file, enough distinct rebuilders have signed
 its name and digest with keys that the vendor does not sign with.
@@ -24,13 +24,13 @@ from cryptography.hazmat.primitives.serialization import (
 
 from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.plural import counted
-from services.lib.rebuilders import DIRECTORY, KEY, Demand, DemandError, Rebuilder
+from services.lib.release.rebuilders import DIRECTORY, KEY, Demand, DemandError, Rebuilder
+from services.lib.release.version import Version
+from services.lib.text.plural import counted
 from services.lib.trust import statements
 from services.lib.trust.errors import EndlessDataError
 from services.lib.trust.layout import KEYS, Blob, custom_fields, labelled_keys
 from services.lib.trust.session import Session, Target
-from services.lib.version import Version
 
 _KEPT_RELEASES = 24
 """The number of releases whose statements stay on the machine."""

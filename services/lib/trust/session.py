@@ -27,9 +27,10 @@ from tuf.ngclient import Updater, UpdaterConfig
 from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
 from tuf.ngclient.fetcher import FetcherInterface
 
-from services.lib import variants
 from services.lib.files import atomic_writer
-from services.lib.flavors import DEFAULT
+from services.lib.release import variants
+from services.lib.release.flavors import DEFAULT
+from services.lib.release.version import Version
 from services.lib.trust.cache import Cache
 from services.lib.trust.errors import (
     ClockError,
@@ -62,7 +63,6 @@ from services.lib.trust.layout import (
 )
 from services.lib.trust.oci_fetch import OciFetcher
 from services.lib.trust.source import Source
-from services.lib.version import Version
 
 CLOCK_TOLERANCE = datetime.timedelta(hours=1)
 """The maximum time by which the local clock may lag behind the signer's clock."""

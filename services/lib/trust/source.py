@@ -9,7 +9,7 @@ from tuf.ngclient.fetcher import FetcherInterface
 
 from services.lib.oci import reference
 from services.lib.oci.endpoints import Places
-from services.lib.rebuilders import Demand
+from services.lib.release.rebuilders import Demand
 from services.lib.trust.expiry import Expiry
 from services.lib.trust.fetch import DirectoryFetcher, HttpFetcher
 from services.lib.trust.oci_fetch import OciFetcher

@@ -7,8 +7,8 @@
 Anyone can hand in a statement, and clients read only the beginning of the index. The copy lets a
 machine find the statement of a key however long the index is. Older publishers wrote no copies.
 
-A statement is an in-toto statement in a DSSE envelope, in a Sigstore bundle. `release.reproduce`
-writes it.
+A statement is an in-toto statement in a DSSE envelope, in a Sigstore bundle.
+`release.assurance.rebuilds` writes it.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
+from services.lib.release.version import Version
 from services.lib.trust.layout import CUSTOM_KEY
-from services.lib.version import Version
 
 FOLDER = "reproductions"
 SUFFIX = ".sigstore.json"

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from tuf.api.metadata import Snapshot, Timestamp
 
-from release.keys import KeyDirectory
-from release.keys.ceremony import Document
 from release.manifest import Policy
 from release.repository import Repository, add
 from release.repository.state import meta_of
+from release.signing.keys import KeyDirectory
+from release.signing.keys.ceremony import Document
 from release.testkit import (
     HOUR,
     NOW,

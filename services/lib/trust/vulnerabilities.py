@@ -14,10 +14,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, fields
 from functools import cached_property
 
+from services.lib.release.version import Version
 from services.lib.trust.errors import MetadataError
 from services.lib.trust.layout import format_time, parse_time
 from services.lib.trust.session import Session, Target
-from services.lib.version import Version
 
 IMAGE = "image"
 """The part of a release that every machine has. The others are extensions and container images."""

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from services.lib.cli.exits import report_errors
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update import settings
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import this_machine

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from services.lib.errors import StrakeError
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.agent import follower, schedule, server_state
 from services.update.agent.installer_protocol import Installer
 from services.update.agent.recorder import Recorder

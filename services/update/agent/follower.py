@@ -12,8 +12,8 @@ from dataclasses import replace
 
 from services.lib.errors import StrakeError
 from services.lib.omaha import Event, EventKind, Reason, UpdateCheck
-from services.lib.retry import Backoff
-from services.lib.version import Version, VersionError, parse_version
+from services.lib.release.version import Version, VersionError, parse_version
+from services.lib.runtime.retry import Backoff
 from services.update.agent import reporting
 from services.update.agent.installer_protocol import Installer
 from services.update.agent.server_link import ServerLink

@@ -11,11 +11,12 @@ import pytest
 from release.manifest import Policy
 from release.repository import add, withdraw
 from release.testkit import NOW, make_release, make_repository, pinned_root
-from services.lib import omaha, rebuilders, trust
+from services.lib import omaha, trust
 from services.lib.errors import StrakeError
 from services.lib.omaha import Reason, UpdateCheck
-from services.lib.testkit_rebuilders import public_key
-from services.lib.version import parse_version as v
+from services.lib.release import rebuilders
+from services.lib.release.testkit_rebuilders import public_key
+from services.lib.release.version import parse_version as v
 from services.update import settings
 from services.update.agent import server_state
 from services.update.agent.engine import Engine, Environment

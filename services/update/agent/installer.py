@@ -8,7 +8,7 @@ from functools import partial
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions.host import ExtensionHost
 from services.update.history import catalog
 from services.update.history.keep import Keeper

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.install.request import Outcome, UpdateRequest
 from services.update.machine.status import Result
 

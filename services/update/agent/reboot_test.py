@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from services.lib.reboot_windows import parse_window
+from services.lib.machine.reboot_windows import parse_window
 from services.update.agent import hooks, reboot, reboot_notice, reboot_schedule
 from services.update.agent.reboot_timing import Timing, position
 from services.update.agent.testkit import ONE, TWO
@@ -239,7 +239,7 @@ def test_a_first_user_who_logs_in_during_the_hooks_gets_the_notice(machine, monk
 
 
 def test_terminals_come_from_the_processes_of_open_sessions(tmp_path):
-    """The formats are those of systemd 257 with OpenSSH. tests/boot/reboots_test.py uses both."""
+    """The formats of systemd 257 with OpenSSH. tests/updates/reboots_test.py uses both."""
 
     def processes(cgroup, devices):
         (directory := tmp_path / "sys/fs/cgroup" / cgroup).mkdir(parents=True)

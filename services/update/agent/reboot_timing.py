@@ -6,7 +6,7 @@ import datetime
 import hashlib
 from dataclasses import dataclass
 
-from services.lib.reboot_windows import Period, Window, Windows
+from services.lib.machine.reboot_windows import Period, Window, Windows
 from services.update.agent.reboot_notice import NOTICE
 
 _SPREAD = 0.75

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from release.reproduce.testkit import Rebuilder
+from release.assurance.rebuilds.testkit import Rebuilder
 from release.testkit import NOW
-from services.lib import rebuilders
+from services.lib.release import rebuilders
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import ThisMachine
 from services.update.errors import NotOfferedError

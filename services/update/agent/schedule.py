@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 from services.update.machine.status import State
 
 INTERVAL = datetime.timedelta(minutes=45)

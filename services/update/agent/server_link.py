@@ -15,12 +15,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from services.lib import flavors, omaha, textfile
+from services.lib import omaha
 from services.lib.errors import StrakeError
 from services.lib.omaha import Event, EventKind, Reason
-from services.lib.retry import Backoff
+from services.lib.release import flavors
+from services.lib.release.version import Version, parse_version
+from services.lib.runtime.retry import Backoff
 from services.lib.systemd import machine_id as machine_ids
-from services.lib.version import Version, parse_version
+from services.lib.text import textfile
 from services.update.agent import reporting, server_state
 from services.update.machine.status import State, StateError
 from services.update.settings import Settings, parse, portable

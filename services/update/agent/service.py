@@ -17,8 +17,8 @@ from jeepney.io.blocking import DBusConnection, open_dbus_connection
 
 from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
-from services.lib.version import Version, parse_version
 from services.update import settings
 from services.update.agent import reboot_schedule
 from services.update.agent.bus import Method, Object, Service, Values

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from dataclasses import dataclass, field
 
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.errors import UpdateError
 from services.update.install.preview import Preview
 from services.update.install.request import Outcome, UpdateRequest

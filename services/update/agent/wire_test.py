@@ -22,17 +22,17 @@ from typing import BinaryIO
 import pytest
 from jeepney.io.blocking import DBusConnection
 
-from release.delta.generate import generate_delta
-from release.delta.testkit import lz4
-from release.keys import KeyDirectory
+from release.contents.delta.generate import generate_delta
+from release.contents.delta.testkit import lz4
 from release.manifest import Policy
 from release.repository import DeltaGenerator, Payload, add
+from release.signing.keys import KeyDirectory
 from release.testkit import DAY, NOW, Mirror, make_release, make_repository, pinned_root
 from services.lib import trust
 from services.lib.disk.verity import BLOCK
 from services.lib.files import atomic_writer
+from services.lib.release.version import parse_version as v
 from services.lib.trust.testkit import Forger
-from services.lib.version import parse_version as v
 from services.update.agent import bus
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import ThisMachine

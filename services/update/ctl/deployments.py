@@ -9,9 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from services.lib import debian_version
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release import debian_version
+from services.lib.release.version import Version
 from services.update import settings
 from services.update.ctl.local import Releases
 from services.update.extensions.host import ExtensionHost

@@ -12,7 +12,7 @@ from typing import Any
 from services.etcmerge import client as etc
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.ctl import local, preview
 from services.update.ctl.local import Releases
 from services.update.errors import NotOfferedError, UpdateError

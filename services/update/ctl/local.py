@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.agent.interface import CONTROL
 from services.update.ctl import call
 from services.update.history import catalog, contents, inventory

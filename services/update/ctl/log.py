@@ -10,8 +10,8 @@ from typing import Any
 
 from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
+from services.lib.release.version import Version
 from services.lib.trust.layout import format_time
-from services.lib.version import Version
 from services.update import settings
 from services.update.ctl import local, show
 from services.update.ctl.local import Releases

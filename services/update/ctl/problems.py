@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from services.lib.problems import Problem
+from services.lib.machine.problems import Problem
 from services.update.ctl.show import Snapshot
 from services.update.machine import support
 from services.update.machine.boot import utc_now

@@ -4,7 +4,7 @@ from dataclasses import replace
 import pytest
 
 from services.lib.errors import StrakeError
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update.agent.reboot_report import Report
 from services.update.ctl.problems import problems
 from services.update.ctl.show import Snapshot

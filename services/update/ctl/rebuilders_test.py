@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from services.lib.rebuilders import Demand, DemandError, Rebuilder
+from services.lib.release.rebuilders import Demand, DemandError, Rebuilder
 from services.update.agent.testkit import NOW
 from services.update.ctl import show
 from services.update.ctl.problems import problems

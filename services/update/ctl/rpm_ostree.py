@@ -20,9 +20,9 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from services.lib import architectures
 from services.lib.cli.exits import report_errors
 from services.lib.errors import StrakeError
+from services.lib.release import architectures
 from services.lib.systemd import systemctl
 from services.update.agent.interface import MANAGER
 from services.update.ctl import call, deployments, diff, local, preview, progress, rollback

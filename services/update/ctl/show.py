@@ -10,10 +10,11 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from services.lib import architectures, flavors, image_policy
 from services.lib.errors import StrakeError
+from services.lib.machine import image_policy
+from services.lib.release import architectures, flavors
+from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
-from services.lib.version import Version, parse_version
 from services.update import settings
 from services.update.agent import reboot_schedule, server_link, server_state
 from services.update.agent.interface import CONTROL

@@ -7,8 +7,8 @@ from datetime import UTC
 import pytest
 
 from services.lib import proc
+from services.lib.machine.reboot_windows import parse_window
 from services.lib.omaha import Event, Reason
-from services.lib.reboot_windows import parse_window
 from services.lib.trust import ServerBusyError
 from services.update.agent.reboot_report import Report
 from services.update.agent.server_state import ServerState

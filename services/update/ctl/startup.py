@@ -5,15 +5,22 @@ from __future__ import annotations
 import atexit
 import gc
 
-from services.lib.deferred import defer
+from services.lib.runtime.deferred import defer
 
 _OF_UPDATES = (
     *("ctl.call", "ctl.diff", "ctl.preview", "ctl.progress", "ctl.rollback", "delta"),
     *("history.contents", "repository.published"),
 )
 _OF_THE_LIBRARY = (
-    *("cli.durations", "debian_version", "files", "oci.reference", "omaha", "reboot_windows"),
-    *("toml", "trust", "trust.layout"),
+    "cli.durations",
+    "files",
+    "machine.reboot_windows",
+    "oci.reference",
+    "omaha",
+    "release.debian_version",
+    "text.toml",
+    "trust",
+    "trust.layout",
 )
 _OF_PYTHON = (
     *("ast", "concurrent.futures", "copy", "difflib", "hashlib", "ipaddress", "linecache"),

@@ -10,13 +10,14 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from services.lib import architectures, trust, variants
+from services.lib import trust
 from services.lib.cli.table import format_table, printable
 from services.lib.errors import StrakeError
-from services.lib.plural import counted
+from services.lib.release import architectures, variants
+from services.lib.release.version import Version, parse_version
+from services.lib.text.plural import counted
 from services.lib.trust.layout import format_time
 from services.lib.trust.vulnerabilities import IMAGE, STALE_AFTER, Assessment, decode, is_id
-from services.lib.version import Version, parse_version
 from services.update.ctl import local
 from services.update.errors import NotOfferedError, UpdateError
 from services.update.extensions import report as extensions

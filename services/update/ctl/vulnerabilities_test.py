@@ -3,8 +3,8 @@ from dataclasses import replace
 
 import pytest
 
-from release.advisories.testkit import HOSTILE, advise, finding
-from release.audit.model import Status
+from release.assurance.advisories.testkit import HOSTILE, advise, finding
+from release.assurance.audit.model import Status
 from release.repository import promote
 from release.testkit import DAY, NOW, ONE, TWO, Mirror, make_repository, pinned_root, publish
 from services.lib import trust

@@ -1,7 +1,7 @@
 """Apply delta updates: rebuild a new root slot and UKI from the running release.
 
-`release.delta` generates the deltas. `read_header`, `rebuild_uki` and `rebuild_slot` (in `apply`)
-are the entry points, and need only the standard library and liblz4.
+`release.contents.delta` generates the deltas. `read_header`, `rebuild_uki` and `rebuild_slot` (in
+`apply`) are the entry points, and need only the standard library and liblz4.
 docs/reference/update-format.md explains the design.
 
     wire                      the container format

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from release.delta.erofs import ClusterOptions
-from release.delta.generate import generate_delta
-from release.delta.testkit import MemoryTarget, lz4, release, text
+from release.contents.delta.erofs import ClusterOptions
+from release.contents.delta.generate import generate_delta
+from release.contents.delta.testkit import MemoryTarget, lz4, release, text
 from services.lib.proc import run
 from services.update.delta import ReleaseFiles, bytecode, rebuild_slot, wire
 from services.update.errors import UnsupportedError
+from tests.harness.programs import package_tree
 from tools.image.rootfs import bytecode as of_images
-from tools.testing.programs import package_tree
 
 KERNEL = text(3, 10_000)
 SOURCE, CODE = "usr/lib/a/b.py", "usr/lib/a/__pycache__/b.cpython-313.pyc"

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from services.lib import files
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions import lists
 from services.update.extensions.images import Image
 from services.update.extensions.inventory import ExtensionInventory, copied_extension

@@ -5,7 +5,7 @@ import errno
 import pytest
 
 from services.lib import files, trust
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions import lists, manage
 from services.update.extensions.testkit import ONE, THREE, TWO, World, build
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions.adopt import adopt
 from services.update.extensions.host import RUN, SYSEXT, ExtensionHost
 from services.update.extensions.inventory import ExtensionInventory

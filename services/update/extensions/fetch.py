@@ -9,11 +9,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import trust, variants
+from services.lib import trust
+from services.lib.release import variants
+from services.lib.release.version import Version
 from services.lib.trust import rebuilds
 from services.lib.trust.file_names import MANIFEST
 from services.lib.trust.layout import target_path
-from services.lib.version import Version
 from services.update.delta import image_blocks
 from services.update.delta.blocks import Fetch
 from services.update.errors import IntegrityError, NotOfferedError

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions.fetch import Fetcher
 from services.update.extensions.host import ExtensionError, ExtensionHost
 from services.update.extensions.inventory import (

@@ -7,9 +7,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import extension_names, proc, release, textfile
+from services.lib import proc
+from services.lib.release import extension_names, running_version
+from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
-from services.lib.version import Version, parse_version
+from services.lib.text import textfile
 from services.update.errors import UpdateError
 
 RUN = "/run/strake/extensions"
@@ -84,7 +86,7 @@ class ExtensionHost:
 
     def running(self) -> Version:
         """Return the version on the kernel command line or, in a container, in os-release."""
-        return parse_version(release.running(self.root))
+        return parse_version(running_version.running(self.root))
 
     def merged(self, kind: Kind = SYSEXT) -> frozenset[str]:
         """Return the names of the images that systemd has merged."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions import images, lists
 from services.update.extensions.host import SYSEXT, ExtensionHost
 from services.update.extensions.images import Image

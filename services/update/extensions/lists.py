@@ -11,7 +11,9 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from services.lib import extension_names, files, textfile
+from services.lib import files
+from services.lib.release import extension_names
+from services.lib.text import textfile
 from services.update.extensions.host import (
     DOCKER,
     ExtensionError,

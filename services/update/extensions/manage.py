@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import NotOfferedError
 from services.update.extensions import lists
 from services.update.extensions.activate import activate

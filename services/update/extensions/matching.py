@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from services.lib import architectures
-from services.lib.version import Version
+from services.lib.release import architectures
+from services.lib.release.version import Version
 from services.update.extensions.host import Kind
 
 Fields = Mapping[str, str]

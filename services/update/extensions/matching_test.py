@@ -2,7 +2,7 @@
 
 import pytest
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions.host import CONFEXT, SYSEXT, assignments
 from services.update.extensions.matching import mismatch, os_release_of
 from services.update.extensions.mounting import read_directory

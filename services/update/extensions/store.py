@@ -21,8 +21,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import files, locks
-from services.lib.version import Version, VersionError, parse_version
+from services.lib import files
+from services.lib.release.version import Version, VersionError, parse_version
+from services.lib.runtime import locks
 from services.update.extensions.host import ExtensionHost
 
 STORE = "/var/lib/strake/extensions"

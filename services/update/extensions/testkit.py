@@ -18,8 +18,8 @@ from release.repository import add
 from release.testkit import NOW, make_repository, pinned_root
 from services.lib import trust
 from services.lib.disk import gpt, verity
+from services.lib.release.version import Version, parse_version
 from services.lib.trust.file_names import MANIFEST
-from services.lib.version import Version, parse_version
 from services.update.extensions import boot, manage, mounting
 from services.update.extensions.follow import SELECT_UNIT
 from services.update.extensions.host import RUN, SYSEXT, ExtensionHost

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TypeVar
 
 from services.lib import files, trust
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust import layout
-from services.lib.version import Version, VersionError, parse_version
 from services.update.history.store import HistoryStore
 
 _FILE = "channel.json"

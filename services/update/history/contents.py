@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from services.lib import files, trust, variants
-from services.lib.debian_changelog import fixed_cves
+from services.lib import files, trust
+from services.lib.release import variants
+from services.lib.release.debian_changelog import fixed_cves
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust.layout import release_role
-from services.lib.version import Version, VersionError, parse_version
 from services.update.errors import IntegrityError, NotOfferedError
 from services.update.history.store import HistoryStore
 

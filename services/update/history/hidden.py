@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import ca_store, files
+from services.lib import files
+from services.lib.certificates import ca_store
 from services.update.history.contents import File, Tree
 
 _OVERRIDDEN = (

@@ -8,7 +8,7 @@ from release.manifest import Policy
 from release.repository import add
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import trust
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update.errors import NotOfferedError
 from services.update.extensions.host import ExtensionHost
 from services.update.history import contents, hidden, scan

@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from pathlib import Path
 
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.delta import hashtree, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, UnsupportedError

@@ -13,9 +13,10 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import architectures, trust, variants
+from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release import architectures, variants
+from services.lib.release.version import Version
 from services.update.delta import hashtree
 from services.update.errors import NoSpaceError
 from services.update.extensions.host import ExtensionHost

@@ -10,7 +10,7 @@ from tempfile import TemporaryFile
 from typing import IO
 
 from services.lib import files
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import IntegrityError
 from services.update.extensions.host import ExtensionHost
 from services.update.extensions.store import ExtensionStore

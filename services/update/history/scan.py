@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from services.lib import proc
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import IntegrityError
 from services.update.history import hidden, inventory, rebuild
 from services.update.history.contents import Tree

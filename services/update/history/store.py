@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import Any
 
 from services.lib import files
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust.file_names import is_file_name
-from services.lib.version import Version, VersionError, parse_version
 from services.update.errors import IntegrityError
 
 STORE = Path("/var/lib/strake/update/history")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from release.testkit import NOW
 from services.lib import trust
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.agent.installer import ThisMachine
 from services.update.extensions import testkit
 from services.update.history import inventory

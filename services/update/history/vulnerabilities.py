@@ -11,9 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.lib import files, trust
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.trust import vulnerabilities
 from services.lib.trust.layout import VULNERABILITIES
-from services.lib.version import Version, VersionError, parse_version
 from services.update.history.store import HistoryStore
 
 

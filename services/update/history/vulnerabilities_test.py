@@ -1,4 +1,4 @@
-from release.advisories.testkit import advise, finding
+from release.assurance.advisories.testkit import advise, finding
 from release.testkit import NOW
 from services.update.history import vulnerabilities
 from services.update.history.testkit import A, B, World

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from services.lib.trust.layout import Channel, Offer
 from services.update.errors import UnsupportedError
 from services.update.install.choice import ReleaseChoice, ReleaseCriteria, choose

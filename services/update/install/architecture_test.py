@@ -4,9 +4,9 @@ from dataclasses import replace
 import pytest
 
 from release.testkit import NOW
-from services.lib.architectures import ARM64, X86_64
+from services.lib.release.architectures import ARM64, X86_64
+from services.lib.release.version import Version
 from services.lib.trust.layout import Blob, Channel, FlavorFiles, Offer
-from services.lib.version import Version
 from services.update.errors import UnsupportedError
 from services.update.install.architecture import choose_built
 from services.update.install.choice import Grant, ReleaseCriteria, choose

@@ -11,11 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from services.lib import architectures, trust, variants
+from services.lib import trust
+from services.lib.release import architectures, variants
+from services.lib.release.version import Version
 from services.lib.systemd import machine_id
 from services.lib.trust.layout import Offer
 from services.lib.trust.rebuilds import NotReproducedError
-from services.lib.version import Version
 from services.update.errors import FullError, NotOfferedError
 from services.update.extensions import follow
 from services.update.extensions.host import ExtensionHost

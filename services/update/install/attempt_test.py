@@ -15,8 +15,8 @@ from release.repository import add, withdraw
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
-from services.lib.version import parse_version as v
+from services.lib.release.version import Version
+from services.lib.release.version import parse_version as v
 from services.update.errors import NotMarkedGoodError, NotOfferedError
 from services.update.install import attempt as attempts
 from services.update.install.attempt import Outcome, Repository, cancel_staged, roll_back

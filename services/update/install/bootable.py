@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from services.lib import architectures
 from services.lib.disk import pe
+from services.lib.release import architectures
+from services.lib.release.variants import Variant
+from services.lib.release.version import Version
 from services.lib.secureboot.boot_files import Places
 from services.lib.secureboot.esp import Esp
 from services.lib.trust.layout import Offer
-from services.lib.variants import Variant
-from services.lib.version import Version
 from services.update.errors import UnsupportedError
 from services.update.install.architecture import require_built
 from services.update.install.encryption import require_unlockable

@@ -12,8 +12,9 @@ from release.manifest import Manifest, Policy, Release, describe_file
 from release.repository import add, promote
 from release.repository.deltas import DeltaGenerator, Payload
 from release.testkit import NOW, make_repository, pinned_root
-from services.lib import flavors, trust
-from services.lib.version import parse_version as v
+from services.lib import trust
+from services.lib.release import flavors
+from services.lib.release.version import parse_version as v
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import UnsupportedError
 from services.update.install import attempt

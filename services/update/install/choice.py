@@ -7,7 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import NotOfferedError
 
 if TYPE_CHECKING:  # Status queries import this module, and should not load the TUF client.

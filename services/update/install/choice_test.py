@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from services.lib.release.version import parse_version as v
 from services.lib.trust.layout import Blob, Channel, Offer, Withdrawal
-from services.lib.version import parse_version as v
 from services.update.errors import NotOfferedError
 from services.update.install.choice import ReleaseCriteria, choose, in_rollout
 

@@ -14,7 +14,8 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO, cast
 
-from services.lib import architectures, files, flavors, trust, variants
+from services.lib import files, trust
+from services.lib.release import architectures, flavors, variants
 from services.lib.trust.layout import Offer, target_path
 from services.update import delta
 from services.update.delta import blocks, hashtree, uki

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from services.lib.disk import luks, pcr_policy, pe
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import UnsupportedError
 
 CRYPTTAB = Path("/etc/crypttab")

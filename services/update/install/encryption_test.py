@@ -3,7 +3,7 @@ from contextlib import nullcontext
 import pytest
 
 from services.lib.disk.testkit import luks_header, policy_key, uki
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import UnsupportedError
 from services.update.install.encryption import require_unlockable
 

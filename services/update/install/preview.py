@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.extensions.host import ExtensionHost
 from services.update.history import hidden
 from services.update.history.contents import Lists, PackageChange, package_changes

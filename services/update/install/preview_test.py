@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from release.artifacts import ARTIFACTS_FILE
+from release.contents.artifacts import ARTIFACTS_FILE
 from release.manifest import Policy
 from release.repository import add
 from release.testkit import NOW, make_release, make_repository, pinned_root
 from services.lib import trust
-from services.lib.version import parse_version as v
+from services.lib.release.version import parse_version as v
 from services.update.errors import IntegrityError
 from services.update.history.contents import FILES, PACKAGES, Lists, PackageChange, package_changes
 from services.update.install.preview import Preview

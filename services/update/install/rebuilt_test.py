@@ -7,15 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from release.export.oci.testkit import export
-from release.keys.keyring import ARTIFACTS
+from release.assurance.rebuilds import Store
+from release.assurance.rebuilds.testkit import Rebuilder, published_digests
 from release.manifest import parse_manifest
-from release.reproduce import Store
-from release.reproduce.testkit import Rebuilder, published_digests
-from release.signing import KeySigner
+from release.publishing.export.oci.testkit import export
+from release.signing.keys.keyring import ARTIFACTS
+from release.signing.sigstore import KeySigner
 from release.testkit import NOW
-from services.lib import rebuilders, trust
-from services.lib.rebuilders import Demand, DemandError
+from services.lib import trust
+from services.lib.release import rebuilders
+from services.lib.release.rebuilders import Demand, DemandError
 from services.lib.trust import rebuilds
 from services.lib.trust.layout import Blob, Channel, Offer
 from services.lib.trust.rebuilds import NotReproducedError

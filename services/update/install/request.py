@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.install.choice import Grant
 from services.update.machine.status import Awaited, Report, State
 from services.update.repository.origin import CONFIGURED, Origin

@@ -16,7 +16,7 @@ from uuid import UUID
 
 from services.lib import files, trust
 from services.lib.errors import StrakeError
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.delta import hashtree, uki
 from services.update.delta.hashtree import VerityParams
 from services.update.errors import IntegrityError, NoSpaceError, NotOfferedError

@@ -7,10 +7,10 @@ import io
 from pathlib import Path
 
 from services.lib.disk import pe
+from services.lib.release.version import Version
 from services.lib.secureboot import boot_files, pcr7, sbat, signed
 from services.lib.secureboot.esp import Esp
 from services.lib.secureboot.firmware import Firmware
-from services.lib.version import Version
 from services.update.errors import UnsupportedError
 
 

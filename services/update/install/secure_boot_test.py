@@ -2,12 +2,12 @@ from contextlib import nullcontext
 
 import pytest
 
-from services.lib import architectures
+from services.lib.release import architectures
+from services.lib.release.version import parse_version
 from services.lib.secureboot import pcr7, testkit
 from services.lib.secureboot.boot_files import Places
 from services.lib.secureboot.esp import Esp
 from services.lib.secureboot.firmware import SHIM
-from services.lib.version import parse_version
 from services.update.errors import UnsupportedError
 from services.update.install.secure_boot import require_accepted
 

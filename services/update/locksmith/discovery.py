@@ -15,7 +15,7 @@ from pathlib import Path
 
 from services.etcd.client.options.local import DEFAULT_URL, LocalEtcd
 from services.fleet.client import fleet_conf
-from services.lib import identity
+from services.lib.machine import identity
 from services.update.locksmith import units
 from services.update.locksmith.connection import Connection, overridden, split_urls
 from services.update.locksmith.units import Unit

@@ -5,8 +5,8 @@ import pytest
 from services.etcd.client.options import local
 from services.fleet.client import fleet_conf
 from services.fleet.features.setup import etcd_settings
-from services.lib import identity
-from services.lib.identity import Identity, Paths
+from services.lib.machine import identity
+from services.lib.machine.identity import Identity, Paths
 from services.lib.transport.testkit_certs import write_pem
 from services.update.locksmith import discovery, inhibitors, units
 from services.update.locksmith.connection import Connection

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from services.lib.testkit_tls import private_server
-from services.lib.zincati import node_id
+from services.lib.certificates.testkit_tls import private_server
+from services.lib.machine.zincati import node_id
 from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update.locksmith.testkit import MACHINE, fleet_lock_server

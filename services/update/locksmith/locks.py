@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from services.lib.machine.zincati import node_id
 from services.lib.systemd import machine_id
-from services.lib.zincati import node_id
 from services.update.locksmith.connection import Connection
 from services.update.locksmith.discovery import EtcdSetup
 from services.update.locksmith.etcd_lock import EtcdLock

@@ -17,7 +17,7 @@ from services.update.locksmith.etcd_lock import EtcdLock
 from services.update.locksmith.semaphore import PREFIX
 from services.update.locksmith.testkit import SERVERS, holder
 from services.update.locksmith.units import Unit
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 NOBODY = frozenset()
 

@@ -18,8 +18,8 @@ from dataclasses import replace
 from services.fleet.client import drain as fleet_drain
 from services.fleet.client.errors import FleetError
 from services.lib.errors import StrakeError
+from services.lib.release.version import parse_version
 from services.lib.systemd import machine_id, systemctl
-from services.lib.version import parse_version
 from services.update.errors import UpdateError
 from services.update.locksmith import (
     downgrade,

@@ -12,7 +12,7 @@ from services.etcd.client.testkit import cluster
 from services.fleet.client import drain
 from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update.agent import reboot, reboot_schedule
 from services.update.locksmith import notices, reboot_record, release
 from services.update.locksmith.connection import Connection
@@ -25,7 +25,7 @@ from services.update.locksmith.testkit import MACHINE, fake_machine, fleet_lock_
 from services.update.locksmith.units import Unit
 from services.update.machine.status import Result
 from services.update.settings import Settings, Strategy
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 
 @pytest.fixture(scope="module")

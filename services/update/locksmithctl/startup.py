@@ -5,7 +5,7 @@ from __future__ import annotations
 import atexit
 import gc
 
-from services.lib.deferred import defer
+from services.lib.runtime.deferred import defer
 
 _OF_THE_SERVICES = (
     *("fleet.unit", "lib.files", "lib.oci.reference", "lib.omaha", "lib.reboot_windows"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from pathlib import Path
 
-from services.lib.release import running
+from services.lib.release.running_version import running
 
 __all__ = ["boot_id", "running", "utc_now"]
 

@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import BinaryIO
 from uuid import UUID
 
-from services.lib import files, flavors
+from services.lib import files
 from services.lib.disk.live_gpt import PartitionTable
-from services.lib.release import booted_version
+from services.lib.release import flavors
+from services.lib.release.running_version import booted_version
+from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.secureboot.firmware import Firmware
-from services.lib.version import Version, VersionError, parse_version
 from services.update import delta
 from services.update.delta import uki
 from services.update.delta.hashtree import VerityParams

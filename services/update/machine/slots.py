@@ -19,7 +19,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from uuid import UUID
 
-from services.lib.version import Version
+from services.lib.release.version import Version
 from services.update.errors import NoSpaceError, NotMarkedGoodError
 from services.update.machine.status import Result
 

@@ -8,7 +8,7 @@ from uuid import UUID
 
 import pytest
 
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update.errors import NoSpaceError, NotMarkedGoodError
 from services.update.machine.slots import (
     TRIES,

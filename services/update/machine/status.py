@@ -18,9 +18,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Protocol
 
-from services.lib import files, textfile
+from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
+from services.lib.text import textfile
 from services.update.errors import UpdateError
 
 WORK = Path("/var/lib/strake/update")

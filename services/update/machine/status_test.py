@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.version import Version, parse_version
+from services.lib.release.version import Version, parse_version
 from services.update.errors import UpdateError
 from services.update.machine import status
 from services.update.machine.status import Operation, Result, State, StateError, Status

@@ -15,10 +15,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from services.lib import trust, variants
+from services.lib import trust
 from services.lib.cli.exits import report_errors
+from services.lib.release import variants
+from services.lib.release.version import Version, parse_version
 from services.lib.trust import rebuilds
-from services.lib.version import Version, parse_version
 from services.update import settings
 from services.update.errors import NotOfferedError
 from services.update.machine import status

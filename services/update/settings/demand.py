@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from services.lib import rebuilders
 from services.lib.errors import StrakeError
-from services.lib.rebuilders import DIRECTORY, KEY, Demand, DemandError
+from services.lib.release import rebuilders
+from services.lib.release.rebuilders import DIRECTORY, KEY, Demand, DemandError
 from services.update.settings.host import SettingsHost
 from services.update.settings.model import RebootRestriction
 

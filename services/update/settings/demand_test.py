@@ -3,8 +3,8 @@
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from services.lib.rebuilders import DIRECTORY
-from services.lib.testkit_rebuilders import public_key
+from services.lib.release.rebuilders import DIRECTORY
+from services.lib.release.testkit_rebuilders import public_key
 from services.update.settings import Strategy, load
 
 CONF = "/etc/coreos/update.conf"

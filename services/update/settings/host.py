@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.proc import run
 from services.lib.systemd import systemctl
+from services.lib.text import textfile
 from services.update.settings.model import SettingsError
 
 _TIMEOUT_S = 60

@@ -18,10 +18,11 @@ from dataclasses import replace
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from services.lib import reboot_windows, rebuilders
 from services.lib.errors import StrakeError
+from services.lib.machine import reboot_windows
 from services.lib.oci import reference
-from services.lib.version import BRANCHES
+from services.lib.release import rebuilders
+from services.lib.release.version import BRANCHES
 from services.update.settings import demand, model, units, update_conf, zincati
 from services.update.settings.host import SettingsHost
 from services.update.settings.model import (

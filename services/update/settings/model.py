@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from urllib.parse import unquote, urlsplit
 
-from services.lib import reboot_windows
 from services.lib.errors import StrakeError
+from services.lib.machine import reboot_windows
 from services.lib.oci import reference
 from services.lib.omaha.paths import REPOSITORY_PATH, UPDATE_PATH
-from services.lib.rebuilders import Demand
+from services.lib.release.rebuilders import Demand
 from services.update.errors import UpdateError
 from services.update.machine.status import State
 

@@ -13,7 +13,8 @@ import stat
 from collections.abc import Iterator
 from pathlib import Path
 
-from services.lib import files, textfile
+from services.lib import files
+from services.lib.text import textfile
 from services.update.settings import model, update_conf
 from services.update.settings.host import SettingsHost
 from services.update.settings.merge import group_is_not_a_channel

@@ -8,8 +8,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from services.lib import rebuilders, textfile
 from services.lib.cli import durations
+from services.lib.release import rebuilders
+from services.lib.text import textfile
 from services.update.settings.model import (
     DEFAULT_KEEP_RELEASES,
     RebootRestriction,

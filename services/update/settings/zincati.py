@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from services.lib import toml
 from services.lib.errors import StrakeError
+from services.lib.text import toml
 from services.update.settings.host import SettingsHost, is_set_aside
 from services.update.settings.model import RebootRestriction, SettingsError
 

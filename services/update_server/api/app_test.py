@@ -12,12 +12,12 @@ from urllib.parse import quote
 import httpx
 import pytest
 
-from release.advisories.testkit import advise, finding
+from release.assurance.advisories.testkit import advise, finding
 from services.lib.omaha import OS_APP_ID
 from services.update_server.api.exports import BATCH_ROWS, cell
 from services.update_server.api.testkit import Api, eventually, receiver
 from services.update_server.testkit import now, running, signed_repository
-from tools.testing.postgres import postgres
+from tests.harness.postgres import postgres
 
 CVE = "CVE-2026-1000"
 

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 import httpx
 import sqlalchemy as sa
 
-from services.lib import tasks
 from services.lib.http.tls import client_context
-from services.lib.retry import Backoff
+from services.lib.runtime import tasks
+from services.lib.runtime.retry import Backoff
 from services.update_server.errors import UnavailableError
 from services.update_server.store.database import Database
 from services.update_server.store.schema import deliveries, webhooks

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from services.lib import textfile
+from services.lib.text import textfile
 from services.update_server.auth.oidc import Provider
 from services.update_server.auth.roles import Grant, Role
 from services.update_server.errors import InvalidError

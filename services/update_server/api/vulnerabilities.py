@@ -12,7 +12,7 @@ from fastapi import Query, Request
 from pydantic import BaseModel, Field
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.lib import flavors, variants
+from services.lib.release import flavors, variants
 from services.lib.trust import vulnerabilities as published
 from services.update_server import model
 from services.update_server.api import routing

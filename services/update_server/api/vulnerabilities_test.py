@@ -2,10 +2,10 @@ import json
 
 import httpx
 
-from release.advisories.testkit import HOSTILE, advise, finding
-from release.audit.model import Status
+from release.assurance.advisories.testkit import HOSTILE, advise, finding
+from release.assurance.audit.model import Status
 from services.lib.omaha import OS_APP_ID
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update_server.api.testkit import Api
 from services.update_server.ctl.__main__ import main
 from services.update_server.testkit import now, running, signed_repository

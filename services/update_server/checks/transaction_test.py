@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from alembic.autogenerate import compare_metadata
 from alembic.runtime.migration import MigrationContext
 
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.update_server.auth.roles import Caller, Grant, Role
 from services.update_server.checks.admission import Admission
 from services.update_server.checks.batches import Batches
@@ -45,7 +45,7 @@ from services.update_server.store import (
     strays,
 )
 from services.update_server.store.database import Database
-from tools.testing.postgres import postgres
+from tests.harness.postgres import postgres
 
 OLD, NEW = "1.0.0", "2.0.0"
 IDS = [f"{number:032x}" for number in range(200)]

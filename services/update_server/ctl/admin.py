@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from services.lib import textfile
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import integer, words
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
 from services.update_server.ctl.call import (
     EXPORT,
     SCOPE,

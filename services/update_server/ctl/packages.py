@@ -12,10 +12,12 @@ from pathlib import Path
 from typing import Any, BinaryIO
 from urllib.parse import quote, urlsplit
 
-from services.lib import architectures, files, textfile
+from services.lib import files
 from services.lib.cli.flags import Flag
 from services.lib.errors import StrakeError
 from services.lib.http.client import Client
+from services.lib.release import architectures
+from services.lib.text import textfile
 from services.update_server.ctl.call import APP, Call, Columns, Record, note, text
 from services.update_server.ctl.client import TIMEOUT_SECONDS, path
 from services.update_server.ctl.flags import Command, UsageError

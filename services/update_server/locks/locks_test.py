@@ -13,7 +13,7 @@ import pytest
 import uvicorn
 from starlette.applications import Starlette
 
-from services.lib.zincati import node_id
+from services.lib.machine.zincati import node_id
 from services.update.locksmith.errors import RebootPostponedError
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update_server import locks
@@ -21,7 +21,7 @@ from services.update_server.errors import ConflictError, InvalidError, NotFoundE
 from services.update_server.locks import semaphore
 from services.update_server.store import schema
 from services.update_server.store.database import Database
-from tools.testing.postgres import postgres
+from tests.harness.postgres import postgres
 
 HEADER = {"fleet-lock-protocol": "true", "accept": "*/*"}
 

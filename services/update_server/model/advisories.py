@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from services.lib import variants
+from services.lib.release import variants
 from services.lib.trust import MetadataError
 from services.lib.trust.vulnerabilities import Assessment, decode
 

@@ -8,7 +8,7 @@ import re
 import zoneinfo
 from dataclasses import dataclass
 
-from services.lib.reboot_windows import WindowError, Windows, parse_window
+from services.lib.machine.reboot_windows import WindowError, Windows, parse_window
 from services.update_server.errors import InvalidError
 from services.update_server.model.versions import is_version
 

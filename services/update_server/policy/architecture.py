@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import lru_cache
 
-from services.lib import architectures, flavors
+from services.lib.release import architectures, flavors
 from services.update_server.model import MachineRecord, Package, Reason, Report, SlotFile
 from services.update_server.policy.catalog import Catalog
 from services.update_server.policy.waits import Wait

@@ -3,8 +3,8 @@ from dataclasses import replace
 
 import pytest
 
+from services.lib.release.version import parse_version
 from services.lib.trust import Blob, Offer
-from services.lib.version import parse_version
 from services.update.install.choice import in_rollout
 from services.update_server.model import EventKind, Plan, Stage, State, TimeWindow
 from services.update_server.policy import rollouts, shares

@@ -7,7 +7,7 @@ from release.manifest import Policy
 from release.repository import add, refresh, withdraw
 from release.testkit import DAY, bootable_files, make_keys, make_release
 from services.lib import trust
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update_server.context import Files, Server
 from services.update_server.model import OS_APP_ID, Offer
 from services.update_server.repository import reader

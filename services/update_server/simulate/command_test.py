@@ -11,7 +11,7 @@ from release.repository import add
 from release.testkit import make_release, pinned_root
 from services.lib.errors import StrakeError
 from services.lib.omaha import OS_APP_ID
-from services.lib.version import parse_version
+from services.lib.release.version import parse_version
 from services.update.agent.engine import Engine, Environment
 from services.update.agent.installer import ThisMachine
 from services.update.agent.server_link import ServerAccess

@@ -11,10 +11,11 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from urllib.parse import quote, urlsplit
 
-from services.lib import omaha, tasks
+from services.lib import omaha
 from services.lib.errors import StrakeError
 from services.lib.http import http1
 from services.lib.http.tls import client_context
+from services.lib.runtime import tasks
 from services.update_server.model import Reason
 from services.update_server.simulate.machine import SimulatedMachine
 

@@ -12,7 +12,7 @@ from typing import Any
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncConnection
 
-from services.lib.zincati import node_id
+from services.lib.machine.zincati import node_id
 from services.update_server.model import BUSY, Event, MachineRecord, Rollout, State
 from services.update_server.model.settings import REPORTED_LABELS
 from services.update_server.policy import shares

@@ -18,7 +18,7 @@ from services.update_server.policy import rollouts, shares
 from services.update_server.store import machines, rows, samples, schema
 from services.update_server.store.database import Database
 from services.update_server.store.testkit import on_sqlite
-from tools.testing.postgres import postgres
+from tests.harness.postgres import postgres
 
 NOW = 1_800_000_000
 

@@ -9,8 +9,9 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import textfile, web
 from services.lib.errors import StrakeError
+from services.lib.text import textfile
+from services.lib.web import style_sheet
 
 _COLOUR = "#[0-9a-fA-F]{6}"
 _PNG = b"\x89PNG\r\n\x1a\n"
@@ -30,7 +31,7 @@ class Brand:
     """A product's appearance. `colour` is `#rrggbb`, and `logo` is an SVG or PNG image."""
 
     name: str = ""
-    colour: str = web.COLOUR
+    colour: str = style_sheet.COLOUR
     logo: bytes = _LOGO
     rules: str = ""
 

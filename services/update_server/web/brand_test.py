@@ -1,7 +1,7 @@
 import pytest
 
-from release.site import frame
-from release.site.theme import Theme
+from release.publishing import frame
+from release.publishing.theme import Theme
 from services.update_server.web.brand import Brand, BrandError
 
 LOGO = b'<svg xmlns="http://www.w3.org/2000/svg"/>'

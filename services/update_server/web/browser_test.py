@@ -10,13 +10,13 @@ import httpx
 import pytest
 from oidc_provider_mock import User, run_server_in_thread
 
-from release.advisories.testkit import advise, finding
+from release.assurance.advisories.testkit import advise, finding
 from services.lib import omaha
+from services.lib.machine.zincati import node_id
 from services.lib.omaha import OS_APP_ID, Event, EventKind
-from services.lib.zincati import node_id
 from services.update.locksmith.fleet_lock import FleetLock
 from services.update_server.testkit import now, running, signed_repository
-from tools.testing.browser import chromium
+from tests.harness.browser import chromium
 
 MARKUP = "<img src=x onerror=alert(1)>"
 CVE = "CVE-2026-1000"

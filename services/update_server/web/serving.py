@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from services.lib import web
+from services.lib.web import style_sheet
 from services.update_server.web.brand import Brand
 
 _POLICY = (
@@ -30,7 +30,7 @@ def routes(brand: Brand) -> list[Route]:
     page = (static / "index.html").read_text("utf-8").replace("$title", html.escape(title))
     return [
         _route("/", page.encode(), "text/html"),
-        _route("/ui/brand.css", web.stylesheet(brand.colour).encode(), "text/css"),
+        _route("/ui/brand.css", style_sheet.stylesheet(brand.colour).encode(), "text/css"),
         _route("/ui/brand-rules.css", brand.rules.encode(), "text/css"),
         _route("/ui/logo", brand.logo, brand.logo_type, _LOGO_POLICY),
         *(

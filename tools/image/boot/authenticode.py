@@ -15,8 +15,8 @@ import struct
 from collections.abc import Callable
 from pathlib import Path
 
-from services.lib.der import certificate_fields
-from services.lib.der import encode as _der
+from services.lib.certificates.der import certificate_fields
+from services.lib.certificates.der import encode as _der
 from services.lib.proc import run
 from services.lib.secureboot import signed
 from tools.image.errors import ImageError

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from services.lib import architectures, toml
-from services.lib.architectures import Architecture
 from services.lib.disk.verity import BLOCK
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.text import toml
 from tools.image.errors import DataError
 
 MAX_BYTES = 2047

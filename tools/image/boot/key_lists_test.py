@@ -2,7 +2,7 @@ import hashlib
 import re
 from pathlib import Path
 
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.secureboot import signature_lists, testkit
 from tools.image.boot import key_lists, loaders, signatures
 

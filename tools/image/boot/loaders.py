@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from services.lib.architectures import Architecture
+from services.lib.release.architectures import Architecture
 from services.lib.secureboot.boot_files import BootFiles
 from tools.brand import Brand
 from tools.debian import unpack

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from uuid import UUID
 
-from services.lib import textfile, toml
-from services.lib.toml import StringFormat, Table
+from services.lib.text import textfile, toml
+from services.lib.text.toml import StringFormat, Table
 from tools.image.errors import DataError
 
 MIB = 1 << 20

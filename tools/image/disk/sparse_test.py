@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from services.lib.proc import run
+from tests.harness.programs import programs
 from tools.image.disk import sparse
-from tools.testing.programs import programs
 
 MIXED = b"a" * 100 + bytes(2 * sparse.CHUNK) + b"b" * sparse.CHUNK + bytes(sparse.CHUNK) + b"c"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from services.lib import ca_store
+from services.lib.certificates import ca_store
 from tools.image.errors import ImageError
 from tools.image.tree.nodes import Kind, Node, content, file, symlink
 

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from services.lib import notices
-from services.lib.notices import Notice
+from services.lib.release import notices
+from services.lib.release.notices import Notice
 from tools.debian import origins
 from tools.debian.deb import Deb
 from tools.image.errors import ImageError

@@ -3,7 +3,7 @@ import json
 
 import pytest
 
-from services.lib.notices import Notice
+from services.lib.release.notices import Notice
 from tools.debian import testkit
 from tools.image.errors import ImageError
 from tools.image.rootfs import licences

@@ -8,9 +8,9 @@ import struct
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
 from services.lib.proc import run
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from tools.elf.reader import read_elf
 from tools.image.tree.nodes import Kind, Node, content, file, real_path
 

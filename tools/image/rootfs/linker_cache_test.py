@@ -3,8 +3,8 @@
 import shutil
 from pathlib import Path
 
-from services.lib.architectures import ARM64, X86_64
 from services.lib.proc import run
+from services.lib.release.architectures import ARM64, X86_64
 from tools.image.rootfs import linker_cache
 from tools.image.tree.nodes import add_node, file, symlink
 

@@ -10,8 +10,9 @@ from pathlib import PurePosixPath
 
 from elftools.elf.elffile import ELFFile
 
-from services.lib import architectures, toml
-from services.lib.architectures import Architecture
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
+from services.lib.text import toml
 from tools.image.errors import DataError
 from tools.image.tree.nodes import Kind, Node, real_path
 

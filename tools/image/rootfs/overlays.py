@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from services.lib import architectures
-from services.lib.architectures import Architecture
+from services.lib.release import architectures
+from services.lib.release.architectures import Architecture
 from tools.image.errors import TreeError
 from tools.image.tree.nodes import Node, from_directory
 

@@ -1,6 +1,6 @@
 import pytest
 
-from services.lib.architectures import ARM64, X86_64
+from services.lib.release.architectures import ARM64, X86_64
 from tools.image.errors import TreeError
 from tools.image.rootfs import overlays
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from services.lib.debian_version import Version
+from services.lib.release.debian_version import Version
 from tools.debian.deb import Deb
 from tools.debian.unpack import clean_path, members
 from tools.image.errors import ImageError

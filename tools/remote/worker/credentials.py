@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from services.lib import files, pki
+from services.lib import files
+from services.lib.certificates import pki
 from tools.remote.errors import WorkerError
 
 _LIFETIME_S = 3650 * 86400

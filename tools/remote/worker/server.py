@@ -20,7 +20,7 @@ import grpc
 from google.protobuf.message import Message
 from grpc import ServicerContext, StatusCode
 
-from services.lib import locks
+from services.lib.runtime import locks
 from tools.remote import protocol
 from tools.remote import reapi_pb2 as pb
 from tools.remote.endpoint import is_loopback, read_token

@@ -17,7 +17,7 @@ from typing import Any
 
 from services.config.group_config.templates import values
 from services.config.group_config.templates.values import MAX_TEXT, Pair, TemplateError, type_name
-from services.lib import gotext
+from services.lib.text import gotext
 
 _MAX_SEQUENCE = 100_000
 _INTEGER = re.compile(r"[-+]?[0-9]{1,19}")

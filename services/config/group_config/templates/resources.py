@@ -14,7 +14,7 @@ from services.config.group_config.templates import syntax
 from services.config.group_config.templates.values import TemplateError
 from services.config.predict.accounts import is_number
 from services.config.predict.notice import Notice
-from services.lib import toml
+from services.lib.text import toml
 
 RESOURCES = "/etc/confd/conf.d/"
 TEMPLATES = "/etc/confd/templates/"

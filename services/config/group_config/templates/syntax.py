@@ -12,7 +12,7 @@ from services.config.group_config.templates import values
 from services.config.group_config.templates.functions import FUNCTIONS, KEY_FUNCTIONS
 from services.config.group_config.templates.tokens import Token, tokens
 from services.config.group_config.templates.values import TemplateError
-from services.lib import gotext
+from services.lib.text import gotext
 
 _CONSTANTS = {"true": True, "false": False, "nil": None}
 

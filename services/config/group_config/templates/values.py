@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from services.lib import gotext
+from services.lib.text import gotext
 
 MAX_TEXT = 16 << 20
 """The limit on a rendered file, and on each string along the way."""

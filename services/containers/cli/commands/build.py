@@ -14,8 +14,8 @@ from services.containers.cli.output import print_json
 from services.containers.cli.parser import UsageError
 from services.containers.client import Client, parse_host
 from services.containers.model import environment
-from services.lib import textfile
 from services.lib.cli.table import format_table
+from services.lib.text import textfile
 
 _DOCKER_SOCKETS = ("unix:///var/run/docker.sock", "unix:///run/docker.sock")
 

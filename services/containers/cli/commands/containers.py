@@ -221,7 +221,7 @@ def read_variables(args: Namespace, words: Sequence[str]) -> tuple[list[str], di
     others, from_words = environment.split_words(words)
     variables: dict[str, str] = {}
     for file in args.env_file:
-        from services.lib import textfile
+        from services.lib.text import textfile
 
         found, warnings = environment.parse_file(textfile.read(Path(file), Invalid), file)
         variables |= found

@@ -11,9 +11,9 @@ from services.containers.deploy.testkit import component
 from services.containers.lifecycle import environments
 from services.containers.model.documents import EnvironmentRequest
 from services.containers.trust import download
+from services.lib.certificates.testkit_tls import private_server
 from services.lib.errors import StrakeError
 from services.lib.http.testkit import ScriptedServer, answer, running
-from services.lib.testkit_tls import private_server
 
 DEPLOYMENT = json.dumps({"Containers": [component("db", 5432)]}).encode()
 READERS = {

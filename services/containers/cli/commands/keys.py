@@ -15,8 +15,8 @@ from services.containers.cli.names import add_names, locators
 from services.containers.cli.output import print_json, report_errors
 from services.containers.cli.parser import UsageError
 from services.containers.client import Client, Host, Locator, parse_host, parse_locator
-from services.lib import textfile
 from services.lib.cli.table import format_table
+from services.lib.text import textfile
 
 _KINDS = {"ctr": "container", "repo": "repository"}
 _TARGET = "[repo://][HOST/]NAME"

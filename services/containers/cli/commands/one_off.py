@@ -21,7 +21,8 @@ from services.containers.client.ssh import destination, remote_command
 from services.containers.host import gear_command, network, systemd
 from services.containers.lifecycle import guards, inventory, one_off, store
 from services.containers.model.names import check_name
-from services.lib import podman, proc
+from services.lib import proc
+from services.lib.machine import podman
 
 
 def _arguments(parser: Parser) -> None:

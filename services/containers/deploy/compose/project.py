@@ -16,7 +16,7 @@ from services.containers.deploy.compose.document import Document, Value
 from services.containers.deploy.description import Description
 from services.containers.deploy.local_files import LocalFiles
 from services.containers.model.names import check_name
-from services.lib import textfile
+from services.lib.text import textfile
 
 _TOP_LEVEL = ("version", "name", "services", "volumes", "networks", "secrets", "configs")
 

@@ -6,7 +6,7 @@ from services.etcd.client.errors import OptionError
 from services.etcd.client.options import legacy
 from services.etcd.daemon.config import configure
 from services.lib.systemd import machine_id
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 LOCAL = "http://localhost:2379"
 TLS = {"CERT_FILE": "/c", "KEY_FILE": "/k"}

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from services.etcd.client.errors import OptionError
 from services.etcd.client.options import legacy, sources
-from services.lib import der
+from services.lib.certificates import der
 from services.lib.cli.flags import Dialect
 from services.lib.cli.values import words
 

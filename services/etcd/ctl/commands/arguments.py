@@ -7,7 +7,7 @@ import sys
 
 from services.etcd.ctl.errors import CtlError, bad_args
 from services.etcd.urls import parse_urls
-from services.lib.gotext import GoError, parse_int
+from services.lib.text.gotext import GoError, parse_int
 
 
 def arg_bytes(text: str) -> bytes:

@@ -20,10 +20,10 @@ from services.etcd.ctl.command_context import CommandContext
 from services.etcd.ctl.commands.check_report import RequestStats, verdict
 from services.etcd.ctl.error_text import error_message
 from services.etcd.ctl.errors import CtlError, ExitCode, bad_feature, bad_input
-from services.lib.gotext import quote
 from services.lib.http.client import Client as HttpClient
 from services.lib.http.errors import HttpError
-from services.lib.tasks import stop_signal
+from services.lib.runtime.tasks import stop_signal
+from services.lib.text.gotext import quote
 
 CLEANUP_TIMEOUT_S = 30.0
 CONNECTIONS = 16

@@ -9,7 +9,7 @@ from services.etcd.ctl.commands.arguments import arg_bytes, from_stdin
 from services.etcd.ctl.errors import bad_args, bad_feature
 from services.etcd.ctl.invocation import Invocation
 from services.etcd.ctl.output import RenderContext
-from services.lib.gotext import GoError, parse_int, quote
+from services.lib.text.gotext import GoError, parse_int, quote
 
 _TOO_MANY = "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"
 _EXCLUSIVE = "`--{}` and `--{}` cannot be set at the same time, choose one"

@@ -11,7 +11,7 @@ from services.etcd.ctl.commands.arguments import lease_id
 from services.etcd.ctl.error_text import to_ctl_error
 from services.etcd.ctl.errors import ExitCode, bad_args
 from services.etcd.ctl.output import RenderContext
-from services.lib.gotext import GoError, parse_int
+from services.lib.text.gotext import GoError, parse_int
 
 
 async def grant(ctx: CommandContext) -> None:

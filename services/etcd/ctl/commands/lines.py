@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from services.etcd.ctl.command_table import COMMANDS
 from services.etcd.ctl.errors import bad_input
 from services.etcd.ctl.invocation import Invocation, flags_of, parse_flags
-from services.lib.gotext import GoError, unquote
+from services.lib.text.gotext import GoError, unquote
 
 _WORD = re.compile(r""""(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?""", re.ASCII)
 

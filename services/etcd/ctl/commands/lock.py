@@ -17,8 +17,8 @@ from services.etcd.ctl.commands import wire
 from services.etcd.ctl.commands.arguments import arg_bytes
 from services.etcd.ctl.errors import CtlError, ExitCode, bad_args
 from services.etcd.ctl.programs import describe_exit, run_program
-from services.lib import tasks
-from services.lib.tasks import stop_signal
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import stop_signal
 
 ELECTION_TTL_S = 60
 

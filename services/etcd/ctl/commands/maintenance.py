@@ -14,7 +14,7 @@ from services.etcd.ctl.error_text import error_message
 from services.etcd.ctl.errors import CtlError, ExitCode, bad_args
 from services.etcd.ctl.output import RenderContext
 from services.lib.errors import StrakeError
-from services.lib.gotext import GoError, parse_int
+from services.lib.text.gotext import GoError, parse_int
 
 _LIST_ALARMS = pb.AlarmRequest(action=pb.AlarmRequest.GET)
 

@@ -8,7 +8,7 @@ from services.etcd.ctl.command_context import CommandContext
 from services.etcd.ctl.commands.arguments import member_id, peer_urls
 from services.etcd.ctl.errors import bad_args
 from services.etcd.ctl.output import RenderContext
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 
 _NO_ID = "member ID is not provided"
 _NO_URLS = "member peer urls not provided"

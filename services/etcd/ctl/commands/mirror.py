@@ -15,7 +15,7 @@ from services.etcd.ctl.command_context import CommandContext
 from services.etcd.ctl.commands.arguments import arg_bytes
 from services.etcd.ctl.errors import bad_args
 from services.etcd.ctl.settings import credentials_of
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 PAGE_SIZE = 1000
 REPORT_EVERY_S = 30.0

@@ -12,7 +12,7 @@ from services.etcd.ctl.command_context import CommandContext
 from services.etcd.ctl.commands import kv, lines
 from services.etcd.ctl.errors import UsageError, bad_input
 from services.etcd.ctl.invocation import Invocation
-from services.lib.gotext import GoError, parse_int, quote, unquote
+from services.lib.text.gotext import GoError, parse_int, quote, unquote
 
 T = TypeVar("T")
 

@@ -26,8 +26,8 @@ from services.etcd.ctl.errors import (
 )
 from services.etcd.ctl.invocation import Invocation
 from services.etcd.ctl.programs import describe_exit, run_program
-from services.lib import tasks
-from services.lib.gotext import quote
+from services.lib.runtime import tasks
+from services.lib.text.gotext import quote
 
 ENV_KEY = "ETCDCTL_WATCH_KEY"
 ENV_RANGE_END = "ETCDCTL_WATCH_RANGE_END"

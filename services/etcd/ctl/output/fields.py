@@ -18,7 +18,7 @@ from services.etcd.ctl.output.results import (
     StatusList,
     unsupported,
 )
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 
 Lines = Iterable[str]
 

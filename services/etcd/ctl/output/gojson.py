@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from google.protobuf.message import Message
 
-from services.lib.gotext import json_string
+from services.lib.text.gotext import json_string
 
 
 def encode(value: object) -> str:

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from services.lib import gotext
 from services.lib.cli.durations import parse_duration
 from services.lib.cli.flags import Flag
+from services.lib.text import gotext
 
 DEFAULT_ENDPOINTS = "http://127.0.0.1:2379,http://127.0.0.1:4001"
 

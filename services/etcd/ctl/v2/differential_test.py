@@ -13,7 +13,7 @@ import pytest
 from services.etcd.client.testkit import cluster, upstream_programs
 from services.etcd.ctl.v2.testkit import OUR_SERVER, PATIENT, Outcome, etcdctl
 from services.etcd.ctl.v2.testkit_scenario import SCENARIO
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 VARIABLE = (
     (r"(?s)\n\nNAME:.*", ""),

@@ -16,7 +16,7 @@ import pytest
 from services.etcd.client.testkit import cluster, python_env
 from services.etcd.ctl.testkit import OURS
 from services.etcd.ctl.v2.testkit import OUR_SERVER, PATIENT, TIMEOUT_S, etcdctl
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 OPTIONS = {"enable-v2": "true", "bcrypt-cost": "4"}
 

@@ -15,7 +15,7 @@ from services.etcd.v2.client.errors import ClientError, NoEndpointsError
 from services.etcd.v2.client.failover import FailoverClient
 from services.etcd.v2.client.members import Members
 from services.etcd.v2.client.transport import Request, Tls, Transport
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 
 _MAX_DIAL_TIMEOUT_S = 30.0
 

@@ -22,7 +22,7 @@ from services.etcd.daemon.config import Config
 from services.etcd.daemon.errors import BootstrapError, ClusterFullError
 from services.etcd.member.ids import member_id
 from services.etcd.member.startup.lost_data import REPLACE_HINT
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.etcd.server")
 

@@ -12,15 +12,15 @@ from urllib.parse import urlencode
 
 import pytest
 
-from qa.faults.processes import LocalCluster, Member, Program, our_server
 from services.etcd.client.errors import OptionError
 from services.etcd.client.options.sources import parse
 from services.etcd.daemon.config import Config, configure
 from services.etcd.daemon.errors import BootstrapError
 from services.etcd.member.ids import member_id
 from services.etcd.member.startup.discovery_protocol import discover
-from tools.testing import ports
-from tools.testing.programs import programs
+from tests.faults.processes import LocalCluster, Member, Program, our_server
+from tests.harness import ports
+from tests.harness.programs import programs
 
 PEER = "http://127.0.0.1:1"
 

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 from services.etcd.daemon.errors import BootstrapError, PeerError, RemovedError
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 T = TypeVar("T")
 Response = dict[str, Any]

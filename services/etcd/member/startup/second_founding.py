@@ -20,7 +20,7 @@ from contextlib import suppress
 from services.etcd.daemon.errors import BootstrapError, PeerError
 from services.etcd.member.startup.lost_data import Response
 from services.etcd.raft.model import Message
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 class SecondFoundingError(BootstrapError):

@@ -20,8 +20,8 @@ from services.etcd.proxy.command import fields, log
 from services.etcd.proxy.errors import describe
 from services.etcd.proxy.grpc.connection import Connection
 from services.etcd.proxy.targets import DIAL_TIMEOUT, dial
-from services.lib import tasks
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 from services.lib.transport.errors import GrpcError
 from services.lib.transport.sockets import Sockets
 

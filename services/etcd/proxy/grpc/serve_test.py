@@ -12,7 +12,7 @@ import pytest
 from services.etcd.client.testkit import cluster, upstream_programs
 from services.etcd.proxy.grpc.__main__ import main
 from services.etcd.proxy.grpc.testkit import Api, eventually, metric, proxy
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from services.etcd.api import election_pb2, lock_pb2, rpc_pb2
 from services.etcd.client.testkit import Node
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 TIMEOUT = 30.0
 OUR_ETCD = (sys.executable, "-m", "services.etcd.server", "--unsafe-no-fsync")

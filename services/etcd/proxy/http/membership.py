@@ -26,8 +26,9 @@ from services.etcd.proxy.http.connections import Connections, Timeouts, host_hea
 from services.etcd.proxy.http.endpoints import Endpoints
 from services.etcd.storage.errors import DataDirError
 from services.etcd.urls import parse_urls
-from services.lib import files, tasks
+from services.lib import files
 from services.lib.http.http1 import encode_request
+from services.lib.runtime import tasks
 
 log = logging.getLogger("strake.etcd.proxy")
 

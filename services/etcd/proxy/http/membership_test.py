@@ -16,7 +16,7 @@ from services.etcd.proxy.http.grpc_relay import GrpcRelay
 from services.etcd.proxy.http.membership import Membership, MemberUrls
 from services.etcd.proxy.http.metrics import Metrics
 from services.etcd.v2.client.testkit import reply, server
-from services.lib import pki
+from services.lib.certificates import pki
 from services.lib.transport.errors import GrpcError
 
 TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

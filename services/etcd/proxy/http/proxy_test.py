@@ -19,7 +19,7 @@ from services.etcd.discovery.testkit import (
 )
 from services.etcd.v2.testkit import send
 from services.lib.transport.testkit_certs import write_pem
-from tools.testing.ports import reserve_one
+from tests.harness.ports import reserve_one
 
 CLIENT = "alice"
 """The common name of the test kit's client certificate."""

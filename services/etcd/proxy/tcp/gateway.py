@@ -13,8 +13,8 @@ from services.etcd.proxy.targets import Target, bind_listeners, dial, find_targe
 from services.etcd.proxy.tcp.balancer import Balancer
 from services.etcd.proxy.tcp.relay import End
 from services.lib.cli.durations import format_duration
+from services.lib.runtime.tasks import Owner
 from services.lib.systemd.notify import sd_notify
-from services.lib.tasks import Owner
 from services.lib.transport.sockets import Sockets, accept
 
 _DELAY_FOR_ZERO = 300.0

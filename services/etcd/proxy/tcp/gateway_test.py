@@ -22,10 +22,10 @@ from services.etcd.proxy.tcp.__main__ import COMMAND, main
 from services.etcd.proxy.tcp.balancer import Balancer
 from services.etcd.proxy.tcp.gateway import serve
 from services.etcd.testkit_dns import name_server
-from services.lib import tasks
+from services.lib.runtime import tasks
 from services.lib.transport.testkit_certs import write_pem
 from services.lib.transport.tls import TlsConfig, make_context
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 
 def run(scenario):

@@ -29,7 +29,7 @@ from services.etcd.v2.responses import (
     method_not_allowed,
 )
 from services.etcd.v2.store.service import V2Store
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 from services.lib.transport.http import HttpRequest, HttpResponse, text_response
 
 log = logging.getLogger("strake.etcd.v2")

@@ -10,7 +10,7 @@ from services.etcd.server.testkit import in_group, until
 from services.etcd.v2.router import V2Api
 from services.lib.transport.http import Body, HttpRequest, call_handler
 from services.lib.transport.peer import Peer
-from tools.testing.ports import reserve_one
+from tests.harness.ports import reserve_one
 
 
 def client(node):

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 from services.etcd.api.raw_text import decode_replacing, encode_raw
 from services.etcd.rpc.json_syntax import syntax_error
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 
 _SPACE = " \t\r\n"
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")

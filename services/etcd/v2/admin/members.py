@@ -13,7 +13,7 @@ from services.etcd.state.membership import Member
 from services.etcd.urls import parse_url
 from services.etcd.v2.admin.documents import Struct, decode
 from services.etcd.v2.admin.errors import Refused
-from services.lib.gotext import GoError, parse_int, quote
+from services.lib.text.gotext import GoError, parse_int, quote
 from services.lib.transport.http import HttpRequest
 
 _REQUEST_TYPE = r'struct { PeerURLs []string "json:\"peerURLs\"" }'

@@ -13,7 +13,7 @@ import pytest
 from services.etcd.client.testkit import cluster
 from services.etcd.v2.testkit import OURS, TIMEOUT, send
 from services.lib.transport.testkit_certs import write_pem
-from tools.testing.ports import reserve
+from tests.harness.ports import reserve
 
 CLOSE = {"Connection": "close"}
 

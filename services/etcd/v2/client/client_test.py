@@ -10,7 +10,7 @@ from services.etcd.v2.client.keys import Keys
 from services.etcd.v2.client.members import Members
 from services.etcd.v2.client.testkit import SILENT, broken_stream, dead_url, reply, server
 from services.etcd.v2.client.transport import Request, Tls, Transport
-from services.lib.testkit_tls import BODY, private_server
+from services.lib.certificates.testkit_tls import BODY, private_server
 
 FOUND = reply(200, {"action": "get", "node": {"key": "/a", "value": "b", "modifiedIndex": 7}})
 GET = Request("GET", "/")

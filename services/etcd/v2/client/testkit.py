@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from tools.testing.ports import reserve_one
+from tests.harness.ports import reserve_one
 
 SILENT = None
 """A response that never comes."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from services.lib.gotext import GoError, quote
+from services.lib.text.gotext import GoError, quote
 
 Form = dict[bytes, bytes]
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from services.etcd.v2.keys_api.form import MAX_FORM_BYTES, add_fields, is_form
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 
 
 def parse(data):

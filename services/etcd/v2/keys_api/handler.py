@@ -18,7 +18,7 @@ from services.etcd.v2.responses import JSON_TYPE, method_not_allowed
 from services.etcd.v2.store.errors import Code, V2Error
 from services.etcd.v2.store.model import Event, Write, clean
 from services.etcd.v2.store.service import Outcome, V2Store
-from services.lib.gotext import GoError
+from services.lib.text.gotext import GoError
 from services.lib.transport.errors import HttpError
 from services.lib.transport.http import (
     Headers,

@@ -6,7 +6,7 @@ from typing import Final, final
 
 from services.etcd.v2.keys_api.form import Form, add_fields
 from services.etcd.v2.store.errors import Code, V2Error
-from services.lib.gotext import GoError, parse_bool
+from services.lib.text.gotext import GoError, parse_bool
 
 _MAX_NUMBER: Final = 18_446_744_073_709_551_615
 _MAX_DIGITS: Final = 20

@@ -18,7 +18,7 @@ from services.etcd.v2.migrate.accounts import Accounts
 from services.etcd.v2.migrate.errors import MigrationError
 from services.etcd.v2.migrate.keys import Item, Plan
 from services.etcd.v2.migrate.source import listed, read
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 _PROGRESS_INTERVAL_S = 1.0
 _CLOCK_SKEW_NS = 10 * 10**9

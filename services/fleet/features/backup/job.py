@@ -20,7 +20,7 @@ from services.fleet.features.backup.archive import BackupError
 from services.fleet.features.backup.destinations import Remote
 from services.fleet.features.backup.status import Outcome, Schedule
 from services.lib.errors import StrakeError
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 _LEFTOVER_S = 86400
 

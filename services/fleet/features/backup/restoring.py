@@ -18,9 +18,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from services.etcd.client.gateway import GatewayClient, GatewayConfig
-from services.fleet.features.backup import aftercare
-from services.fleet.features.backup.aftercare import Findings
+from services.fleet.features.backup import restored_registry
 from services.fleet.features.backup.archive import BackupError, Manifest
+from services.fleet.features.backup.restored_registry import Findings
 from services.fleet.features.ca import records, seed, token
 from services.fleet.features.ca.bootstrap import NETWORK_CONFIG
 from services.fleet.features.ca.records import Trust
@@ -31,8 +31,9 @@ from services.fleet.features.setup.etcd_settings import InitialCluster
 from services.fleet.features.setup.markers import Stage
 from services.fleet.features.setup.survey import Survey
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import files, identity, proc
-from services.lib.identity import CLIENT_PORT, PATHS, PEER_PORT, Paths, member_url
+from services.lib import files, proc
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, PATHS, PEER_PORT, Paths, member_url
 from services.lib.systemd import systemctl
 from services.lib.systemd.machine_id import read as read_machine_id
 
@@ -194,7 +195,7 @@ async def _prepare_registry(prefix: str, machine_id: str, address: str, grace: i
     tls = str(PATHS.ca), str(PATHS.root_certificate), str(PATHS.key)
     config = GatewayConfig((member_url(LOOPBACK, CLIENT_PORT),), 60.0, *tls)
     with closing(GatewayClient(config)) as etcd:
-        return await aftercare.run(GatewayStore(etcd, prefix), machine_id, address, grace)
+        return await restored_registry.run(GatewayStore(etcd, prefix), machine_id, address, grace)
 
 
 def _start_fleet(network: bool) -> None:

@@ -19,7 +19,7 @@ from services.fleet.features.ca import records, seed, wire
 from services.fleet.features.ca.bootstrap import NETWORK_CONFIG
 from services.fleet.registry import Store
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
 from services.lib.transport.http import HttpResponse
 
 _SNAPSHOT_TIMEOUT_S = 600.0

@@ -16,7 +16,7 @@ from services.fleet.features.backup.status import Attempt, Outcome, Report, Sche
 from services.fleet.features.ca import records
 from services.fleet.features.child import run_module
 from services.fleet.registry import Change, Guard, Store, StoreError
-from services.lib.identity import API_PORT, Identity, member_url
+from services.lib.machine.identity import API_PORT, Identity, member_url
 
 log = logging.getLogger("strake.fleet.backup")
 

@@ -23,7 +23,7 @@ from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.testkit import MEMBER_ID
 from services.fleet.registry import Change, Registry
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import pki
+from services.lib.certificates import pki
 
 
 def refusal(cluster, *arguments):

@@ -18,7 +18,7 @@ from services.fleet.features.ca.seed import Bootstrap, load_bootstrap
 from services.fleet.registry import Change, Guard, changes
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.errors import StrakeError
-from services.lib.identity import ADMIN_NAME, MACHINE_PREFIX
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX
 
 log = logging.getLogger("strake.fleet.authority")
 

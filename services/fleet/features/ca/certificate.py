@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from services.fleet.features.ca import token
-from services.lib import der
+from services.lib.certificates import der
 
 _UTC_TIME_TAG = 0x17
 _COMMON_NAME_OID = b"\x55\x04\x03"

@@ -8,8 +8,9 @@ from contextlib import suppress
 
 from services.fleet import interfaces
 from services.fleet.features.ca.issuer import ClusterCa
-from services.lib import files, pki
-from services.lib.identity import ADMIN_NAME, Identity, Paths
+from services.lib import files
+from services.lib.certificates import pki
+from services.lib.machine.identity import ADMIN_NAME, Identity, Paths
 
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 

@@ -16,7 +16,7 @@ from services.fleet.features.ca import joining, seed
 from services.fleet.features.ca.joining import NOT_ENROLLED, REVOKED, Admission, Dial, JoinError
 from services.fleet.features.ca.signer import Signer
 from services.fleet.features.ca.token import Token
-from services.lib.identity import MACHINE_PREFIX, Identity, Paths
+from services.lib.machine.identity import MACHINE_PREFIX, Identity, Paths
 
 log = logging.getLogger("strake.fleet.authority")
 

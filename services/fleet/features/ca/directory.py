@@ -12,7 +12,7 @@ from services.fleet.api.routes import RequestError
 from services.fleet.features.ca import records
 from services.fleet.features.ca.records import MEMBER, WORKER, State
 from services.fleet.registry import Store
-from services.lib.identity import ADMIN_NAME
+from services.lib.machine.identity import ADMIN_NAME
 from services.lib.transport.peer import Peer
 
 _ROLES = {

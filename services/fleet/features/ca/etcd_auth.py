@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from services.etcd.client.errors import ResponseError
 from services.etcd.client.gateway import GatewayClient, Json
 from services.fleet.features.ca.permissions import Permission
-from services.lib.identity import MACHINE_PREFIX
+from services.lib.machine.identity import MACHINE_PREFIX
 
 ROOT = "root"
 _NO_USER, _NO_ROLE = "user name not found", "role name not found"

@@ -20,7 +20,7 @@ from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import MEMBER, Record
 from services.fleet.registry import Change, Guard, StoreError, changes
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import MACHINE_PREFIX
+from services.lib.machine.identity import MACHINE_PREFIX
 from services.lib.transport.http import HttpResponse
 
 log = logging.getLogger("strake.fleet.authority")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from services.fleet.api.routes import Route
 from services.fleet.features.hosting import Feature, FeatureHost
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 if TYPE_CHECKING:
     from services.fleet.features.ca.renewal import Renewal

@@ -4,7 +4,7 @@ import json
 
 from services.fleet.features.ca import grants, member_health, records
 from services.fleet.registry import Change, Registry
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def test_a_read_only_grant_inside_a_writable_one_is_refused_in_either_order(cluster):

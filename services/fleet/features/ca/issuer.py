@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from cryptography import x509
 
 from services.fleet.features.ca import token
-from services.lib import pki
-from services.lib.identity import MACHINE_PREFIX, PEER_NAME
-from services.lib.pki import TIME_ZONE_SKEW_S, PkiError
+from services.lib.certificates import pki
+from services.lib.certificates.pki import TIME_ZONE_SKEW_S, PkiError
+from services.lib.machine.identity import MACHINE_PREFIX, PEER_NAME
 
 CA_LIFETIME_S = 20 * 365 * 86400
 BACKDATE_S = 3600

@@ -8,8 +8,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from services.fleet.features.ca import own_ca
 from services.fleet.features.ca.issuer import BACKDATE_S, ClusterCa, new_authority
 from services.fleet.features.setup.testkit import MACHINE, MEMBERS, foreign_ca, handshake
-from services.lib import pki
-from services.lib.pki import PkiError
+from services.lib.certificates import pki
+from services.lib.certificates.pki import PkiError
 
 NOW = time.time()
 KEY = pki.new_key()

@@ -22,7 +22,7 @@ from services.fleet.features.ca.token import Token, fingerprints
 from services.lib.errors import StrakeError
 from services.lib.http.http1 import read_response
 from services.lib.http.tls import client_context
-from services.lib.identity import API_PORT
+from services.lib.machine.identity import API_PORT
 
 Json = dict[str, Any]
 T = TypeVar("T")

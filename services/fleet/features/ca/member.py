@@ -15,7 +15,7 @@ from services.fleet.features.ca.records import MEMBER, WORKER, Enrollment, State
 from services.fleet.features.ca.signer import Signer, SigningError
 from services.fleet.registry import Store, StoreError
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import ADMIN_NAME, MACHINE_PREFIX, Identity
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, Identity
 
 WORKER_ROLE = "worker"
 """The etcd role with the permissions that all workers share."""

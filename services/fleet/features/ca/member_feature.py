@@ -17,8 +17,8 @@ from services.fleet.features.ca.signer import Signer
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.supervision import supervise
 from services.fleet.registry import Guard
-from services.lib.identity import Identity
-from services.lib.tasks import until_first_error
+from services.lib.machine.identity import Identity
+from services.lib.runtime.tasks import until_first_error
 
 _REGISTRATION_WAIT_S = 15.0
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from services.etcd.client.gateway import GatewayClient, Json
 from services.fleet.features.ca.records import MEMBER, State
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 OUT = "out-of-etcd"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from cryptography import x509
 
 from services.fleet.features.ca.issuer import ClusterCa, cross_sign, new_authority, self_sign
-from services.lib import pki
-from services.lib.pki import PkiError
+from services.lib.certificates import pki
+from services.lib.certificates.pki import PkiError
 
 
 def is_encrypted(key: str) -> bool:

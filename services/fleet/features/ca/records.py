@@ -25,7 +25,7 @@ from typing import Any, Self
 
 from services.fleet.features.ca import token
 from services.fleet.registry import Change, Guard, Item, Store, changes
-from services.lib.identity import ADMIN_NAME, MACHINE_PREFIX, USER_PREFIX
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX, USER_PREFIX
 
 PREFIX = "cluster/"
 BOOTSTRAPPED, TRUST, ROTATION = "cluster/bootstrapped", "cluster/trust", "cluster/rotation"

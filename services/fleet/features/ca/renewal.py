@@ -23,10 +23,11 @@ from services.fleet.features.ca.joining import REVOKED, Admission, JoinError
 from services.fleet.features.ca.records import Status, Trust
 from services.fleet.metrics import Metrics
 from services.fleet.registry import Change, Item, Store, StoreError
-from services.lib import files, identity
+from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.identity import CLIENT_PORT, Identity, Paths, member_url
-from services.lib.retry import Backoff
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, Identity, Paths, member_url
+from services.lib.runtime.retry import Backoff
 
 log = logging.getLogger("strake.fleet.authority")
 

@@ -12,7 +12,9 @@ from services.fleet.features.ca.signer import Signer, SigningError
 from services.fleet.features.ca.testkit import MEMBER_ID, eventually
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import identity, pki, tasks
+from services.lib.certificates import pki
+from services.lib.machine import identity
+from services.lib.runtime import tasks
 
 
 def days_left(path):

@@ -17,7 +17,7 @@ from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import MEMBER, WORKER, Enrollment, RoleOrder, State
 from services.fleet.features.ca.signer import SigningError
 from services.fleet.registry import Change, Guard, Registry
-from services.lib.identity import MACHINE_PREFIX
+from services.lib.machine.identity import MACHINE_PREFIX
 from services.lib.transport.http import HttpResponse
 
 log = logging.getLogger("strake.fleet.authority")

@@ -9,7 +9,7 @@ from services.fleet.features.ca.testkit import MEMBER_ID, eventually
 from services.fleet.features.setup.testkit import foreign_ca
 from services.fleet.registry import Change
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import pki
+from services.lib.certificates import pki
 
 
 def issuer(paths):

@@ -14,9 +14,8 @@ from services.fleet import addresses
 from services.fleet.features.ca import token
 from services.fleet.features.ca.records import Trust
 from services.fleet.features.ca.token import Token
-from services.lib import textfile
 from services.lib.errors import StrakeError
-from services.lib.identity import (
+from services.lib.machine.identity import (
     DEFAULT_LIFETIME_S,
     MEMBER_SEED,
     PATHS,
@@ -25,6 +24,7 @@ from services.lib.identity import (
     IdentityError,
     Paths,
 )
+from services.lib.text import textfile
 
 DIRECTORY, MEMBER_FILE, WORKER_FILE = MEMBER_SEED.parent, MEMBER_SEED.name, WORKER_SEED.name
 

@@ -21,9 +21,11 @@ from cryptography.hazmat.primitives import serialization
 
 from services.fleet.features.ca import certificates, token
 from services.fleet.features.ca.issuer import ClusterCa, cross_sign, new_authority
-from services.lib import files, identity, pki
+from services.lib import files
+from services.lib.certificates import pki
 from services.lib.errors import StrakeError
-from services.lib.identity import MACHINE_PREFIX, Paths
+from services.lib.machine import identity
+from services.lib.machine.identity import MACHINE_PREFIX, Paths
 
 
 def issue(directory: str, name: str, public_key: str, lifetime: float) -> dict[str, str]:

@@ -42,15 +42,16 @@ from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.setup import creation, etcd_settings
 from services.fleet.metrics import Metrics
 from services.fleet.model import FleetMachine
-from services.fleet.periods import Periods
 from services.fleet.registry import Guard, Registry, StoreError
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.lib import identity, pki
-from services.lib.identity import Identity, Paths
-from services.lib.tasks import cancel
+from services.fleet.scoped_tasks import Periods
+from services.lib.certificates import pki
+from services.lib.machine import identity
+from services.lib.machine.identity import Identity, Paths
+from services.lib.runtime.tasks import cancel
 from services.lib.transport.tls import TlsConfig
-from tools.testing import ports
+from tests.harness import ports
 
 T = TypeVar("T")
 LOOPBACK = "127.0.0.1"

@@ -10,7 +10,7 @@ from services.fleet.api.routes import Json, Request, RequestError, no_content, r
 from services.fleet.features.ca import admission, records, wire
 from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import USER_ROLES, Enrollment, Trust
-from services.lib.identity import ADMIN_NAME
+from services.lib.machine.identity import ADMIN_NAME
 from services.lib.transport.http import HttpResponse
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,58}")

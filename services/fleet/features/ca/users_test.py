@@ -7,7 +7,7 @@ from services.fleet.features.ca import certificate, records
 from services.fleet.features.ca.records import Status
 from services.fleet.registry import Change, Item
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 
 def add(cluster, directory, name, *flags):

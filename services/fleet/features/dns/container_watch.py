@@ -23,8 +23,8 @@ from services.fleet.features.dns.inotify import Watcher
 from services.fleet.features.dns.inspection import Container
 from services.fleet.model import Health
 from services.lib import files
-from services.lib.retry import Backoff
-from services.lib.tasks import Owner
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import Owner
 
 log = logging.getLogger("strake.fleet.dns")
 

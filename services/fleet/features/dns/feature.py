@@ -20,7 +20,7 @@ from services.fleet.features.hosting import FeatureHost
 from services.fleet.features.supervision import supervise
 from services.fleet.registry import StoreError
 from services.lib.errors import StrakeError
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 _RECORDS_ON_DISK = Path("/var/lib/fleet/dns-records")
 _PUBLISHER_TTL_S = 5

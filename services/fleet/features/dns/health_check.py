@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from services.fleet.model import Health
 from services.fleet.unit.discovery import START_PERIOD_S, Discovery
-from services.lib.tasks import run_process
+from services.lib.runtime.tasks import run_process
 
 log = logging.getLogger("strake.fleet.dns")
 

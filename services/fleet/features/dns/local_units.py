@@ -24,7 +24,7 @@ from services.fleet.model import Health, Unit, UnitState
 from services.fleet.unit import discovery, service
 from services.fleet.unit.discovery import Discovery
 from services.lib import files
-from services.lib.tasks import Owner
+from services.lib.runtime.tasks import Owner
 
 log = logging.getLogger("strake.fleet.dns")
 

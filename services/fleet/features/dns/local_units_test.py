@@ -13,7 +13,7 @@ from services.fleet.features.dns.local_units import LocalUnits
 from services.fleet.features.dns.testkit import CONTAINER_ID, ONE, inspected, until
 from services.fleet.model import Health, Unit, UnitState
 from services.fleet.unit import discovery
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 RUNNING = UnitState("web.service", ONE, "h", "loaded", "active", "running", since=1.0)
 CONTAINER = "[Service]\nExecStart=/usr/bin/docker run nginx\n"

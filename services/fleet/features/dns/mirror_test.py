@@ -14,7 +14,7 @@ from services.fleet.features.dns.testkit import ONE, TWO, until
 from services.fleet.features.dns.zone import Zone
 from services.fleet.model import Assignment, FleetMachine, UnitState
 from services.fleet.registry import Change, changes, testkit
-from services.lib.tasks import cancel
+from services.lib.runtime.tasks import cancel
 
 
 class Cluster:

@@ -20,7 +20,7 @@ from services.fleet.features.dns.records import Record
 from services.fleet.registry import Change, Guard, Item, StoreError
 from services.fleet.registry.election import campaign
 from services.fleet.registry.feed import DECODE_ERRORS
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.dns")
 

@@ -6,8 +6,8 @@ import pytest
 
 from services.fleet.features.dns import resolver
 from services.fleet.features.dns.testkit import until
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 STUB = "nameserver 127.0.0.53\n"
 

@@ -7,9 +7,9 @@ import pytest
 
 from services.fleet.features.dns import server
 from services.fleet.features.dns.testkit import loaded_zone, record
-from services.lib import tasks
 from services.lib.errors import StrakeError
-from tools.testing import ports
+from services.lib.runtime import tasks
+from tests.harness import ports
 
 ZONE = loaded_zone(record("web.service", "web", "10.244.1.2"))
 QUERY = dns.message.make_query("web.cluster.internal", "A")

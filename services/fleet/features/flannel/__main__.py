@@ -16,8 +16,9 @@ from services.fleet.features.flannel.controller import Controller
 from services.fleet.features.flannel.options import Options
 from services.fleet.features.flannel.state import PATHS, try_lock
 from services.fleet.model import VERSION
-from services.lib import identity, tasks
 from services.lib.errors import StrakeError
+from services.lib.machine import identity
+from services.lib.runtime import tasks
 from services.lib.systemd.machine_id import read as read_machine_id
 from services.lib.systemd.notify import sd_notify
 

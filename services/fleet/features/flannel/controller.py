@@ -23,8 +23,8 @@ from services.fleet.features.flannel.subnets import Acquired, Subnets
 from services.fleet.features.flannel.uplink import UplinkError
 from services.fleet.registry.store import StoreError
 from services.lib.errors import StrakeError
-from services.lib.retry import Backoff
-from services.lib.tasks import cancel
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import cancel
 
 T = TypeVar("T")
 

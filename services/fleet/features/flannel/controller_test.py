@@ -22,9 +22,9 @@ from services.fleet.features.flannel.testkit import HOST, UPLINK, config_text, e
 from services.fleet.registry import testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import Change
-from services.lib.retry import Backoff
-from services.lib.tasks import cancel
-from tools.testing import ports
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import cancel
+from tests.harness import ports
 
 
 class FakeMachine:

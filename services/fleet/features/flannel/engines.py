@@ -25,8 +25,9 @@ from services.fleet.features.flannel.uplink import (
     TIMEOUT_S,
     HostNetwork,
 )
-from services.lib import podman, proc
+from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.machine import podman
 from services.lib.systemd import systemctl
 
 _NETWORK = "podman"

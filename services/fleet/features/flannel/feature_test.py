@@ -9,8 +9,8 @@ from services.fleet.api.access import Role
 from services.fleet.api.routes import Caller, Request, RequestError
 from services.fleet.features.flannel import feature, handover, session
 from services.fleet.features.flannel.options import Options
-from services.lib import tasks
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
+from services.lib.runtime import tasks
 
 
 def create(role=None):

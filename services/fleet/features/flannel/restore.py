@@ -8,8 +8,8 @@ from services.fleet.features.flannel import state
 from services.fleet.features.flannel.local import Local, describe
 from services.fleet.features.flannel.session import member_addresses
 from services.fleet.features.flannel.state import PATHS
-from services.lib import identity
 from services.lib.errors import StrakeError
+from services.lib.machine import identity
 from services.lib.systemd.machine_id import read as read_machine_id
 
 

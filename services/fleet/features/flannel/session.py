@@ -20,7 +20,7 @@ from services.fleet.features.flannel.local import Local
 from services.fleet.features.flannel.options import OptionError, Options
 from services.fleet.features.flannel.state import PATHS, try_lock
 from services.fleet.features.flannel.subnets import PREFIX, Acquired, Subnets, encode_claim
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
 
 LEASE_ROUTE = "flannel/lease"
 NO_SUBNET = 409

@@ -7,8 +7,8 @@ from services.fleet.features.flannel.session import (
     member_addresses,
     serve_health,
 )
-from services.lib import tasks
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
+from services.lib.runtime import tasks
 
 WORKER = Identity("prod", "worker", ("etcd.example.org", "192.0.2.1"))
 

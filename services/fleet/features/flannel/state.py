@@ -11,8 +11,9 @@ from pathlib import Path
 from services.fleet.features.flannel import network_config
 from services.fleet.features.flannel.network_config import ConfigError, NetworkConfig
 from services.fleet.features.flannel.options import Options
-from services.lib import files, locks
+from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.runtime import locks
 
 
 class StateError(StrakeError):

@@ -8,7 +8,7 @@ from services.fleet.features.ca import records
 from services.fleet.features.group_config import claims, keys, store
 from services.fleet.features.group_config.model import Status
 from services.fleet.registry import Change, MemoryStore, Registry
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 OWN = {"role": "db", "zone": "a"}
 GROUPS = ("all", "role=db", "role=web", "role=web,zone=a", "zone=a")

@@ -14,7 +14,7 @@ from services.fleet.features.group_config.history import History, Outcome
 from services.fleet.features.group_config.rollout import Rollout
 from services.fleet.features.group_config.snapshot import PREFIXES, Snapshot
 from services.fleet.registry import Change, Guard, Item, Store
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.config")
 

@@ -9,7 +9,7 @@ from services.fleet.features.group_config.leader import Leader
 from services.fleet.features.group_config.model import State, Status
 from services.fleet.registry import Change, Guard
 from services.fleet.registry.memory import MemoryStore
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 async def put(memory, key, value):

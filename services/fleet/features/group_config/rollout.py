@@ -29,7 +29,7 @@ from services.fleet.features.group_config.snapshot import (
 )
 from services.fleet.features.group_config.timers import Timers
 from services.fleet.registry import Change
-from services.lib.retry import Backoff
+from services.lib.runtime.retry import Backoff
 
 ANSWER_S = 30.0
 """A machine that has not taken its target after this long is passed over."""

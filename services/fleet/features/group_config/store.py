@@ -13,7 +13,7 @@ from services.fleet.features.group_config.history import History, Outcome
 from services.fleet.features.group_config.model import digest_of
 from services.fleet.features.group_config.snapshot import OVERRIDES, PREFIXES, Snapshot
 from services.fleet.registry import Change, Guard, Store, StoreError
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 _MAX_ATTEMPTS = 50
 

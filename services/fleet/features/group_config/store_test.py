@@ -8,7 +8,7 @@ from services.fleet.features.group_config import groups, history, keys, report, 
 from services.fleet.features.group_config.model import Target, digest_of
 from services.fleet.features.group_config.testkit import World
 from services.fleet.registry.memory import MemoryStore
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 class SlowStore(MemoryStore):

@@ -17,7 +17,7 @@ from services.fleet.features.group_config.snapshot import Snapshot
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, changes
 from services.fleet.registry.memory import MemoryStore
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 T = TypeVar("T")
 

@@ -1,8 +1,8 @@
 import pytest
 
 from services.fleet.features.group_config import validation
-from services.lib import tasks
 from services.lib.errors import StrakeError
+from services.lib.runtime import tasks
 
 
 def test_a_child_process_finds_the_line_of_an_error():

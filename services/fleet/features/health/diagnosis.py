@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from services.etcd.client.gateway import Json
 from services.fleet.client.labels import machine_label
 from services.fleet.features.health.survey import EtcdMember, State
-from services.lib.problems import Problem
+from services.lib.machine.problems import Problem
 
 WARN_AT, RESERVED_FROM, FULL_AT = 0.7, 0.8, 0.95
 """Parts of etcd's quota. In a secure cluster, the last two limit the writes of workers."""

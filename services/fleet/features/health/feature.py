@@ -24,10 +24,10 @@ from services.fleet.features.health.diagnosis import decode, encode
 from services.fleet.features.health.survey import EtcdMember, Surveyor
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.registry import StoreError, changes
-from services.lib import problems
-from services.lib.identity import API_PORT, Identity
-from services.lib.problems import Problem
-from services.lib.tasks import until_first_error
+from services.lib.machine import problems
+from services.lib.machine.identity import API_PORT, Identity
+from services.lib.machine.problems import Problem
+from services.lib.runtime.tasks import until_first_error
 from services.lib.transport.http import HttpResponse
 
 log = logging.getLogger("strake.fleet")

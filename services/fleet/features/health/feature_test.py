@@ -12,7 +12,8 @@ from services.fleet.features.health.survey import EtcdMember, State
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Change, Registry, testkit
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import problems, tasks
+from services.lib.machine import problems
+from services.lib.runtime import tasks
 
 ME = FleetMachine("a" * 32, "10.0.0.1", {"role": "web"})
 

@@ -20,8 +20,8 @@ from services.fleet.reachability import can_connect
 from services.fleet.registry.members import usable_urls
 from services.lib.http.http1 import AsyncConnection, encode_request
 from services.lib.http.reloading_tls import ClientTls
-from services.lib.identity import CLIENT_PORT, PEER_PORT
-from services.lib.tasks import until_first_error
+from services.lib.machine.identity import CLIENT_PORT, PEER_PORT
+from services.lib.runtime.tasks import until_first_error
 
 _ALARM = re.compile(r"alarm:(\w+)")
 _QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes ([\d.e+]+)$", re.MULTILINE)

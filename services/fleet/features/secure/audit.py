@@ -12,7 +12,7 @@ from services.fleet.features.ca.permissions import Permission
 from services.fleet.features.ca.seed import Bootstrap
 from services.fleet.features.group_config import keys as config_keys
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import ADMIN_NAME, MACHINE_PREFIX
+from services.lib.machine.identity import ADMIN_NAME, MACHINE_PREFIX
 
 _SUBNETS = b"/coreos.com/network/subnets/"
 

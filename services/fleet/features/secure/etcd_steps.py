@@ -16,7 +16,7 @@ from services.fleet.features.ca.member import WORKER_ROLE
 from services.fleet.features.secure.facts import ClusterFacts
 from services.fleet.registry import Change, changes, migration
 from services.fleet.registry.gateway import GatewayStore
-from services.lib.identity import MACHINE_PREFIX, USER_PREFIX
+from services.lib.machine.identity import MACHINE_PREFIX, USER_PREFIX
 
 MAX_PREFIXES = 100
 _SYSTEM_PREFIXES = (

@@ -13,7 +13,7 @@ from services.fleet.features.secure.feature import OpenNotice
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.lib import tasks
+from services.lib.runtime import tasks
 
 
 def with_etcd(directory, test):

@@ -14,7 +14,7 @@ from services.fleet.client import settings
 from services.fleet.features.secure.facts import SecuringError
 from services.fleet.features.setup import etcd_overrides
 from services.lib.errors import StrakeError
-from services.lib.identity import CLIENT_PORT, PATHS, member_url
+from services.lib.machine.identity import CLIENT_PORT, PATHS, member_url
 from services.lib.systemd import systemctl
 
 ETCD, FLEET = "etcd.service", "fleet.service"

@@ -21,8 +21,9 @@ from services.fleet.features.secure.facts import MachineFacts, SecuringError
 from services.fleet.features.secure.local import ETCD, FLEET, Process
 from services.fleet.features.setup import etcd_overrides, etcd_settings, member, system, worker
 from services.fleet.registry.gateway import GatewayStore
-from services.lib import files, identity
-from services.lib.identity import MACHINE_PREFIX, PATHS, PEER_PORT, Identity, member_url
+from services.lib import files
+from services.lib.machine import identity
+from services.lib.machine.identity import MACHINE_PREFIX, PATHS, PEER_PORT, Identity, member_url
 from services.lib.systemd import systemctl
 from services.lib.systemd.machine_id import read as read_machine_id
 

@@ -9,5 +9,5 @@
   open before.
 - `etcd_api`, `calls` and `system` are the access to etcd, to the members' API and to systemd.
 
-The result is stored in the files of `services.lib.identity`.
+The result is stored in the files of `services.lib.machine.identity`.
 """

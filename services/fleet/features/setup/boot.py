@@ -19,12 +19,12 @@ from services.fleet.features.ca.joining import JoinError
 from services.fleet.features.ca.seed import MemberSeed, SeedError
 from services.fleet.features.ca.token import Token
 from services.fleet.features.setup import markers, member, membership, roles, system, worker
-from services.fleet.features.setup.beacon import Beacon
+from services.fleet.features.setup.bootstrap_probe import Beacon
 from services.fleet.features.setup.etcd_api import LOOPBACK, Etcd, MembershipError
 from services.fleet.features.setup.markers import Stage
-from services.lib import identity
 from services.lib.errors import StrakeError
-from services.lib.identity import PATHS, Identity, Paths
+from services.lib.machine import identity
+from services.lib.machine.identity import PATHS, Identity, Paths
 from services.lib.systemd import systemctl
 from services.lib.systemd.machine_id import read as read_machine_id
 

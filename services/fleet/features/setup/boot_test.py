@@ -15,8 +15,8 @@ from services.fleet.features.setup.testkit import (
     member_seed,
     on_machine,
 )
-from services.lib import identity
-from services.lib.identity import Paths
+from services.lib.machine import identity
+from services.lib.machine.identity import Paths
 from services.lib.systemd import systemctl
 
 SEED = member_seed()

@@ -8,7 +8,7 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.endpoint import connect
 from services.fleet.client.errors import ApiError
 from services.fleet.client.options import Options
-from services.lib.identity import API_PORT, Identity, member_url
+from services.lib.machine.identity import API_PORT, Identity, member_url
 
 _TIMEOUT_S, _WAIT_S = 5.0, 60.0
 

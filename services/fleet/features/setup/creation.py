@@ -23,9 +23,10 @@ from services.fleet.features.setup import configs, env_file
 from services.fleet.features.setup.env_file import CA_FILE, CERTIFICATE_FILE, ENV_FILE, KEY_FILE
 from services.fleet.registry.store import PREFIX
 from services.fleet.unit import metadata
-from services.lib import files, pki
+from services.lib import files
+from services.lib.certificates import pki
 from services.lib.errors import StrakeError
-from services.lib.identity import ADMIN_NAME, DEFAULT_LIFETIME_S
+from services.lib.machine.identity import ADMIN_NAME, DEFAULT_LIFETIME_S
 
 DEFAULT_NETWORK = "10.244.0.0/16"
 MIN_LIFETIME_S = 60

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from services.etcd.client.discovery import Discovery
 from services.etcd.client.errors import DiscoveryError
 from services.fleet import addresses
-from services.lib.identity import PEER_PORT, member_url
+from services.lib.machine.identity import PEER_PORT, member_url
 
 
 def members(url: str) -> tuple[str, ...]:

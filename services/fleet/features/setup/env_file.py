@@ -8,9 +8,10 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from services.lib import files, textfile
+from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.identity import API_PORT, CLIENT_PORT, PEER_PORT
+from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT
+from services.lib.text import textfile
 
 CA_FILE, CERTIFICATE_FILE, KEY_FILE, ENV_FILE = "ca.crt", "admin.crt", "admin.key", "env"
 

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from services.lib.errors import StrakeError
 from services.lib.http.http1 import Response, encode_request, read_response
 from services.lib.http.tls import client_context
-from services.lib.identity import API_PORT, CLIENT_PORT, PEER_PORT, Paths, member_url
+from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT, Paths, member_url
 
 LOOPBACK = "127.0.0.1"
 _CONNECT_TIMEOUT_S, _REQUEST_TIMEOUT_S = 2.0, 10.0

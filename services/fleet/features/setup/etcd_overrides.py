@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from services.lib import files
-from services.lib.identity import CLIENT_PORT, PATHS, PEER_PORT, member_url
+from services.lib.machine.identity import CLIENT_PORT, PATHS, PEER_PORT, member_url
 
 DIRECTORY = Path("/var/lib/fleet/closing")
 ENVIRONMENT = DIRECTORY / "etcd.env"

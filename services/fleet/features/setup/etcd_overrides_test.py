@@ -5,7 +5,7 @@ from services.etcd.daemon.config import configure
 from services.fleet.features.secure.local import Process
 from services.fleet.features.secure.machine_steps import obstacle
 from services.fleet.features.setup import etcd_overrides, etcd_settings
-from services.lib.identity import Identity
+from services.lib.machine.identity import Identity
 
 OWN = Identity("prod", "member", ("10.0.0.1",), "10.0.0.1")
 SECURE = etcd_settings.environment(OWN, etcd_settings.InitialCluster(OWN.members, False))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from services.fleet.addresses import is_ip
 from services.lib import files
-from services.lib.identity import CLIENT_PORT, PEER_NAME, PEER_PORT, Identity, member_url
+from services.lib.machine.identity import CLIENT_PORT, PEER_NAME, PEER_PORT, Identity, member_url
 
 DROP_IN = Path("/etc/systemd/system/etcd.service.d/10-cluster.conf")
 _IPV6 = Path("/proc/net/if_inet6")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from services.lib.identity import PATHS, Identity, Paths
+from services.lib.machine.identity import PATHS, Identity, Paths
 
 WRAPPER = Path(__file__).resolve().parents[4] / "os/rootfs/overlay/usr/bin/etcdctl"
 ALL = {"ENDPOINTS", "CACERT", "CERT", "KEY"}

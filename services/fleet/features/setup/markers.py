@@ -10,7 +10,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from services.lib import files
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 
 class Stage(StrEnum):

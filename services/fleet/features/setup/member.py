@@ -16,9 +16,10 @@ from services.fleet.features.ca.seed import MemberSeed, subnet_file
 from services.fleet.features.setup import discovery, etcd_settings, markers, membership
 from services.fleet.features.setup.etcd_api import Etcd
 from services.fleet.features.setup.markers import Stage
-from services.lib import files, pki
+from services.lib import files
+from services.lib.certificates import pki
 from services.lib.errors import StrakeError
-from services.lib.identity import MACHINE_PREFIX, PATHS, Identity, Paths
+from services.lib.machine.identity import MACHINE_PREFIX, PATHS, Identity, Paths
 
 ConfigureEtcd = Callable[[Mapping[str, str]], None]
 """Gives etcd its variables. That comes before the identity, which lets etcd start."""

@@ -17,8 +17,10 @@ from services.fleet.features.setup.testkit import (
     member_seed,
     on_machine,
 )
-from services.lib import files, identity, pki
-from services.lib.identity import Paths, member_url
+from services.lib import files
+from services.lib.certificates import pki
+from services.lib.machine import identity
+from services.lib.machine.identity import Paths, member_url
 
 ONE, TWO, THREE = MEMBERS
 NEW = "192.0.2.4"

@@ -24,7 +24,7 @@ from services.fleet.features.setup.etcd_api import (
 )
 from services.fleet.features.setup.etcd_settings import InitialCluster
 from services.fleet.features.setup.survey import Survey
-from services.lib.identity import CLIENT_PORT, PEER_PORT, Paths
+from services.lib.machine.identity import CLIENT_PORT, PEER_PORT, Paths
 
 RECOVER = "if most members are lost for good, run `sudo fleetctl member recover` on a survivor"
 RESTORE = "if all members are lost, run `sudo fleetctl backup restore FILE` here"

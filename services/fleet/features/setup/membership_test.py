@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from services.fleet.features.setup import etcd_api, member, membership, survey
-from services.fleet.features.setup.beacon import Beacon
+from services.fleet.features.setup.bootstrap_probe import Beacon
 from services.fleet.features.setup.etcd_api import MembershipError
 from services.fleet.features.setup.testkit import (
     MACHINE,
@@ -15,8 +15,8 @@ from services.fleet.features.setup.testkit import (
     member_seed,
     on_machine,
 )
-from services.lib.identity import Paths
-from tools.testing import ports
+from services.lib.machine.identity import Paths
+from tests.harness import ports
 
 ONE, TWO, THREE = MEMBERS
 NEW = "192.0.2.4"

@@ -13,9 +13,10 @@ from services.fleet.features.ca.joining import Admission, JoinError
 from services.fleet.features.ca.seed import MemberSeed
 from services.fleet.features.setup import calls, markers, member, system
 from services.fleet.features.setup.markers import Stage
-from services.lib import files, pki
+from services.lib import files
+from services.lib.certificates import pki
 from services.lib.errors import StrakeError
-from services.lib.identity import MACHINE_PREFIX, Identity
+from services.lib.machine.identity import MACHINE_PREFIX, Identity
 
 _GONE, _IS_MEMBER = 410, 400
 

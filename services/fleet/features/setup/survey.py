@@ -14,7 +14,7 @@ from services.fleet.features.setup.etcd_api import (
     MembershipError,
     UnreachableError,
 )
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
 
 _T = TypeVar("_T")
 

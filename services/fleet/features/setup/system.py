@@ -12,9 +12,10 @@ from pathlib import Path
 
 from services.fleet.client import settings
 from services.fleet.features.setup import etcd_overrides, etcd_settings, markers
-from services.lib import files, locks
+from services.lib import files
 from services.lib.errors import StrakeError
-from services.lib.identity import Paths
+from services.lib.machine.identity import Paths
+from services.lib.runtime import locks
 from services.lib.systemd import systemctl, unit_path
 
 JOIN_UNIT, ETCD, FLEET = "fleet-join.service", "etcd.service", "fleet.service"

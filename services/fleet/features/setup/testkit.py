@@ -27,7 +27,7 @@ from services.fleet.features.setup.etcd_api import (
     MembershipError,
     UnreachableError,
 )
-from services.lib import pki
+from services.lib.certificates import pki
 
 MACHINE = "a" * 32
 MEMBERS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")

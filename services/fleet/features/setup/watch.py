@@ -18,10 +18,10 @@ from services.fleet.features.setup import markers, survey, system
 from services.fleet.features.setup.etcd_api import LOOPBACK
 from services.fleet.features.supervision import supervise
 from services.fleet.registry import Item, StoreError
-from services.lib import identity
-from services.lib.identity import CLIENT_PORT, Identity, member_url
+from services.lib.machine import identity
+from services.lib.machine.identity import CLIENT_PORT, Identity, member_url
+from services.lib.runtime.tasks import until_first_error
 from services.lib.systemd import systemctl
-from services.lib.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet.setup")
 

@@ -10,8 +10,9 @@ from services.fleet.features.ca.token import Token
 from services.fleet.features.setup import discovery
 from services.fleet.features.setup.etcd_api import Etcd, MembershipError
 from services.fleet.features.setup.member import NotYetError
-from services.lib import files, pki
-from services.lib.identity import CLIENT_PORT, PATHS, Identity, Paths
+from services.lib import files
+from services.lib.certificates import pki
+from services.lib.machine.identity import CLIENT_PORT, PATHS, Identity, Paths
 
 
 def join(token: Token, machine_id: str, paths: Paths = PATHS) -> tuple[Identity, bool]:

@@ -7,7 +7,7 @@ from services.etcd.ctl.v2.invocation import Invocation
 from services.etcd.ctl.v2.output import print_err, print_out
 from services.etcd.ctl.v2.settings import connect
 from services.etcd.v2.client.members import Members
-from services.lib.gotext import quote
+from services.lib.text.gotext import quote
 
 
 def list_members(invocation: Invocation) -> None:

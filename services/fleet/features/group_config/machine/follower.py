@@ -17,7 +17,7 @@ from services.fleet.features.group_config.model import State, Status, Target
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.registry import Change, Guard, StoreError
 from services.lib.errors import StrakeError
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 log = logging.getLogger("strake.fleet")
 

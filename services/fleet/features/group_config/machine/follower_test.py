@@ -17,12 +17,12 @@ from services.fleet.features.group_config.machine import jobs, ranges, templates
 from services.fleet.features.group_config.machine.follower import Follower
 from services.fleet.features.group_config.model import Layer, State, Target, digest_of
 from services.fleet.model import FleetMachine
-from services.fleet.periods import Periods
 from services.fleet.registry import Change, testkit
 from services.fleet.registry.gateway import GatewayStore
 from services.fleet.registry.store import PREFIX
-from services.lib import tasks
-from services.lib.tasks import cancel
+from services.fleet.scoped_tasks import Periods
+from services.lib.runtime import tasks
+from services.lib.runtime.tasks import cancel
 
 
 class FakeJobs(jobs.Jobs):

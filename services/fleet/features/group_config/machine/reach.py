@@ -24,8 +24,8 @@ from services.fleet.features.flannel import leases, state
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.model import FleetMachine
 from services.fleet.reachability import TIMEOUT_S, can_connect
-from services.lib.identity import API_PORT, CLIENT_PORT, PEER_PORT
-from services.lib.tasks import until_first_error
+from services.lib.machine.identity import API_PORT, CLIENT_PORT, PEER_PORT
+from services.lib.runtime.tasks import until_first_error
 
 Results = dict[str, str]
 """For each path that could be tested, what does not work, or "" if it does."""

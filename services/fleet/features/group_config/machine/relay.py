@@ -14,7 +14,7 @@ from services.fleet.features.group_config import keys
 from services.fleet.features.group_config.machine import ranges
 from services.fleet.features.hosting import FeatureHost
 from services.fleet.registry import StoreError
-from services.lib.tasks import until_first_error
+from services.lib.runtime.tasks import until_first_error
 
 _LOOPBACK = ("127.0.0.1", "::1", "localhost")
 _MAX_KEYS = 20_000

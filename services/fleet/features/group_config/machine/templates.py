@@ -10,8 +10,8 @@ from services.etcd.client.gateway import GatewayClient
 from services.fleet.features.group_config.machine import ranges
 from services.fleet.features.group_config.machine.jobs import Jobs
 from services.fleet.registry import StoreError
-from services.lib.retry import Backoff
-from services.lib.tasks import until_first_error
+from services.lib.runtime.retry import Backoff
+from services.lib.runtime.tasks import until_first_error
 
 _DEBOUNCE_S = 0.2
 _PAUSE_S = 2.5

@@ -1,0 +1,1 @@
+"""What `./strake` keeps in the user's cache in order to run from the source tree."""

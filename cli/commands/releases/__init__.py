@@ -1,0 +1,1 @@
+"""The commands that cut, publish and inspect releases."""

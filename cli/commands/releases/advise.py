@@ -1,0 +1,220 @@
+"""`./strake advise`: publish VEX documents and advisories for the releases of some channels."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from cli.commands.releases import schedule
+from cli.hints import suggest
+from cli.options.feeds import FeedFlags, feed_options, open_feeds
+from cli.options.release_options import (
+    CHANNEL,
+    brand_dir,
+    keys_option,
+    now,
+    open_repository,
+    pinned_root,
+    repository_option,
+)
+from cli.options.repository_reader import history_session
+from cli.paths import assembled_product
+from cli.progress.builds import log
+from release.assurance.advisories import names, publish, statements
+from release.assurance.advisories.publish import MAX_RELEASES, Outcome
+from release.assurance.audit import assess, contents, settings
+from release.assurance.audit.model import Basis, Report
+from release.repository import Repository, RepositoryError
+from services.lib.cli.table import format_table
+from services.lib.release import architectures, variants
+from services.lib.release.version import Version
+from services.lib.trust.layout import MAX_RECENT_RELEASES, format_time
+from tools.brand import load_brand
+from tools.workspace import repo_root
+
+
+@click.command()
+@click.argument("channels", nargs=-1, type=CHANNEL, metavar="[CHANNEL]...")
+@click.option(
+    "--releases",
+    "count",
+    type=click.IntRange(1, MAX_RELEASES),
+    default=MAX_RECENT_RELEASES,
+    show_default=True,
+    help="Audit this many of each channel's newest releases.",
+)
+@feed_options
+@click.option(
+    "--daily",
+    "scheduler",
+    type=click.Choice(list(schedule.TEMPLATES)),
+    help="Do not publish; print a systemd timer, cron line or CI job that publishes daily.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Publish even if the feeds are older than the last ones, or seem to be incomplete.",
+)
+@click.option("--skip-empty", is_flag=True, help="Skip a CHANNEL without a release; do not fail.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@repository_option
+@keys_option
+def advise(
+    channels: tuple[str, ...],
+    count: int,
+    feed_flags: FeedFlags,
+    scheduler: str | None,
+    force: bool,
+    skip_empty: bool,
+    as_json: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Audit the releases of each CHANNEL, and publish the result. Run this daily, and after a cut.
+
+    Each flavor of each release gets an OpenVEX and a CSAF document for scanners, and a list for
+    machines and update servers. Each channel gets an Atom feed. They are signed with the channel's
+    key, and no new release is needed. Without CHANNEL, all channels that have releases are used.
+
+    The findings are those of ./strake audit, with your decisions and their reasons. Everything
+    becomes public. Open vulnerabilities do not change the exit status.
+
+    \b
+    ./strake advise
+    ./strake advise stable --releases 3
+    ./strake advise --daily systemd | sh     install a timer
+    """
+    if force and scheduler:
+        raise click.UsageError("--force is for one run, and cannot be combined with --daily")
+    repo, own = open_repository(repository, keys, brand), load_brand(brand_dir(brand))
+    if scheduler is not None:
+        task = _daily_task(repo, channels, count, feed_flags, keys, brand, skip_empty)
+        click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
+        return
+    chosen = _releases(repo, channels, count, skip_empty)
+    if not chosen:
+        log(f"nothing to do: there is no release in {' or '.join(channels) or 'any channel'}")
+        if as_json:
+            click.echo(json.dumps({"releases": []}, indent=2))
+        return
+    for role in (*chosen, "snapshot", "timestamp"):
+        repo.keys.signers(role)  # Fail, or ask for a passphrase, before the long work.
+    config = settings.load(brand_dir(brand))
+    data = open_feeds(feed_flags, config)
+    where = {version: name for name, versions in chosen.items() for version in versions}
+    root = pinned_root(None, keys, brand)
+
+    decided: list[Report] = []
+
+    def reports() -> Iterator[Report]:
+        with history_session(str(repo.store.directory), brand, root) as session:
+            for number, version in enumerate(sorted(where), 1):
+                log(f"audit {version}, {number}/{len(where)}")
+                for each in contents.of_published(session, where[version], version):
+                    report = assess.assess(each, data, config.decisions, now().date())
+                    by_decision = (f for f in report.findings if f.basis is Basis.DECISION)
+                    decided.append(replace(report, findings=tuple(by_decision)))
+                    yield report
+
+    drafts = statements.drafts(reports(), now())
+    for note in assess.idle_decisions(config.decisions, decided, now().date()):
+        click.echo(f"warning: {note}", err=True)
+    log("sign and publish")
+    outcomes = publish.publish(repo, own, drafts, chosen, now(), force=force)
+    rows = [_row(own.id, each) for each in reversed(outcomes)]
+    if as_json:
+        click.echo(json.dumps({"releases": rows}, indent=2))
+        return
+    click.echo(format_table([_HEADINGS, *map(_cells, rows)]))
+    for gap in dict.fromkeys(f"{d.version}: {gap}" for d in drafts for gap in d.assessment.gaps):
+        click.echo(f"warning: {gap}", err=True)
+    for name in chosen:
+        click.echo(f"published {repo.store.directory / names.fixed_path(name, '')}")
+    text = "verify it" if repo.store.is_bucket else "verify it, and then upload the repository"
+    suggest(text, command="./strake verify", err=True)
+
+
+_HEADINGS = ("release", "flavor", "channels", "vulnerabilities", "statements", "revision")
+
+
+def _releases(
+    repo: Repository, channels: Sequence[str], count: int, skip_empty: bool
+) -> dict[str, list[Version]]:
+    state, chosen = repo.state(), {}
+    every = state.channel_names() if state else repo.keys.keyring.channels
+    for name in channels or every:
+        channel = state.channel(name) if state else None
+        if channel and channel.offers:
+            chosen[name] = [offer.version for offer in channel.offers[:count]]
+    empty = [name for name in channels or (() if chosen else every) if name not in chosen]
+    if skip_empty:  # A misspelled name is still an error.
+        empty = [name for name in empty if name not in every]
+    if empty:
+        raise RepositoryError(
+            f"there is no release in {' or '.join(empty)}",
+            "list the releases",
+            command="./strake channels",
+        )
+    return chosen
+
+
+def _row(brand: str, outcome: Outcome) -> dict[str, object]:
+    draft = outcome.draft
+    identifier = names.document_id(brand, draft.version, draft.flavor)
+    return {
+        "version": str(draft.version),
+        **variants.named(draft.flavor).as_json(),
+        "channels": list(outcome.channels),
+        "vulnerabilities": len(draft.assessment.by_id),
+        "statements": len(draft.statements),
+        "revision": outcome.revision,
+        "changed": outcome.changed,
+        "as_of": format_time(draft.assessment.as_of),
+        "openvex": names.openvex(identifier),
+        "csaf": names.csaf(identifier),
+        "gaps": list(draft.assessment.gaps),
+    }
+
+
+def _cells(row: Mapping[str, object]) -> tuple[object, ...]:
+    channels = row["channels"]
+    assert isinstance(channels, list)
+    revision = f"{row['revision']}{'' if row['changed'] else ', unchanged'}"
+    counts = row["vulnerabilities"], row["statements"]
+    variant = variants.of(architectures.named(str(row["architecture"])), str(row["flavor"]))
+    return row["version"], variant.name, ",".join(channels), *counts, revision
+
+
+def _daily_task(
+    repo: Repository,
+    channels: Sequence[str],
+    count: int,
+    flags: FeedFlags,
+    keys: Path | None,
+    brand: str,
+    skip_empty: bool,
+) -> schedule.Task:
+    """Return this invocation with absolute paths, so that it can run anywhere."""
+    argv = [str((assembled_product() or repo_root()) / "strake"), "advise", *channels]
+    argv += ["--brand", brand, "--repository", str(repo.store.directory.resolve())]
+    argv += ["--keys", str(keys.resolve())] if keys else []
+    argv += ["--releases", str(count)] if count != MAX_RECENT_RELEASES else []
+    feeds = {
+        "--debian-feed": flags.debian,
+        "--kernel-feed": flags.kernel,
+        "--kernel-rejected": flags.kernel_rejected,
+        "--max-age": None if flags.max_age is None else f"{flags.max_age:.0f}s",
+    }
+    argv += [word for flag, value in feeds.items() if value for word in (flag, value)]
+    argv += ["--skip-empty"] * skip_empty
+    argv += ["--offline"] * flags.offline + ["--refresh-feeds"] * flags.refresh
+    roles = {"snapshot", "timestamp", *(channels or repo.keys.keyring.channels)}
+    uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
+    secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]
+    purpose = f"Publish the {brand} advisories"
+    return schedule.Task(argv, f"advise-{brand}", purpose, secrets, hour=1)

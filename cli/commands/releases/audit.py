@@ -1,0 +1,321 @@
+"""`./strake audit`: list the known vulnerabilities of channels, releases or the work tree."""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
+from functools import cache
+from pathlib import Path
+
+import click
+
+from cli.commands.system.build import run_build
+from cli.hints import shell_path, with_caller_options
+from cli.options.architectures import ARCHITECTURE
+from cli.options.feeds import FeedFlags, feed_options, open_feeds
+from cli.options.release_options import brand_dir, complete_versions, keys_option, now, pinned_root
+from cli.options.repository_reader import history_session, location_option, root_option
+from cli.paths import resolve_from_caller
+from release.assurance.advisories import statements
+from release.assurance.advisories.publish import shrinkage
+from release.assurance.audit import assess, contents, fields, output, settings
+from release.assurance.audit.model import AuditError, Contents, Report, Severity
+from release.assurance.audit.settings import FailOn, Threshold
+from release.contents.artifacts import artifact_set
+from release.manifest import Artifact, Kind, Manifest, describe_file
+from release.repository import RepositoryError
+from release.source_tree import versions
+from services.lib.release import flavors, variants
+from services.lib.release.version import LINE_NAME, Version, parse_version
+from services.lib.trust import Session, TrustError, vulnerabilities
+from services.lib.trust.layout import CHANNELS, VULNERABILITIES
+from services.lib.trust.vulnerabilities import Assessment
+from tools.brand import load_brand
+from tools.workspace import repo_root
+
+FAILED_STATUS = 3
+"""The exit status of an audit that ran, and found vulnerabilities at or above the threshold."""
+
+_VERSION = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+")
+
+
+@dataclass(frozen=True, slots=True)
+class _Subject:
+    title: str
+    channels: tuple[str, ...]
+    flavors: tuple[Contents, ...]
+    advised: Mapping[str, Assessment] = field(default_factory=dict)
+
+
+def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    channels = [name for name in CHANNELS if name.startswith(prefix)]
+    return [*channels, *complete_versions(context, parameter, prefix)]
+
+
+@click.command()
+@click.argument(
+    "names", metavar="[CHANNEL|VERSION|DIRECTORY]...", nargs=-1, shell_complete=_complete
+)
+@click.option("--flavor", type=click.Choice(flavors.ALL), help="Audit only this flavor.")
+@click.option("--arch", type=ARCHITECTURE, help="Audit only this architecture.")
+@click.option(
+    "--cve",
+    "wanted",
+    metavar="ID",
+    multiple=True,
+    help="Audit only this vulnerability, and explain its status. Repeatable.",
+)
+@click.option(
+    "--all",
+    "everything",
+    is_flag=True,
+    help="List every finding with its reason. With --json, add the fixed ones.",
+)
+@click.option(
+    "--fail-on",
+    type=click.Choice([each.value for each in FailOn]),
+    help="Fail for what Debian has fixed, for all that applies, or never.  [default: fixable]",
+)
+@click.option(
+    "--severity",
+    type=click.Choice(settings.SEVERITIES),
+    help="The lowest severity that fails. Unrated findings always count.  [default: low]",
+)
+@click.option("--force", is_flag=True, help="Go on even if the feeds seem to be incomplete.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@feed_options
+@location_option
+@root_option
+@keys_option
+def audit(
+    names: tuple[str, ...],
+    flavor: str | None,
+    arch: str | None,
+    wanted: tuple[str, ...],
+    everything: bool,
+    fail_on: str | None,
+    severity: str | None,
+    force: bool,
+    as_json: bool,
+    feed_flags: FeedFlags,
+    repository: str | None,
+    root: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """List the known vulnerabilities of releases, by source package.
+
+    A channel stands for its newest release. Without an argument, the work tree is built and
+    audited. The packages are compared with Debian's security tracker, and the kernel also with its
+    own CVE records. The brand's audit.toml has your decisions, and other defaults for the options.
+
+    \b
+    ./strake audit stable                      what is open, and what Debian has fixed
+    ./strake audit alpha beta stable --json
+    ./strake audit 360.2.0 --cve CVE-2025-31133
+
+    Exits with status 3 if a finding reaches the threshold, and with 1 if a feed is missing,
+    unreadable, stale, or lacks most of the vulnerabilities that were published for a release.
+    """
+    if gc.isenabled():  # It would walk the millions of objects of feeds and SBOMs again and again.
+        gc.disable()
+        click.get_current_context().call_on_close(gc.enable)
+    ids = _checked_ids(wanted)
+    config = settings.load(brand_dir(brand))
+    threshold = Threshold(
+        FailOn(fail_on or config.threshold.fail_on), Severity(severity or config.threshold.severity)
+    )
+    only = _variant_names(flavor, arch)
+    subjects = _subjects(names, only, repository, root, keys, brand)
+    feeds = open_feeds(feed_flags, config)  # before the build, which can take long
+    time, audits = now(), []
+    for subject in subjects or [_work_tree(brand, only)]:
+        for each in subject.flavors:
+            report = assess.assess(each, feeds, config.decisions, time.date())
+            _check_complete(report, subject.advised.get(report.flavor), force=force)
+            if ids:
+                report = replace(report, findings=tuple(f for f in report.findings if f.id in ids))
+            audits.append(output.Audit(subject.title, subject.channels, report))
+    reports = [each.report for each in audits]
+    decisions = [each for each in config.decisions if each.id in (ids or (each.id,))]
+    notes = list(assess.idle_decisions(decisions, reports, time.date()))
+    for name in sorted(ids - {each.id for report in reports for each in report.findings}):
+        notes.append(assess.why_no_finding(name, feeds))
+    result = output.Result(audits, feeds.info, threshold, time, notes)
+    if as_json:
+        json.dump(output.as_json(result, everything=everything or bool(ids)), sys.stdout, indent=1)
+        print(flush=True)
+    else:
+        click.echo("\n".join(output.as_text(result, everything=everything, detailed=bool(ids))))
+    _exit_if_failed(result, brand)
+
+
+def _variant_names(flavor: str | None, arch: str | None) -> tuple[str, ...]:
+    """Return the variants that the options select, or none if they select all."""
+    names = tuple(
+        each.name
+        for each in variants.ALL
+        if flavor in (None, each.flavor) and arch in (None, each.architecture.name)
+    )
+    if not names:
+        raise click.UsageError(f"{arch} has no {flavor} flavor: leave out --flavor")
+    return names if flavor or arch else ()
+
+
+def _lacking(title: str, only: Sequence[str]) -> AuditError:
+    first = variants.named(only[0])
+    option = "--flavor" if first.is_x86 else "--arch"
+    return AuditError(f"{title} has no {first.title}", f"leave out {option}")
+
+
+def _checked_ids(wanted: Sequence[str]) -> frozenset[str]:
+    ids = frozenset(name.strip().upper() for each in wanted for name in each.split(","))
+    for name in ids:
+        if not (re.fullmatch(fields.ID, name) and "-" in name):
+            raise click.BadParameter(
+                f"{name!r} is not an ID such as CVE-2026-12345", param_hint="--cve"
+            )
+    return ids
+
+
+def _subjects(
+    names: Sequence[str],
+    only: Sequence[str],
+    repository: str | None,
+    root: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> list[_Subject]:
+    """Read the releases that the arguments name. One that several of them name appears once."""
+    found: dict[object, _Subject] = {}
+    with ExitStack() as stack:
+
+        @cache
+        def session() -> Session:
+            trusted = pinned_root(root, keys, brand)
+            return stack.enter_context(history_session(repository, brand, trusted))
+
+        def is_channel(name: str) -> bool:
+            if LINE_NAME.matches(name) and not resolve_from_caller(Path(name)).is_dir():
+                with suppress(RepositoryError):
+                    return name in session().channel_names()
+            return name in CHANNELS
+
+        for name in dict.fromkeys(names):
+            if not is_channel(name) and not _VERSION.fullmatch(name):
+                of_directory = contents.of_directory(_directory(name), only)
+                found[name] = _subject(name, of_directory, only)
+                continue
+            channel, version = _locate(session(), name)
+            if version not in found:
+                published = contents.of_published(session(), channel, version, only)
+                found[version] = replace(
+                    _subject(str(version), published, only),
+                    advised=_advised(session(), channel, version),
+                )
+            if name == channel:
+                found[version] = replace(found[version], channels=(*found[version].channels, name))
+    return list(found.values())
+
+
+def _advised(session: Session, channel: str, version: Version) -> dict[str, Assessment]:
+    """Return what `advise` has published about each variant of a release."""
+    found = {}
+    try:
+        listed = session.supplement(channel, VULNERABILITIES)
+        for variant in variants.ALL:
+            if target := listed.get(vulnerabilities.file_name(version, variant.name)):
+                found[variant.name] = vulnerabilities.decode(session.read(target), target.path)
+    except TrustError as error:
+        click.echo(f"warning: the feeds are not compared with the advisories: {error}", err=True)
+    return found
+
+
+def _check_complete(report: Report, advised: Assessment | None, *, force: bool) -> None:
+    """Refuse the feeds that `advise` would refuse: they would make the audit pass wrongly."""
+    if not (advised and (problem := shrinkage(statements.drafts([report], now())[0], advised))):
+        return
+    if not force:
+        raise AuditError(problem, "check that the feeds are complete, or pass --force")
+    click.echo(f"warning: {problem}", err=True)
+
+
+def _subject(title: str, found: tuple[Contents, ...], only: Sequence[str]) -> _Subject:
+    if not found:
+        raise _lacking(title, only)
+    return _Subject(title, (), found)
+
+
+def _directory(name: str) -> Path:
+    path = resolve_from_caller(Path(name))
+    if not (name and (os.sep in name or path.is_dir())):
+        raise click.UsageError(
+            f"{name!r} is not a channel ({', '.join(CHANNELS)}), a version or a directory"
+        )
+    return path
+
+
+def _locate(session: Session, name: str) -> tuple[str, Version]:
+    """Return the channel to read a release from, and its version."""
+    if not _VERSION.fullmatch(name):
+        if (offer := session.channel(name).current) is None:
+            raise AuditError(f"{name} has no release", "list them", command="./strake channels")
+        return name, offer.version
+    version = parse_version(name)
+    for channel in session.channel_names():
+        if session.channel(channel).offer(version):
+            return channel, version
+    withdrawn = (
+        each for name in session.channel_names() for each in session.channel(name).withdrawn
+    )
+    if any(each.version == version for each in withdrawn):
+        message = f"{version} was withdrawn, so its SBOMs are no longer published"
+        raise AuditError(message, "list the releases", command="./strake log")
+    raise AuditError(f"no channel contains {version}", "list the releases", command="./strake log")
+
+
+def _work_tree(name: str, only: Sequence[str]) -> _Subject:
+    """Build the SBOMs of the work tree, and read them like those of a release."""
+    root, brand = repo_root(), load_brand(brand_dir(name))
+    version = versions.load(root).version
+    chosen = [each for each in brand.variants if each.name in (only or (each.name,))]
+    if not chosen:
+        raise _lacking(brand.name, only)
+    specs = artifact_set(root, brand, version).specs
+    needed = [each for each in specs if any(contents.is_needed(each.kind, f) for f in chosen)]
+    run_build(*dict.fromkeys(each.address for each in needed))
+    paths = {each.name: each.path(root) for each in needed}
+
+    def artifacts() -> Iterator[Artifact]:
+        for each in needed:
+            yield replace(describe_file(paths[each.name], each.kind), name=each.name)
+        # A manifest knows its variants by their slots, which need not be built for an audit.
+        slots = {each.kind(Kind.SLOT) for each in chosen}
+        yield from (
+            Artifact(each.name, "0" * 64, 0, each.kind) for each in specs if each.kind in slots
+        )
+
+    manifest = Manifest(version, tuple(artifacts()))
+    found = contents.of_release(manifest, lambda each: paths[each.name].read_bytes(), only)
+    return _Subject("The work tree", (), found)
+
+
+def _exit_if_failed(result: output.Result, brand: str) -> None:
+    if not (failing := result.failing()):
+        return
+    is_one, limit = len(failing) == 1, result.threshold
+    what = f"{failing[0]} fails" if is_one else f"{len(failing):,} vulnerabilities fail"
+    update = with_caller_options("./strake bump", {"brand": brand})
+    click.echo(
+        f"error: {what} the audit (--fail-on {limit.fail_on} --severity {limit.severity})\n"
+        f"hint: get Debian's fixes with `{update}`, or record a decision in "
+        f"{shell_path(brand_dir(brand) / settings.FILE)}",
+        err=True,
+    )
+    sys.exit(FAILED_STATUS)

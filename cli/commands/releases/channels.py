@@ -1,0 +1,490 @@
+"""`./strake channels`, `promote`, `rollout`, `withdraw` and `refresh`: manage channels."""
+
+from __future__ import annotations
+
+import datetime
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
+from pathlib import Path
+
+import click
+
+from cli.commands.releases import schedule
+from cli.commands.releases.gate import open_gate, print_admission, waiver_options
+from cli.hints import suggest
+from cli.options.architectures import drop_option
+from cli.options.channel_name import require_channel
+from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.release_options import (
+    CHANNEL,
+    brand_dir,
+    complete_versions,
+    floor_option,
+    keys_option,
+    now,
+    open_repository,
+    repository_option,
+)
+from cli.paths import assembled_product
+from cli.progress.builds import log
+from cli.progress.byte_bar import DelayedProgressBar
+from release import repository as repositories
+from release.assurance.advisories import publish as advisories
+from release.assurance.qualification.published import in_directory
+from release.assurance.qualification.record import Record
+from release.contents.delta.sandboxed import generate_delta
+from release.repository import DeltaGenerator, Repository, RepositoryError, State, retention
+from release.signing.keys import KeysError
+from release.signing.keys.policy import EXEMPT
+from release.source_tree.git import WorkTree
+from release.workflows.cut.cut import refuse_committed_key
+from release.workflows.cut.promotion import Promotion, approve
+from release.workflows.hotfix.guard import Guard, Lack
+from release.workflows.hotfix.regressions import listing
+from services.lib.errors import StrakeError
+from services.lib.release.version import Version, parse_version
+from services.lib.text.plural import counted
+from services.lib.trust.layout import TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
+from services.lib.trust.vulnerabilities import STALE_AFTER
+from tests.runner.release_check import boot_problems
+from tools.brand import Brand, load_brand
+from tools.workspace import repo_root
+
+
+@click.command()
+@repository_option
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def channels(repository: Path | None, keys: Path | None, brand: str, as_json: bool) -> None:
+    """Show each channel's current release, its rollout, what it passed, and the expiry dates.
+
+    Also lists the fixes of an older line, such as a hotfix in stable, that a newer one still lacks.
+
+    Reads the repository directory without verifying it. To check the repository as a machine would,
+    use ./strake verify.
+    """
+    repo = open_repository(repository, keys, brand)
+    state = _state(repo)
+    entries = [(name, state.channel(name)) for name in state.channel_names()]
+    own = load_brand(brand_dir(brand))
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), lambda _: None, fetch=False)
+    lacking = list(guard.lacking(state))
+    passed = {
+        (name, offer.version): in_directory(repo.store, state, name, offer)
+        for name, channel in entries
+        for offer in (channel.offers[: None if as_json else 1] if channel else ())
+    }
+    expiry = {
+        "timestamp": state.timestamp.signed.expires,
+        "snapshot": state.snapshot.signed.expires,
+        "targets": state.targets.signed.expires,
+        "root": repo.keys.complete_roots()[-1].signed.expires,
+    }
+    if as_json:
+        document = {
+            "channels": {name: _as_json(channel, passed, own) for name, channel in entries},
+            "lacking": [_lack_as_json(each) for each in lacking],
+            "expires": {role: format_time(time) for role, time in expiry.items()},
+        }
+        click.echo(json.dumps(document, indent=2))
+        return
+    width = max(8, *(len(name) for name, _ in entries))
+    headings = f"{'version':<12}  {'since':<17}  {'rollout':>7}  {'held':>4}  expires"
+    click.echo(f"{'channel':<{width}}  {headings}")
+    for name, channel in entries:
+        click.echo(_row(name.ljust(width), channel))
+    currents = [(name, each.current) for name, each in entries if each and each.current]
+    if any(offer.architectures for _, offer in currents):
+        for name, offer in currents:
+            click.echo(f"{offer.version} in {name} is for {' and '.join(offer.architecture_names)}")
+    for (name, version), record in passed.items():
+        if record and record.policy:
+            click.echo(f"{version} entered {name} with: {record.summary()}")
+        elif record:
+            click.echo(f"{version} in {name} has these results: {record.summary()}")
+        elif name not in EXEMPT:
+            click.echo(f"{version} entered {name} without qualification")
+    for name, channel in entries:
+        for withdrawal in channel.withdrawn if channel else ():
+            when = f"{withdrawal.when:%Y-%m-%d}"
+            click.echo(
+                f"{withdrawal.version} was withdrawn from {name} on {when}: {withdrawal.why}"
+            )
+    _warn_without_images(state, state.channel_names())
+    for each in lacking:
+        click.echo(
+            f"{each.channel} {each.version} lacks what {each.of_channel} has in "
+            f"{each.of_version}:{listing(each.regressions)}"
+        )
+    for name in own.lines:
+        if name not in state.channel_names():
+            click.echo(f"{name} is defined in brand.toml, but not published yet")
+        elif end := own.support_end(name):
+            has = "has had no support since" if end <= now().date() else "has no support from"
+            click.echo(f"{name} {has} {end}")
+    click.echo(", ".join(f"{role} expires {_time_left(time)}" for role, time in expiry.items()))
+
+
+@click.command()
+@click.argument("version", shell_complete=complete_versions)
+@click.argument("source", type=CHANNEL, metavar="SOURCE")
+@click.argument("destination", type=CHANNEL, metavar="DESTINATION")
+@floor_option
+@click.option(
+    "--rollout", type=click.IntRange(0, 100), help="Percentage of machines to offer it to."
+)
+@drop_option
+@waiver_options
+@regressions_option
+@repository_option
+@keys_option
+def promote(
+    version: str,
+    source: str,
+    destination: str,
+    floor: str | None,
+    rollout: int | None,
+    dropped: tuple[str, ...],
+    waive: tuple[str, ...],
+    why: str,
+    allow_regressions: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Publish VERSION from channel SOURCE in channel DESTINATION, without rebuilding it.
+
+    The release must have passed the checks of DESTINATION, which ./strake qualify runs. An urgent
+    fix can go out with a waiver, which is published. Release checks that the cut skipped, and that
+    have no signed result, are run here.
+
+    A release is refused if it lacks a fix that DESTINATION has, or has an older version of a
+    package. That comparison reads the git history of both releases.
+
+    Every file is checked against the digests signed for SOURCE, then signed with the key of
+    DESTINATION. The rollout percentage and minimum version are copied from SOURCE, unless you pass
+    --rollout or --floor. Deltas from the latest releases of DESTINATION are generated and published
+    too. The channels are alpha, beta, stable, and those that the brand defines.
+
+    \b
+    ./strake promote 360.0.0 alpha beta
+    ./strake promote 360.0.0 beta stable --rollout 10
+    ./strake promote 360.0.1 beta stable --waive days --why "Fixes a remote crash"
+    """
+    min_version = parse_version(floor) if floor else None
+    repo = open_repository(repository, keys, brand)
+    promotion = Promotion(parse_version(version), source, destination, dropped)
+    own = load_brand(brand_dir(brand))
+    require_channel(destination, own, repo.keys.keyring)
+    gate = open_gate(repo, destination, waive, why)
+    if destination != TEST_KEY_CHANNEL and not own.keys.test:
+        refuse_committed_key(own, WorkTree(repo_root()))
+    guard = Guard(repo.store, open_checkout(repo_root(), brand), log, allow_regressions)
+    approval = approve(repo, promotion, gate, now(), boot_problems, log, guard)
+    files = (repo.store.targets / source / version).glob("*")
+    size = sum(path.stat().st_size for path in files if delta_flavor(path.name) is None)
+    with DelayedProgressBar("checking the release's files") as bar:
+        bar.set_total(size)
+        offer = repositories.promote(
+            repo,
+            parse_version(version),
+            source,
+            destination,
+            now(),
+            rollout,
+            min_version,
+            bar.advance,
+            DeltaGenerator(generate_delta, log),
+            approval.admit,
+        )
+    click.echo(f"published {offer.version} in {destination}, {size / 1_000_000:,.0f} MB")
+    print_admission(approval.record, destination)
+    _update_feeds(repo, own, [destination])
+    warn_if_unsupported(own, destination, now())
+    if destination in own.lines:
+        suggest(
+            f"warning: its images follow {offer.version.channel} unless update.conf says "
+            f"GROUP={destination}; for images that follow {destination}, cut a release after",
+            command=f"./strake hotfix {destination}",
+            err=True,
+        )
+    suggest("verify it", command=f"./strake verify --channel {destination}", err=True)
+
+
+@click.command()
+@click.argument("version", shell_complete=complete_versions)
+@click.argument("channel", type=CHANNEL, metavar="CHANNEL")
+@click.argument("percent", type=click.IntRange(0, 100), metavar="PERCENT")
+@floor_option
+@repository_option
+@keys_option
+def rollout(
+    version: str,
+    channel: str,
+    percent: int,
+    floor: str | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Offer VERSION to PERCENT of the machines in CHANNEL.
+
+    The percentage is signed, and needs no server. For stages that advance and stop by themselves,
+    use `updateservicectl rollout`.
+
+    A PERCENT of 0 pauses the rollout: machines that already run VERSION keep it, and no others are
+    offered it. Unlike a withdrawn release, a paused rollout can be resumed.
+
+    \b
+    ./strake rollout 360.0.0 stable 50
+    """
+    repo = open_repository(repository, keys, brand)
+    offer = repositories.roll_out(
+        repo,
+        parse_version(version),
+        channel,
+        now(),
+        percent,
+        parse_version(floor) if floor else None,
+    )
+    click.echo(f"{channel} offers {offer.version} to {offer.rollout} % of its machines")
+
+
+@click.command()
+@click.argument("version", shell_complete=complete_versions)
+@click.option("--why", required=True, help="The reason, which is published.")
+@click.option(
+    "--channel",
+    "names",
+    type=CHANNEL,
+    multiple=True,
+    help="Withdraw only from this channel; may be repeated.",
+)
+@repository_option
+@keys_option
+def withdraw(
+    version: str,
+    why: str,
+    names: tuple[str, ...],
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Withdraw VERSION from the channels that offer it.
+
+    Machines are no longer offered VERSION. Machines that already run it keep it until there is
+    another release. A withdrawn version cannot be published again.
+    """
+    repo = open_repository(repository, keys, brand)
+    withdrawn_from = repositories.withdraw(repo, parse_version(version), why, now(), names)
+    click.echo(f"{version} is withdrawn from {', '.join(withdrawn_from)}")
+    _warn_without_images(_state(repo), withdrawn_from)
+    _update_feeds(repo, load_brand(brand_dir(brand)), withdrawn_from)
+
+
+@click.command()
+@click.option(
+    "--keep-days",
+    default=repositories.GRACE_PERIOD.days,
+    show_default=True,
+    help="Days to keep a file after the metadata stops referencing it.",
+)
+@click.option(
+    "--daily",
+    "scheduler",
+    type=click.Choice(list(schedule.TEMPLATES)),
+    help="Do not refresh; print a systemd timer, cron line or CI job that refreshes daily.",
+)
+@click.option(
+    "--trust-clock",
+    is_flag=True,
+    help="This clock is right: replace what was signed with a clock that was ahead.",
+)
+@click.option(
+    "--channel",
+    type=CHANNEL,
+    help="Fail if this channel's key is not available, and not if another channel has expired.",
+)
+@repository_option
+@keys_option
+def refresh(
+    keep_days: int,
+    scheduler: str | None,
+    trust_clock: bool,
+    channel: str | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Re-sign the TUF timestamp and any other metadata that expires soon. Run this daily.
+
+    Machines reject a repository whose timestamp has expired, which protects them from an attacker
+    who withholds updates (a freeze attack).
+
+    Also publishes new root and targets metadata from the key directory once it is fully signed, and
+    removes files that have been unreferenced for --keep-days, such as withdrawn releases. If
+    the repository has a retention setting, the images of old releases become unreferenced.
+
+    \b
+    ./strake refresh
+    ./strake refresh --daily systemd         print a script that installs a timer
+    ./strake refresh --daily systemd | sh    install the timer
+    """
+    if scheduler and trust_clock:
+        raise click.UsageError("--trust-clock is a repair, and cannot be combined with --daily")
+    repo = open_repository(repository, keys, brand)
+    if channel:
+        require_channel(channel, load_brand(brand_dir(brand)), repo.keys.keyring)
+    if scheduler is not None:
+        task = _daily_task(repo, keep_days, keys, brand, channel)
+        click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
+        return
+    signed = repositories.refresh(repo, now(), trust_clock=trust_clock)
+    state = _state(repo)
+    expires = state.timestamp.signed.expires
+    click.echo(f"signed {', '.join(signed)}; the timestamp expires {_time_left(expires)}")
+    root = repo.keys.complete_roots()[-1].signed
+    for offline in (root, state.targets.signed):
+        if offline.expires - now() < datetime.timedelta(days=30):
+            suggest(
+                f"warning: {offline.type} expires {_time_left(offline.expires)}",
+                command="./strake keys rotate --renew",
+            )
+    for name in state.channel_names():
+        found = state.channel(name)
+        if found and found.expires - now() < datetime.timedelta(days=14):
+            click.echo(
+                f"warning: {name} expires {_time_left(found.expires)}; renewing it needs its key"
+            )
+        if (as_of := advisories.as_of(state, name)) and now() - as_of > STALE_AFTER:
+            suggest(
+                f"warning: the advisories of {name} are {(now() - as_of).days} days old",
+                command=f"./strake advise {name}",
+            )
+    for name in sorted({each.channel for each in repo.to_prune(state, now())}):
+        click.echo(f"warning: {name} has old releases to prune; that needs its key")
+    collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
+    if collected.removed:
+        click.echo(
+            f"removed {len(collected.removed)} unreferenced files, {collected.freed >> 20} MiB"
+        )
+    if collected.pending:
+        files = counted(collected.pending, "unreferenced file")
+        click.echo(f"{files} will be removed after {keep_days} days")
+    for name in [channel] if channel else _expired_in_support(repo, state):
+        try:
+            repo.keys.require_threshold(name)
+        except KeysError as error:
+            message = f"the timestamp is signed, but {name} cannot be renewed: {error.message}"
+            raise KeysError(message, error.advice, command=error.command) from error
+
+
+def _expired_in_support(repo: Repository, state: State) -> list[str]:
+    ends, today = repo.support_ends(), now().date()
+    return [
+        name
+        for name in state.channel_names()
+        if (channel := state.channel(name)) and channel.expires <= now()
+        if today < (ends.get(name) or datetime.date.max)
+    ]
+
+
+def _warn_without_images(state: State, names: Iterable[str]) -> None:
+    for name in names:
+        if retention.lacks_images(state, name):
+            click.echo(
+                f"warning: retention has removed the images of the newest release in {name}; "
+                "cut or promote another one, so that machines can be installed and updated",
+                err=True,
+            )
+
+
+def _update_feeds(repo: Repository, brand: Brand, channels: Iterable[str]) -> None:
+    """Put a change into the channels' feeds. A failure must not look as if it had undone that."""
+    try:
+        advisories.update_feeds(repo, brand, channels, now())
+    except StrakeError as error:
+        suggest(
+            f"warning: the feeds of advisories are not up to date: {error.message}; update them",
+            command="./strake advise",
+            err=True,
+        )
+
+
+def _daily_task(
+    repo: Repository, keep_days: int, keys: Path | None, brand: str, channel: str | None
+) -> schedule.Task:
+    """Return this `refresh` invocation with absolute paths, so that it can run anywhere."""
+    argv = [str((assembled_product() or repo_root()) / "strake"), "refresh", "--brand", brand]
+    argv += ["--repository", str(repo.store.directory.resolve())]
+    if keys:
+        argv += ["--keys", str(keys.resolve())]
+    if keep_days != repositories.GRACE_PERIOD.days:
+        argv += ["--keep-days", str(keep_days)]
+    if channel:
+        argv += ["--channel", channel]
+    roles = {"timestamp", channel}
+    uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
+    secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]
+    return schedule.Task(argv, f"refresh-{brand}", f"Re-sign the {brand} release metadata", secrets)
+
+
+def _state(repo: Repository) -> State:
+    state = repo.state()
+    if state is None:
+        raise RepositoryError(
+            f"no repository in {repo.store.directory}", "create one", command="./strake cut alpha"
+        )
+    return state
+
+
+def _row(name: str, channel: Channel | None) -> str:
+    current = channel.current if channel else None
+    if channel is None or current is None:
+        return f"{name:<8}  {'nothing':<12}"
+    since = f"{current.since:%Y-%m-%d %H:%M}"
+    rollout = f"{current.rollout} %"
+    return (
+        f"{name:<8}  {current.version!s:<12}  {since:<17}  {rollout:>7}  "
+        f"{len(channel.offers):>4}  {_time_left(channel.expires)}"
+    )
+
+
+def _lack_as_json(lack: Lack) -> dict[str, object]:
+    return asdict(lack) | {"version": str(lack.version), "of_version": str(lack.of_version)}
+
+
+def _as_json(
+    channel: Channel | None, passed: Mapping[tuple[str, Version], Record | None], brand: Brand
+) -> dict[str, object] | None:
+    if channel is None:
+        return None
+    support_end = brand.support_end(channel.name)
+    return {
+        "expires": format_time(channel.expires),
+        "support_end": support_end.isoformat() if support_end else None,
+        "releases": [
+            {
+                "version": str(offer.version),
+                "since": format_time(offer.since),
+                "manifest": offer.manifest.sha256,
+                "floor": str(offer.floor) if offer.floor else None,
+                "rollout": offer.rollout,
+                "architectures": list(offer.architecture_names),
+                "qualification": (record := passed[channel.name, offer.version])
+                and record.as_json(),
+            }
+            for offer in channel.offers
+        ],
+        "withdrawn": [each.as_fields() for each in channel.withdrawn],
+    }
+
+
+def _time_left(time: datetime.datetime) -> str:
+    left = time - now()
+    if left < datetime.timedelta():
+        return f"{time:%Y-%m-%d}, EXPIRED"
+    if left < datetime.timedelta(days=2):
+        return f"in {left // datetime.timedelta(hours=1)} h"
+    return f"in {left.days} days"

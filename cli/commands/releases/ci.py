@@ -1,0 +1,232 @@
+"""`./strake ci`: generate release pipelines for GitHub and GitLab, and the roles of their jobs."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from cli.groups import SubcommandGroup
+from cli.hints import propagate_options, shell_path, suggest
+from cli.options.completers import complete_brands
+from cli.options.release_options import TRUST, brand_dir
+from cli.paths import CallerPath, assembled_product
+from release.contents.artifacts import BRANDS, DEFAULT_BRAND
+from release.repository.bucket.providers import is_bucket, parse_url
+from release.signing.keys import has_own_keys, load_keyring
+from release.vendor.pipelines import access as roles
+from release.vendor.pipelines import generated, github, gitlab
+from release.vendor.pipelines.errors import PipelineError
+from release.vendor.pipelines.identities import BrandKeys
+from release.vendor.pipelines.plan import Job, Pipeline, Settings, jobs_of, make_plan
+from services.lib.cli.table import format_table
+from tools.brand import load_brand
+from tools.workspace import repo_root
+
+_PLATFORMS = {"github": (github.pattern, github.render), "gitlab": (gitlab.pattern, gitlab.render)}
+_HELP = """Write {what} that test, bump, cut, qualify, promote and refresh.
+
+Each job gets only the keys that it needs. It logs in to Vault, AWS, Azure or Google Cloud with the
+platform's identity token. The command prints what you must set up for that.
+
+Run it again after you add a channel or change a key. The options are remembered in the generated
+files. A file that you have edited is not overwritten.
+
+\b
+./strake ci {platform} --repository s3://acme-os/releases --brand acme
+"""
+_brand_option = click.option(
+    "--brand",
+    default=DEFAULT_BRAND,
+    envvar="STRAKE_BRAND",
+    shell_complete=complete_brands,
+    help="The brand of the releases.  [default: strake]",
+)
+
+
+@click.group(cls=SubcommandGroup)
+def ci() -> None:
+    """Generate pipelines that release from GitHub Actions or GitLab CI/CD.
+
+    \b
+    ./strake ci github --repository s3://acme-os/releases   write .github/workflows
+    ./strake ci gitlab --repository s3://acme-os/releases   write .gitlab-ci.yml
+    ./strake ci access github --project acme/os             print a script that creates the roles
+    """
+
+
+def _add_platform(platform: str, what: str) -> None:
+    @ci.command(platform, help=_HELP.format(what=what, platform=platform))
+    @click.option(
+        "--repository",
+        metavar="LOCATION",
+        envvar="STRAKE_REPOSITORY",
+        help="Where jobs publish: a bucket's URL, or an absolute path on the runner.",
+    )
+    @click.option("--runner", help="The label of the release runners.  [default: BRAND-release]")
+    @click.option("--test-runner", help="The label of the test runners.  [default: BRAND-test]")
+    @click.option(
+        "--s3-secrets/--no-s3-secrets",
+        default=None,
+        help="Pass access keys as secrets, for an S3 server that accepts no identity token.",
+    )
+    @click.option(
+        "--output",
+        type=CallerPath(file_okay=False),
+        help="Write below this directory.  [default: the top of your git repository]",
+    )
+    @click.option("--force", is_flag=True, help="Overwrite files that were edited.")
+    @_brand_option
+    @click.option("--json", "as_json", is_flag=True, help="Print the files and the jobs as JSON.")
+    @propagate_options
+    def command(
+        repository: str | None,
+        runner: str | None,
+        test_runner: str | None,
+        s3_secrets: bool | None,
+        output: Path | None,
+        force: bool,
+        brand: str,
+        as_json: bool,
+    ) -> None:
+        (pattern, render), keys = _PLATFORMS[platform], _brand_keys(brand)
+        saved = generated.saved_settings(_checkout(), pattern(brand), brand)
+        settings = _settings(saved, brand, repository, runner, test_runner, s3_secrets)
+        pipelines, root = make_plan(settings, keys), output or _checkout()
+        texts = render(pipelines, settings)
+        outcomes = generated.save(root, pattern(brand), texts, settings, force=force)
+        if as_json:
+            jobs = [_as_json(job, each) for each in pipelines for job in each.jobs]
+            click.echo(json.dumps({"files": outcomes, "jobs": jobs}, indent=2))
+        else:
+            for name, outcome in outcomes.items():
+                click.echo(f"{outcome:<9}  {shell_path(root / name)}")
+            _print_setup(platform, pipelines, settings)
+        _warn(jobs_of(pipelines), settings)
+
+
+_add_platform("github", "GitHub Actions workflows")
+_add_platform("gitlab", "GitLab pipelines")
+
+
+@ci.command()
+@click.argument("platform", type=click.Choice(list(_PLATFORMS)), metavar="github|gitlab")
+@click.option("--project", required=True, help="The project's path there, such as acme/os.")
+@click.option("--issuer", metavar="URL", help="Who issues identity tokens, for your own server.")
+@_brand_option
+def access(platform: str, project: str, issuer: str | None, brand: str) -> None:
+    """Print a shell script that gives each job a role in Vault and AWS, with only its own keys.
+
+    Read the script, and run it as an administrator. It needs the vault or aws command, and
+    VAULT_ADDR or AWS_ACCOUNT_ID. For OpenBao, set VAULT=bao. Run it again after you replace a key.
+
+    \b
+    ./strake ci access github --project acme/os > roles.sh
+    """
+    keys = _brand_keys(brand)
+    settings = generated.saved_settings(_checkout(), _PLATFORMS[platform][0](brand), brand)
+    if settings is None:
+        raise PipelineError(
+            f"{brand} has no generated pipelines for {platform}", "generate them first"
+        )
+    trusted = roles.Project(platform, project, (issuer or roles.ISSUERS[platform]).rstrip("/"))
+    click.echo(roles.script(jobs_of(make_plan(settings, keys)), settings, trusted), nl=False)
+
+
+def _checkout() -> Path:
+    return assembled_product() or repo_root()
+
+
+def _brand_keys(brand: str) -> BrandKeys:
+    directory = brand_dir(brand)
+    if os.environ.get("STRAKE_KEYS"):
+        raise PipelineError(
+            f"jobs use the keyring in the brand's {TRUST} directory, but STRAKE_KEYS is set",
+            "commit the key directory there, and unset the variable",
+        )
+    own = Path() if assembled_product() else BRANDS / brand
+    keyring, uri = load_keyring(directory / TRUST), load_brand(directory).keys.key_uri
+    return BrandKeys(brand, keyring, str(own / TRUST), str(own), uri)
+
+
+def _settings(
+    saved: Settings | None,
+    brand: str,
+    repository: str | None,
+    runner: str | None,
+    test_runner: str | None,
+    s3_secrets: bool | None,
+) -> Settings:
+    """Return the given settings. Those that are not given stay as they were."""
+    if repository is None and saved is None:
+        raise click.UsageError(
+            "pass --repository: a bucket such as s3://acme-os/releases, or a runner's directory"
+        )
+    if repository is not None and is_bucket(repository):
+        repository = "{}://{}/{}".format(*parse_url(repository)).rstrip("/")
+    before = saved or Settings(brand, "/", f"{brand}-release", f"{brand}-test")
+    place = before.repository if repository is None else repository
+    return Settings(
+        brand,
+        place,
+        before.runner if runner is None else runner,
+        before.test_runner if test_runner is None else test_runner,
+        before.s3_secrets and place.startswith("s3://") if s3_secrets is None else s3_secrets,
+    )
+
+
+def _print_setup(platform: str, pipelines: Sequence[Pipeline], settings: Settings) -> None:
+    jobs = jobs_of(pipelines)
+    rows = {
+        job.identity.name: (", ".join(k.name for k in job.identity.keys), ", ".join(job.secrets))
+        for job in jobs
+        if job.identity
+    }
+    table = [(name, *(cell or "none" for cell in cells)) for name, cells in rows.items()]
+    click.echo(f"\n{format_table([('environment', 'keys', 'secrets'), *table])}\n")
+    click.echo(f"runners: {settings.runner} for releases, {settings.test_runner} for tests")
+    if variables := dict.fromkeys(name for job in jobs for name in job.variables):
+        click.echo(f"define these CI variables, which are not secret: {', '.join(variables)}")
+    if platform == "github":
+        click.echo("create the environments, and limit them to the default branch and hotfix/**")
+    else:
+        click.echo("protect the default branch and hotfix/*, and let job tokens push")
+        for each in (each for each in pipelines if each.cron):
+            click.echo(f"add a schedule '{each.cron}' with the input pipeline = {each.name}")
+    if any(login in ("vault", "aws") for job in jobs for login in job.logins):
+        command = "./strake ci access github --project PATH"
+        if platform == "gitlab":
+            command = "./strake ci access gitlab --project PATH"
+        suggest("create the jobs' roles", command=command)
+
+
+def _warn(jobs: Sequence[Job], settings: Settings) -> None:
+    keys = (key for job in jobs if job.identity for key in job.identity.keys)
+    if not has_own_keys(brand_dir(settings.brand) / TRUST):
+        warning = "warning: with test keys, only alpha can be released; generate your own"
+        suggest(warning, command="./strake keys init --generate", err=True)
+    elif any(key.secrets and not key.service for key in keys):
+        warning = "warning: keys in CI secrets are long-lived; a key service needs no secret"
+        suggest(warning, command="./strake keys replace --service PREFIX", err=True)
+    if settings.runner == settings.test_runner and not settings.runner.startswith("ubuntu-"):
+        click.echo(
+            "warning: tests of unreviewed changes run on the runners that sign; "
+            "unless each runner is used only once, pass another --test-runner",
+            err=True,
+        )
+
+
+def _as_json(job: Job, pipeline: Pipeline) -> dict[str, object]:
+    return {
+        "name": job.name,
+        "pipeline": pipeline.name,
+        "schedule": (job.is_scheduled and pipeline.cron) or None,
+        "environment": job.identity.name if job.identity else None,
+        "keys": [key.name for key in job.identity.keys] if job.identity else [],
+        "logins": job.logins,
+        "variables": job.variables,
+        "secrets": job.secrets,
+    }

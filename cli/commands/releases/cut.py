@@ -1,0 +1,274 @@
+"""`./strake cut`: build, sign and publish a release of the current commit."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from cli.commands.releases.gate import open_gate, print_admission, staged_qualifier, waiver_options
+from cli.commands.releases.package import make_packages
+from cli.commands.system.build import run_build
+from cli.hints import suggest
+from cli.options.architectures import drop_option
+from cli.options.channel_name import require_channel
+from cli.options.checkout import open_checkout, regressions_option, warn_if_unsupported
+from cli.options.rebuilders import rebuilders, rebuilders_option
+from cli.options.release_options import (
+    CHANNEL,
+    brand_dir,
+    floor_option,
+    keys_option,
+    now,
+    open_or_create_repository,
+    prompt_secret,
+    repository_option,
+)
+from cli.paths import CallerPath
+from cli.progress.builds import log
+from cli.progress.byte_bar import DelayedProgressBar
+from cli.progress.download_bar import download_bar
+from release.assurance.rebuilds import Store, Tally
+from release.contents.delta.sandboxed import generate_delta
+from release.manifest import Policy
+from release.repository import Repository
+from release.signing.keys import open_rsa
+from release.signing.keys.policy import EXEMPT
+from release.signing.sigstore import ArtifactSigner, KeySigner, find_token, keyless_signer
+from release.source_tree import versions
+from release.workflows import cut as cuts
+from release.workflows.hotfix import contents
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.guard import Guard
+from release.workflows.sources import archive
+from services.lib.errors import StrakeError
+from services.lib.release.version import parse_version
+from tests.runner import runs
+from tests.runner.release_check import boot_problems
+from tools.brand import Brand, load_brand
+from tools.workspace import repo_root, store_dir
+
+
+@click.command()
+@click.argument("channel", type=CHANNEL, metavar="CHANNEL")
+@click.option("--version", "requested", help="Cut this version instead of the next one.")
+@floor_option
+@click.option(
+    "--rollout",
+    default=100,
+    type=click.IntRange(0, 100),
+    help="Percentage of machines to offer it to.",
+)
+@click.option(
+    "--trust-config",
+    type=CallerPath(dir_okay=False),
+    help="Trust config of a private Sigstore instance, for keyless signing.",
+)
+@drop_option
+@waiver_options
+@regressions_option
+@repository_option
+@keys_option
+@rebuilders_option
+@click.option("--json", "as_json", is_flag=True, help="Print the artifacts as JSON.")
+def cut(
+    channel: str,
+    requested: str | None,
+    floor: str | None,
+    rollout: int,
+    trust_config: Path | None,
+    dropped: tuple[str, ...],
+    waive: tuple[str, ...],
+    why: str,
+    allow_regressions: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+    trusted: Path | None,
+    as_json: bool,
+) -> None:
+    """Cut a release of the current commit and publish it in CHANNEL.
+
+    Picks the next version and commits it, builds and checks every artifact, writes the SBOMs and
+    provenance, signs the release, and adds it to the repository directory. Any static web server
+    can serve that directory. If a step fails, nothing is published. Otherwise the commit gets the
+    tag vVERSION, which you push.
+
+    The Debian packages that the build used are archived in .packages in the repository.
+
+    CHANNEL is alpha, beta, stable, or a channel that the brand defines. A cut into any but alpha
+    also qualifies its staged files, as ./strake qualify would. It is refused if the channel would
+    lose a fix or get an older package.
+
+    \b
+    ./strake cut alpha
+    ./strake cut beta --brand acme --repository /srv/acme
+    """
+    root = repo_root()
+    selected = load_brand(brand_dir(brand))
+    repo = open_or_create_repository(repository, keys, brand)
+    require_channel(channel, selected, repo.keys.keyring)
+    gate = open_gate(repo, channel, waive, why)
+    checkout = open_checkout(root, brand)
+    # Alpha may follow any branch, but a cut for it on a hotfix branch is likely a mistake.
+    is_free = channel in EXEMPT and not checkout.hotfix_channel()
+    warn_if_unsupported(selected, channel, now())
+    _tag_interrupted_cut(checkout, selected, repo)
+    request = cuts.Request(
+        root=root,
+        brand=selected,
+        channel=channel,
+        repository=repo,
+        signing=lambda: _signer(repo, trust_config),
+        boot_signing=lambda: open_rsa(selected.keys.key_uri, selected.directory, prompt_secret),
+        now=now(),
+        version=parse_version(requested) if requested else None,
+        policy=Policy(parse_version(floor) if floor else None, rollout),
+        gate=gate,
+        guard=Guard(repo.store, checkout, log, allow_regressions or is_free, fetch=not is_free),
+        dropped_architectures=dropped,
+    )
+    with DelayedProgressBar("publishing") as bar:
+        effects = cuts.SideEffects(
+            build=_build,
+            package=make_packages,
+            boot_test=boot_problems,
+            log=log,
+            clock=now,
+            progress=bar.advance,
+            on_total=bar.set_total,
+            generate_delta=generate_delta,
+            archive=lambda: _archive(root, selected, repo),
+        )
+        if gate:
+            qualify = staged_qualifier(
+                gate, lambda jobs: runs.Request(root, selected, repo.keys, channel, jobs, now)
+            )
+            effects = replace(effects, qualify=qualify)
+        result = cuts.cut(request, effects)
+    tag = _tag(checkout, selected, result)
+    print_admission(result.qualification, channel)
+    tally = Store(repo.store.directory).tally(result.manifest, rebuilders(trusted, repo.keys))
+    if as_json:
+        click.echo(json.dumps(_as_json(result, tally) | {"tag": tag}, indent=2))
+        return
+    click.echo(render(result, tally))
+    directory = repo.store.directory
+    size = sum(each.size for each in result.manifest.artifacts)
+    click.echo(
+        f"{result.version} is in {channel}, {size / 1_000_000:,.0f} MB, published in {directory}",
+        err=True,
+    )
+    if tag and checkout.own.origin():
+        branch = "HEAD " if checkout.own.branch() else ""
+        suggest("push its commit and tag", command=f"git push origin {branch}{tag}", err=True)
+    if checkout.hotfix_channel():
+        suggest("see which newer lines still lack the fix", command="./strake channels", err=True)
+    suggest("verify it", command="./strake verify", err=True)
+    suggest("collect its sources", command=f"./strake sources {result.version} DIR", err=True)
+    if not any(tally.count(each.name) for each in result.manifest.artifacts):
+        suggest("not reproduced yet", command=f"./strake reproduce {result.version}", err=True)
+
+
+def render(result: cuts.Result, tally: Tally) -> str:
+    """Format the artifacts and checks as a table. Digests are left to the manifest."""
+    rows = sorted(result.manifest.artifacts)
+    width = max(len(each.name) for each in rows)
+    lines = [f"{'artifact':<{width}}  {'bytes':>12}"]
+    for each in rows:
+        count = tally.count(each.name)
+        mark = f"  reproduced by {count}" if count else ""
+        if each.name in tally.mismatched:
+            mark = "  NOT REPRODUCED by a rebuilder"
+        lines.append(f"{each.name:<{width}}  {each.size:>12}{mark}")
+    passed = [v.check.name for v in result.check_results if not v.skipped]
+    skipped = [v.check.name for v in result.check_results if v.skipped]
+    lines += textwrap.wrap(f"checks passed: {', '.join(passed)}", 80, subsequent_indent="  ")
+    if skipped:
+        lines.append(f"skipped for this channel: {', '.join(skipped)}")
+    return "\n".join(lines)
+
+
+def _as_json(result: cuts.Result, tally: Tally) -> dict[str, object]:
+    return {
+        "version": str(result.version),
+        "commit": result.commit,
+        "manifest": result.manifest.digest,
+        "artifacts": [
+            {
+                "name": each.name,
+                "kind": each.kind,
+                "size": each.size,
+                "sha256": each.sha256,
+                "reproduced": tally.count(each.name),
+            }
+            for each in result.manifest.artifacts
+        ],
+        "checks": {
+            v.check.name: "skipped" if v.skipped else "passed" for v in result.check_results
+        },
+        "qualification": result.qualification.as_json() if result.qualification else None,
+    }
+
+
+def _tag(checkout: Checkout, brand: Brand, result: cuts.Result) -> str | None:
+    """Tag the release and return the tag. A failure is only a warning, since it is published."""
+    try:
+        checkout.tag(result.version, result.commit, brand.pretty_name(result.version))
+    except StrakeError as error:
+        log(f"warning: {error.message}" + (f"; {error.hint}" if error.hint else ""))
+        return None
+    log(f"tagged the commit as {checkout.tag_name(result.version)}")
+    return checkout.tag_name(result.version)
+
+
+def _tag_interrupted_cut(checkout: Checkout, brand: Brand, repository: Repository) -> None:
+    """Tag the tree's version, if the cut that published it made no tag."""
+    with suppress(StrakeError):  # The cut itself reports what is wrong with its inputs.
+        version = versions.load(checkout.built.root).version
+        name = checkout.tag_name(version)
+        if checkout.own.resolve(f"refs/tags/{name}") or not (state := repository.state()):
+            return
+        for channel in state.channel_names():
+            if commit := contents.published_commit(repository.store, state, channel, version):
+                checkout.tag(version, commit, brand.pretty_name(version))
+                log(f"added the missing tag {name} of the previous release")
+                return
+
+
+def _archive(root: Path, brand: Brand, repository: Repository) -> None:
+    log(f"archive the Debian packages in {repository.store.directory / archive.DIRECTORY}")
+    with download_bar("archive") as (_, progress):
+        missing = archive.save(root, brand, repository.store, store_dir(), progress)
+    if missing:
+        names = ", ".join(f"{each.name} {each.version}" for each in missing)
+        log(
+            "warning: this release cannot be rebuilt from the archive, because neither the cache "
+            f"nor a mirror supplied {names}"
+        )
+
+
+def _build(targets: Sequence[str]) -> None:
+    # Every cut changes the version, so the same steps rerun each time and can be timed as one run.
+    run_build(*targets, run=f"cut {len(targets)} targets")
+
+
+@contextmanager
+def _signer(repository: Repository, trust_config: Path | None) -> Iterator[ArtifactSigner]:
+    """Yield a keyless signer if the keyring has an identity and an OIDC token is available.
+
+    Otherwise yield a signer for the first artifacts key.
+    """
+    keyring = repository.keys.keyring
+    token = find_token() if keyring.keyless else None
+    if token:
+        config = trust_config.read_text("utf-8") if trust_config else None
+        with keyless_signer(token, config) as signer:
+            yield signer
+    else:
+        yield KeySigner(repository.keys.signers("artifacts")[0])

@@ -1,0 +1,130 @@
+"""`./strake diff`: show the changes between two releases."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from cli.commands.system.build import run_build
+from cli.options.architectures import ARCHITECTURE
+from cli.options.release_options import (
+    brand_dir,
+    complete_versions,
+    keys_option,
+    open_repository,
+    repository_option,
+)
+from cli.paths import CallerPath, resolve_from_caller
+from release.contents.artifacts import artifact_set
+from release.publishing import diff as differences
+from release.publishing import theme
+from release.repository import Repository
+from release.source_tree.versions import load
+from services.lib.errors import StrakeError
+from services.lib.release import architectures, variants
+from services.lib.release.variants import Variant
+from services.lib.release.version import parse_version
+from tools.brand import load_brand
+from tools.workspace import repo_root
+
+
+@click.command()
+@click.argument("before", required=False, shell_complete=complete_versions)
+@click.argument("after", required=False, shell_complete=complete_versions)
+@click.option(
+    "--arch",
+    type=ARCHITECTURE,
+    default=architectures.DEFAULT.name,
+    show_default=True,
+    help="The architecture to compare.",
+)
+@repository_option
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print the diff as JSON.")
+@click.option(
+    "--html",
+    "page",
+    type=CallerPath(dir_okay=False),
+    help="Write the diff to this HTML file.",
+)
+@click.option("--all", "everything", is_flag=True, help="Do not truncate long lists of changes.")
+def diff(
+    before: str | None,
+    after: str | None,
+    arch: str,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+    as_json: bool,
+    page: Path | None,
+    everything: bool,
+) -> None:
+    """Show the changes between releases BEFORE and AFTER.
+
+    Each is a version, or a directory that contains a release manifest. Without AFTER, the working
+    tree is built and compared. BEFORE defaults to the newest release.
+
+    The diff covers the download size of the update, security fixes listed in changelogs, packages,
+    kernel options, hardening, enabled units, library symbols, files (with line diffs of small text
+    files) and sizes. On x86-64, it covers the default flavor and the brand's kernel modules.
+
+    \b
+    ./strake diff                      show what the next release would change
+    ./strake diff 360.0.0 361.0.0
+    ./strake diff 360.0.0 361.0.0 --html changes.html
+    """
+    repo, variant = None, variants.of(architectures.named(arch))
+    if not before or not all(map(_is_directory, (before, after or before))):
+        repo = open_repository(repository, keys, brand)
+    old = _contents(before, repo, variant)
+    if after:
+        new = _contents(after, repo, variant)
+    else:
+        new = _unreleased(brand, variant)
+        old = replace(old, sizes={kind: old.sizes[kind] for kind in old.sizes if kind in new.sizes})
+    changes = differences.compare(old, new, differences.download_size(old, new))
+    try:
+        changes = differences.with_line_diffs(changes, old, new, differences.read_slot)
+    except StrakeError as error:
+        click.echo(f"note: line diffs of text files are not available: {error.message}", err=True)
+    if page is not None:
+        page.write_text(differences.render_page(changes, theme.load(brand_dir(brand))), "utf-8")
+        click.echo(f"written to {page}", err=True)
+    if as_json:
+        click.echo(json.dumps(changes.as_json(), indent=1))
+    elif page is None:
+        limit = None if everything else differences.DEFAULT_LIMIT
+        click.echo(differences.render(changes, limit))
+
+
+def _contents(
+    text: str | None, repository: Repository | None, variant: Variant
+) -> differences.ReleaseContents:
+    if text and _is_directory(text):
+        return differences.from_directory(resolve_from_caller(Path(text)), variant)
+    assert repository is not None
+    return differences.find(repository, parse_version(text) if text else None, variant)
+
+
+def _unreleased(name: str, variant: Variant) -> differences.ReleaseContents:
+    """Build the artifacts of the working tree that a diff needs."""
+    root, brand = repo_root(), load_brand(brand_dir(name))
+    if variant not in brand.variants:
+        raise click.UsageError(f"{brand.name} has no build for {variant}: leave out --arch")
+    version = load(root).version
+    built = artifact_set(root, brand, version)
+    artifacts = [built.by_kind(kind) for kind in differences.kinds(variant)]
+    has_drivers = variant.is_x86 and bool(brand.kernel_modules)
+    sboms = [each for each in built.specs if has_drivers and each.kind in differences.DRIVER_KINDS]
+    run_build(*dict.fromkeys(each.address for each in (*artifacts, *sboms)))
+    files = {each.kind: each.path(root) for each in artifacts}
+    title, paths = f"{brand.name}, not yet released", [each.path(root) for each in sboms]
+    return differences.from_build(title, version, files, variant, paths)
+
+
+def _is_directory(text: str) -> bool:
+    return os.sep in text or resolve_from_caller(Path(text)).is_dir()

@@ -1,0 +1,120 @@
+"""`./strake hotfix`: switch to a branch at the commit of a published release."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import click
+
+from cli.hints import suggest
+from cli.options.channel_name import require_channel
+from cli.options.checkout import open_checkout, warn_if_unsupported
+from cli.options.release_options import (
+    CHANNEL,
+    brand_dir,
+    complete_versions,
+    keys_option,
+    now,
+    open_repository,
+    repository_option,
+)
+from cli.progress.builds import log
+from release.signing.keys import Keyring
+from release.signing.keys.policy import DAYS, REBUILDERS
+from release.workflows.hotfix.start import Request, Started, start
+from services.lib.release.version import Version, parse_version
+from services.lib.text.plural import counted
+from tools.brand import load_brand
+from tools.workspace import repo_root, store_dir
+
+
+def _complete(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    channels = [item.value for item in CHANNEL.shell_complete(context, parameter, prefix)]
+    return [*channels, *complete_versions(context, parameter, prefix)]
+
+
+@click.command()
+@click.argument("release", metavar="CHANNEL|VERSION", shell_complete=_complete)
+@click.option(
+    "--for",
+    "channel",
+    type=CHANNEL,
+    help="The channel to cut the hotfix for.  [default: the release's own]",
+)
+@click.option(
+    "--without-gate",
+    is_flag=True,
+    help="Accept a release whose commands are too old to qualify the hotfix.",
+)
+@repository_option
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print the branch and the release as JSON.")
+def hotfix(
+    release: str,
+    channel: str | None,
+    without_gate: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+    as_json: bool,
+) -> None:
+    """Switch to a git branch at the commit of a channel's current release, or of VERSION.
+
+    The release's Debian packages are restored from the repository's archive, and the branch gets
+    your current keys and channels. Add the fix there, and cut it. Nothing is published or pushed.
+    An unfinished hotfix of the same release is resumed.
+
+    \b
+    ./strake hotfix stable
+    ./strake bump --only openssl && ./strake cut stable
+    ./strake hotfix 360.0.0                 any release, even a withdrawn one
+    ./strake hotfix stable --for lts2027    start a long-term line from stable
+    """
+    own = load_brand(brand_dir(brand))
+    base: Version | str = parse_version(release.removeprefix("v")) if "." in release else release
+    repo = open_repository(repository, keys, brand)
+    for name in (base, channel):
+        if isinstance(name, str):
+            require_channel(name, own, repo.keys.keyring)
+    checkout = open_checkout(repo_root(), brand)
+    request = Request(checkout, own, repo, base, store_dir(), channel or "", without_gate)
+    started = start(request, log)
+    warn_if_unsupported(own, started.channel, now())
+    if as_json:
+        click.echo(json.dumps(_as_json(started), indent=2))
+        return
+    how = "resumed" if started.resumed else "created"
+    click.echo(
+        f"{how} the branch {started.branch}, from {started.version} (commit {started.commit[:12]})"
+    )
+    if started.restored:
+        click.echo(f"restored {counted(started.restored, 'package')} from the archive")
+    _print_next_steps(started, repo.keys.keyring, is_product=checkout.product is not None)
+
+
+def _print_next_steps(started: Started, keyring: Keyring, *, is_product: bool) -> None:
+    suggest("add the fix", command="git cherry-pick -x COMMIT", err=True)
+    if started.tools.has_bump:
+        suggest("or update a package", command="./strake bump --only NAME", err=True)
+    if is_product:
+        suggest("or take a fixed base", command="./strake base update VERSION", err=True)
+    suggest("then publish it", command=f"./strake cut {started.channel}", err=True)
+    if keyring.qualification and started.tools.has_gate:
+        rules = keyring.qualification.rules(started.channel)
+        if names := [DAYS] * bool(rules.days) + [REBUILDERS] * bool(rules.rebuilders):
+            click.echo(f"that cut needs --waive {','.join(names)} --why REASON", err=True)
+    if started.previous != started.branch:
+        detach = "--detach " * all(char in "0123456789abcdef" for char in started.previous)
+        suggest("afterwards, go back", command=f"git switch {detach}{started.previous}", err=True)
+
+
+def _as_json(started: Started) -> dict[str, object]:
+    return {
+        "branch": started.branch,
+        "channel": started.channel,
+        "version": str(started.version),
+        "commit": started.commit,
+        "resumed": started.resumed,
+        "restored": started.restored,
+    }

@@ -1,0 +1,384 @@
+"""`./strake keys`: create, sign and rotate TUF root and targets metadata (the key ceremony)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from functools import partial, wraps
+from pathlib import Path
+from typing import TypeVar, cast
+
+import click
+
+from cli.commands.releases.add_channel import add_channel
+from cli.groups import SubcommandGroup
+from cli.hints import suggest
+from cli.options.key_services import service_option, service_uri, uri_option
+from cli.options.release_options import brand_dir, keys_dir, keys_option, now, prompt_secret
+from cli.paths import CallerPath, with_product_paths
+from release.contents.artifacts import DEFAULT_BRAND
+from release.signing.keys import (
+    KeyDirectory,
+    KeysError,
+    MetadataDraft,
+    discard_test_keys,
+    generate_keyring,
+    has_own_keys,
+    is_test_key,
+    load_keyring,
+    make_test_keyring,
+    require_key_directory,
+    write_keyring,
+)
+from release.signing.keys.keyring import FILE, KeyEntry
+from release.signing.keys.policy import LISTS, LONG, SHORT, QualificationPolicy
+from release.signing.keys.replacement import online_keys, provide_online_keys, replace_keys
+from release.signing.keys.service import ServiceUri
+from release.signing.keys.setup import add_policy
+from services.lib.trust.layout import labelled_keys
+from tools.brand import load_brand
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+def _key_directory_argument(function: _Command) -> _Command:
+    """Add DIRECTORY, `--keys` and `--brand`, and pass the resolved key directory as `directory`."""
+
+    @wraps(function)
+    def wrapper(directory: Path | None, keys: Path | None, brand: str, **options: object) -> object:
+        return function(directory=keys_dir(directory or keys, brand), **options)
+
+    argument = click.argument("directory", type=CallerPath(file_okay=False), required=False)
+    return cast(_Command, argument(keys_option(wrapper)))
+
+
+@click.group(cls=SubcommandGroup)
+def keys() -> None:
+    """Manage the keys that sign releases.
+
+    \b
+    ./strake keys init --generate --brand acme     generate keys; then move them offline
+    ./strake keys sign --key root-2 --brand acme   add a signature; each key holder runs this
+    ./strake keys show --brand acme                list keys, missing signatures and expiry
+    ./strake keys rotate --brand acme              apply keyring.toml edits, or renew
+    ./strake keys replace --service vault:transit/acme   move online keys to a key service
+    ./strake keys gate --brand acme                require qualification in an older keyring
+    ./strake keys add-channel lts2027 --brand acme  add a key for a channel of your own
+
+    A brand's key directory is os/brands/BRAND/trust, unless you pass --keys DIR. It contains every
+    version of the TUF root and targets metadata, and keyring.toml, which gives the URI of each
+    private key (file:, env:, pkcs11:, awskms:, vault:, command: or test:). Apart from generated key
+    files it has no secrets, so key holders can pass it around. The next cut or refresh publishes
+    fully signed metadata.
+    """
+
+
+keys.add_command(add_channel)
+
+
+@keys.command()
+@_key_directory_argument
+@click.option(
+    "--test", is_flag=True, help="Use the publicly known test keys, which only alpha accepts."
+)
+@click.option("--generate", is_flag=True, help="Generate key files in DIRECTORY/private.")
+@click.option("--roots", default=3, help="Number of root keys to generate.  [default: 3]")
+@click.option("--threshold", default=2, help="Number of root keys that must sign.  [default: 2]")
+@click.option(
+    "--passphrase", is_flag=True, help="Prompt for a passphrase to encrypt the key files."
+)
+@service_option
+def init(
+    directory: Path,
+    test: bool,
+    generate: bool,
+    roots: int,
+    threshold: int,
+    passphrase: bool,
+    service: str | None,
+) -> None:
+    """Create a key directory with the first, unsigned root and targets metadata.
+
+    Without --test or --generate, keyring.toml must already exist. --test also signs the metadata.
+    --generate replaces the test keys that a new brand starts with. Both write a keyring that
+    requires qualification for beta and stable.
+
+    With --service, only the root and targets keys are files. The others are in the key service,
+    under names such as PREFIX-alpha-1.
+    """
+    if service is not None and not generate:
+        raise click.UsageError("--service needs --generate")
+    prefix = None if service is None else service_uri(service, directory)
+    if test and generate:
+        raise click.UsageError("choose one of --test and --generate")
+    if test or generate:
+        _create_keyring(directory, None if test else (roots, threshold), passphrase, prefix)
+    key_directory = KeyDirectory(directory, prompt_secret)
+    if key_directory.roots():
+        message = f"{directory} already has root metadata"
+        if has_own_keys(directory):
+            raise KeysError(message, "draft the next version", command="./strake keys rotate")
+        raise KeysError(
+            message, "replace its test keys with your own", command="./strake keys init --generate"
+        )
+    key_directory.draft(now())
+    drafts = key_directory.sign(key_directory.ceremony_keys()) if test else key_directory.drafts()
+    click.echo(with_product_paths(f"the key directory is {directory}"))
+    if generate:
+        click.echo(
+            "private keys are in its private/ folder: move the root and targets keys offline"
+        )
+    _print_drafts(drafts)
+
+
+def _default_policy() -> QualificationPolicy:
+    """Return the policy of a new keyring: the long list for the default brand, else the short."""
+    params = click.get_current_context().params
+    own = keys_dir(params["directory"] or params["keys"], params["brand"]).resolve().parent
+    brand = own.name if (own / "brand.toml").is_file() else params["brand"]
+    return QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
+
+
+def _own_channels(directory: Path) -> tuple[str, ...]:
+    """Return the channels that the brand of a key directory defines."""
+    own = directory.resolve().parent
+    if not (own / "brand.toml").is_file():
+        own = brand_dir(click.get_current_context().params["brand"])
+    return tuple(load_brand(own).lines)
+
+
+def _create_keyring(
+    path: Path, roots: tuple[int, int] | None, passphrase: bool, prefix: ServiceUri | None
+) -> None:
+    """Write a keyring. `roots` is (root key count, threshold), or None for the test keys."""
+    if has_own_keys(path):
+        load_keyring(path)
+        if prefix:
+            raise KeysError(
+                f"{path} already has a keyring",
+                "move its keys to the service",
+                command="./strake keys replace --service PREFIX",
+            )
+        raise KeysError(
+            f"{path} already has a keyring",
+            "rotate the keys instead",
+            command="./strake keys rotate",
+        )
+    require_key_directory(path)
+    kept = load_keyring(path).qualification if (path / FILE).exists() else None
+    policy = kept or _default_policy()
+    if roots is None:
+        write_keyring(path, make_test_keyring(policy))
+        return
+    secret = prompt_secret("passphrase for the new keys") if passphrase else ""
+    provide = partial(provide_online_keys, prefix, path, log=click.echo) if prefix else None
+    if provide:
+        path.mkdir(parents=True, exist_ok=True)  # A command's path may lead through it.
+    keyring = generate_keyring(path, *roots, secret, policy, _own_channels(path), provide)
+    if discard_test_keys(path):
+        click.echo("the test keys were removed; a repository signed with them cannot be migrated:")
+        click.echo("publish to a new --repository, and reinstall existing machines")
+    write_keyring(path, keyring)
+
+
+@keys.command()
+@_key_directory_argument
+@click.option(
+    "--checks",
+    type=click.Choice(LISTS),
+    help="The list of checks.  [default: long for strake, short for other brands]",
+)
+@click.option("--passphrase", is_flag=True, help="Prompt for a passphrase to encrypt the new key.")
+def gate(directory: Path, checks: str | None, passphrase: bool) -> None:
+    """Require qualification for beta and stable, in a keyring that has no policy yet.
+
+    Adds [qualification] to keyring.toml, generates a key that signs test results and cannot
+    publish, and drafts targets metadata that lists this key. The holder of the targets key must
+    then sign. Machines and published releases are not affected.
+    """
+    if policy := load_keyring(directory).qualification:
+        if checks not in (None, policy.checks):
+            raise KeysError(
+                f"{directory / FILE} already requires the {policy.checks} list",
+                f'set checks = "{checks}" in its table [qualification]',
+            )
+    else:
+        policy = QualificationPolicy(checks) if checks else _default_policy()
+        secret = prompt_secret("passphrase for the new key") if passphrase else ""
+        certified = KeyDirectory(directory, prompt_secret).known_keys()
+        if entry := add_policy(directory, policy, secret, certified):
+            click.echo(f"added the key {entry.name}, {entry.uri}, which signs test results")
+    click.echo(f"beta and stable require the {policy.checks} list of checks")
+    key_directory = KeyDirectory(directory, prompt_secret)
+    drafts = key_directory.draft(now())
+    if drafts and not has_own_keys(directory):
+        drafts = key_directory.sign(key_directory.ceremony_keys())
+    _print_drafts(drafts)
+
+
+@keys.command()
+@_key_directory_argument
+@service_option
+@uri_option
+@click.option(
+    "--key",
+    "names",
+    multiple=True,
+    help="Replace this key of the keyring; may be repeated.  [default: all online keys]",
+)
+def replace(directory: Path, service: str | None, uri: str | None, names: tuple[str, ...]) -> None:
+    """Replace keys with new ones in a key service, and draft the metadata that lists them.
+
+    Without --key, this replaces every key except those of root, targets and rebuilders, and those
+    that are in such a service already. The holders of the offline keys must then sign.
+
+    \b
+    ./strake keys replace --service vault:transit/acme
+    ./strake keys replace --service awskms:alias/acme --key stable-1
+    ./strake keys replace --key stable-2 --uri 'vault:transit/acme-stable-2?version=2'
+    """
+    if (service is None) == (uri is None):
+        raise click.UsageError("pass one of --service and --uri")
+    if uri is not None and len(names) != 1:
+        raise click.UsageError("--uri needs exactly one --key")
+    place = service_uri(service or uri or "", directory)
+    key_directory = KeyDirectory(directory, prompt_secret)
+    if not has_own_keys(directory):
+        raise KeysError(
+            f"{directory} has only test keys, which cannot be rotated",
+            "start with your own",
+            command="./strake keys init --generate --service PREFIX",
+        )
+    entries = _named(key_directory, names) or online_keys(key_directory.keyring, place)
+    for each in replace_keys(key_directory, entries, place, click.echo, is_prefix=uri is None):
+        click.echo(f"{each.new.name} replaces {each.old.name}")
+        if each.retired:
+            click.echo(
+                f"  {each.old.name} stays listed as a public key, so that what it signed still "
+                f"verifies; if it was stolen, remove it from {FILE} and rotate"
+            )
+    if not entries:
+        click.echo("all online keys are in such a service already; to replace one, pass --key")
+    drafts = KeyDirectory(directory, prompt_secret).draft(now())
+    _print_drafts(drafts)
+    if drafts:
+        suggest(
+            "once that is complete, commit it, and publish it with access to all the new keys",
+            command="./strake refresh",
+        )
+
+
+def _named(key_directory: KeyDirectory, names: Iterable[str]) -> list[KeyEntry]:
+    known = {entry.name: entry for entry in key_directory.keyring.keys}
+    for name in names:
+        if name not in known:
+            raise KeysError(f"no key {name} in the keyring", f"its keys are: {', '.join(known)}")
+    return [known[name] for name in dict.fromkeys(names)]
+
+
+@keys.command()
+@_key_directory_argument
+@click.option("--renew", is_flag=True, help="Extend the expiry even if no key has changed.")
+def rotate(directory: Path, renew: bool) -> None:
+    """Draft new root and targets metadata to match keyring.toml.
+
+    A new root must be signed by a threshold of both the old and the new root keys.
+    """
+    key_directory = KeyDirectory(directory, prompt_secret)
+    drafts = key_directory.draft(now(), ("root", "targets") if renew else ())
+    if not drafts:
+        click.echo("nothing to do: root and targets already match the keyring")
+    _print_drafts(drafts)
+
+
+@keys.command()
+@_key_directory_argument
+@click.option(
+    "--key", "names", multiple=True, help="Sign with this key from the keyring; may be repeated."
+)
+@click.option("--all", "all_keys", is_flag=True, help="Sign with every available key.")
+def sign(directory: Path, names: tuple[str, ...], all_keys: bool) -> None:
+    """Sign the newest root and targets metadata."""
+    key_directory = KeyDirectory(directory, prompt_secret)
+    named = _named(key_directory, names)
+    if not names and not all_keys:
+        raise click.UsageError("pass --key or --all")
+    entries = key_directory.ceremony_keys() if all_keys else named
+    _print_drafts(key_directory.sign(entries))
+
+
+@keys.command()
+@_key_directory_argument
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def show(directory: Path, as_json: bool) -> None:
+    """List the keys and their roles, missing signatures, and expiry dates."""
+    key_directory = KeyDirectory(directory, prompt_secret)
+    drafts = key_directory.drafts()
+    test_keys = {
+        entry.name for entry in key_directory.keyring.keys if entry.uri.startswith("test:")
+    }
+    for root in key_directory.roots()[-1:]:
+        keys_of_root = labelled_keys(root.signed).values()
+        test_keys |= {key.keyid[:12] for key in keys_of_root if is_test_key(key)}
+    if as_json:
+        click.echo(json.dumps(_as_json(key_directory, drafts, test_keys), indent=2))
+        return
+    width = max(len(entry.name) for entry in key_directory.keyring.keys)
+    for entry in key_directory.keyring.keys:
+        mark = "  TEST KEY" if entry.name in test_keys else ""
+        roles = ", ".join(entry.roles)
+        click.echo(f"{entry.name:<{width}}  {roles:<22}  {entry.uri or entry.public}{mark}")
+    _print_drafts(drafts)
+
+
+def _print_drafts(drafts: Iterable[MetadataDraft]) -> None:
+    missing: dict[str, None] = {}
+    for draft in drafts:
+        state = "complete" if draft.complete else "INCOMPLETE"
+        verb = "EXPIRED" if draft.expires < now() else "expires"
+        click.echo(f"{draft.role} {draft.version}: {state}, {verb} {draft.expires:%Y-%m-%d}")
+        for each in draft.signatures:
+            signed = ", ".join(each.signed) or "no signatures yet"
+            click.echo(f"  {each.key_set}: {len(each.signed)} of {each.threshold} ({signed})")
+            if not each.complete:
+                click.echo(f"  may still sign: {', '.join(each.unsigned)}")
+                missing |= dict.fromkeys(each.unsigned)
+    for first in list(missing)[:1]:
+        suggest(
+            "next, each holder signs with their key", command=f"./strake keys sign --key {first}"
+        )
+
+
+def _as_json(
+    key_directory: KeyDirectory, drafts: Iterable[MetadataDraft], test_keys: set[str]
+) -> dict[str, object]:
+    return {
+        "keys": [
+            {
+                "name": entry.name,
+                "roles": list(entry.roles),
+                "uri": entry.uri,
+                "public": entry.public,
+                "test": entry.name in test_keys,
+            }
+            for entry in key_directory.keyring.keys
+        ],
+        "documents": [
+            {
+                "role": draft.role,
+                "version": draft.version,
+                "complete": draft.complete,
+                "expires": f"{draft.expires:%Y-%m-%dT%H:%M:%SZ}",
+                "signatures": [
+                    {
+                        "by": each.key_set,
+                        "threshold": each.threshold,
+                        "signed": list(each.signed),
+                        "missing": list(each.unsigned),
+                    }
+                    for each in draft.signatures
+                ],
+            }
+            for draft in drafts
+        ],
+    }

@@ -1,0 +1,97 @@
+"""`./strake log`: show the history of the channels."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import textwrap
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import click
+
+from cli.options.release_options import CHANNEL, keys_option, pinned_root
+from cli.options.repository_reader import history_session, location_option, root_option
+from release.repository import channel_log
+from services.lib.trust import Withdrawal
+from services.lib.trust.layout import format_time
+
+
+@click.command()
+@click.argument("names", metavar="[CHANNEL]...", type=CHANNEL, nargs=-1)
+@click.option(
+    "-n",
+    "--max-count",
+    type=click.IntRange(1),
+    metavar="N",
+    help="Show only the newest N releases of each channel.",
+)
+@click.option("--oneline", is_flag=True, help="Print one line for each release.")
+@location_option
+@root_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@keys_option
+def log(
+    names: tuple[str, ...],
+    max_count: int | None,
+    oneline: bool,
+    repository: str | None,
+    root: Path | None,
+    as_json: bool,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Show the releases of each CHANNEL with their notes, newest first.
+
+    The default is all channels. Withdrawn releases are listed after the others. To see what
+    changed between two releases, use ./strake diff.
+    """
+    with history_session(repository, brand, pinned_root(root, keys, brand)) as session:
+        channels = {
+            name: (
+                list(itertools.islice(channel_log.entries(session, name), max_count)),
+                session.channel(name).withdrawn,
+            )
+            for name in names or session.channel_names()
+        }
+    if as_json:
+        document = {name: _as_json(*found) for name, found in channels.items()}
+        click.echo(json.dumps({"channels": document}, indent=2))
+        return
+    lines: list[str] = []
+    for name, (entries, withdrawn) in channels.items():
+        for entry in entries:
+            lines += [_one_line(entry)] if oneline else _paragraphs(entry)
+        if not entries:
+            lines.append(f"{name} has no release")
+        lines += (
+            f"{each.version} was withdrawn from {name} on {each.when:%Y-%m-%d}: {each.why}"
+            for each in withdrawn
+        )
+    click.echo("\n".join(lines).rstrip() or "no release has been published")
+
+
+def _one_line(entry: channel_log.Entry) -> str:
+    return f"{entry.channel:<7} {entry.version!s:<12}{entry.since:%Y-%m-%d}  {entry.title}"
+
+
+def _paragraphs(entry: channel_log.Entry) -> Iterator[str]:
+    yield click.style(f"release {entry.version} ({entry.channel})", fg="yellow")
+    yield f"Date:     {entry.since:%Y-%m-%d %H:%M:%S %z}"
+    yield f"Manifest: {entry.manifest.digest}"
+    text = f"{entry.title}\n\n{entry.notes}".rstrip()
+    yield f"\n{textwrap.indent(text, '    ')}\n"
+
+
+def _as_json(entries: Sequence[channel_log.Entry], withdrawn: Sequence[Withdrawal]) -> object:
+    releases = [
+        {
+            "version": str(entry.version),
+            "since": format_time(entry.since),
+            "manifest": entry.manifest.digest,
+            "title": entry.title,
+            "notes": entry.notes,
+        }
+        for entry in entries
+    ]
+    return {"releases": releases, "withdrawn": [each.as_fields() for each in withdrawn]}

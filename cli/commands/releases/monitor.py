@@ -1,0 +1,162 @@
+"""`./strake monitor`: tell from outside whether a repository is about to expire."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import sys
+import tempfile
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import click
+
+from cli.hints import suggest
+from cli.options.release_options import brand_dir, keys_option, now, open_keys
+from cli.paths import CallerPath
+from release.assurance.verify.expiry import OK, STATES, RoleExpiry, expiries
+from release.signing.keys import Keyring
+from services.lib import trust
+from services.lib.cli.table import format_table
+from services.lib.errors import StrakeError
+from services.lib.http.errors import without_secrets
+from services.lib.text.plural import counted
+from services.lib.trust.layout import format_time
+from tools.brand import load_brand
+
+_FAILED = "failed"
+_EXPIRY_STATUS = 3
+_OFFLINE = ("root", "targets")
+
+
+@dataclass(frozen=True, slots=True)
+class _Report:
+    url: str
+    roles: tuple[RoleExpiry, ...] = ()
+    error: StrakeError | None = None
+
+    def state(self, moment: datetime.datetime) -> str:
+        if self.error:
+            return _FAILED
+        return max((role.state(moment) for role in self.roles), key=STATES.index)
+
+
+@click.command()
+@click.argument("urls", nargs=-1, metavar="[URL]...")
+@click.option(
+    "--hours",
+    type=click.IntRange(1, 100_000),
+    help="Report what expires within this time.  [default: depends on the role's lifetime]",
+)
+@click.option(
+    "--root",
+    type=CallerPath(dir_okay=False, exists=True),
+    help="The trusted TUF root.  [default: the first in the key directory]",
+)
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def monitor(
+    urls: tuple[str, ...],
+    hours: int | None,
+    root: Path | None,
+    keys: Path | None,
+    brand: str,
+    as_json: bool,
+) -> None:
+    """Check that the repository at each public URL is valid, and is not about to expire.
+
+    It reads and verifies the metadata as a machine does, and needs no private key and no
+    credentials. Without URL, it checks the URLs under [channels] in brand.toml. Run it every hour,
+    on a host that does not depend on your CI system.
+
+    \b
+    ./strake monitor --brand acme
+    ./strake monitor https://releases.example.org --root 1.root.json --json
+
+    Exits with status 3 if something has expired or is overdue for renewal, and with 1 if a
+    repository cannot be reached or verified.
+    """
+    if not all(map(trust.is_url, urls)):
+        raise click.UsageError("pass the URL that machines use, which begins with https://")
+    if root:
+        pinned, keyring = root.read_bytes(), Keyring(())
+    else:
+        directory = open_keys(keys, brand)
+        pinned, keyring = directory.complete_roots()[0].to_bytes(), directory.keyring
+    given = urls or load_brand(brand_dir(brand)).channels.values()
+    moment = now()
+    reports = [
+        _check(url, pinned, keyring, moment, hours)
+        for url in dict.fromkeys(each.rstrip("/") for each in given)
+    ]
+    worst = max((each.state(moment) for each in reports), key=(*STATES, _FAILED).index)
+    if as_json:
+        repositories = [_as_json(each, moment) for each in reports]
+        click.echo(json.dumps({"state": worst, "repositories": repositories}, indent=2))
+    else:
+        for each in reports:
+            _print(each, moment)
+    if worst != OK:
+        sys.exit(1 if worst == _FAILED else _EXPIRY_STATUS)
+
+
+def _check(
+    url: str, root: bytes, keyring: Keyring, moment: datetime.datetime, hours: int | None
+) -> _Report:
+    try:
+        source = replace(trust.Source.at(url), expiry=trust.Expiry(ignore=True))
+        with (
+            tempfile.TemporaryDirectory() as cache,
+            trust.session(Path(cache), root, source, moment) as session,
+        ):
+            roles = tuple(expiries(session, keyring.lifetime_days))
+    except StrakeError as error:
+        return _Report(without_secrets(url), error=error)
+    if hours:
+        roles = tuple(replace(each, notice=datetime.timedelta(hours=hours)) for each in roles)
+    return _Report(without_secrets(url), roles)
+
+
+def _print(report: _Report, moment: datetime.datetime) -> None:
+    click.echo(f"{report.url}: {report.state(moment)}")
+    if report.error:
+        click.echo(report.error.render(), err=True)
+        return
+    rows = [
+        (f"  {each.role}", each.state(moment), format_time(each.expires), _left(each, moment))
+        for each in report.roles
+    ]
+    click.echo(format_table(rows))
+    overdue = {each.role for each in report.roles if each.state(moment) != OK}
+    if online := sorted(overdue.difference(_OFFLINE)):
+        text = (
+            f"hint: check the scheduled jobs and any cache, or with the keys of {', '.join(online)}"
+        )
+        suggest(text, command="./strake refresh", err=True)
+    if not overdue.isdisjoint(_OFFLINE):
+        text = "hint: the holders of the offline keys must sign again"
+        suggest(text, command="./strake keys rotate --renew", err=True)
+
+
+def _left(role: RoleExpiry, moment: datetime.datetime) -> str:
+    span = abs(role.expires - moment)
+    hours = span // datetime.timedelta(hours=1)
+    text = counted(span.days, "day") if span.days >= 2 else counted(hours, "hour")
+    return f"in {text}" if role.expires > moment else f"{text} ago"
+
+
+def _as_json(report: _Report, moment: datetime.datetime) -> dict[str, object]:
+    return {
+        "url": report.url,
+        "state": report.state(moment),
+        "error": report.error.message if report.error else None,
+        "roles": [
+            {
+                "role": each.role,
+                "state": each.state(moment),
+                "expires": format_time(each.expires),
+                "seconds_left": int((each.expires - moment).total_seconds()),
+            }
+            for each in report.roles
+        ],
+    }

@@ -1,0 +1,368 @@
+"""`./strake qualify`: run a channel's checks on a published release, or on the work tree."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+
+import click
+
+from cli.commands.releases import schedule
+from cli.commands.system.build import run_build
+from cli.hints import shell_path, suggest
+from cli.options.channel_name import ChannelName, require_channel
+from cli.options.release_options import (
+    brand_dir,
+    complete_versions,
+    keys_option,
+    now,
+    open_keys,
+    prompt_secret,
+    source_location,
+)
+from cli.options.repository_reader import history_session, location_option
+from cli.paths import CallerPath, assembled_product, resolve_from_caller
+from release.assurance.qualification.evidence import RESULTS
+from release.assurance.qualification.gate import TURN_ON
+from release.assurance.qualification.record import Status
+from release.contents.artifacts import DEFAULT_BRAND
+from release.repository import Store
+from release.repository.bucket import BucketError, path_at
+from release.signing.keys import open_signer
+from release.signing.keys.keyring import QUALIFIERS
+from release.signing.keys.policy import GATED, LONG, SHORT, QualificationPolicy
+from release.source_tree.git import WorkTree
+from services.lib.release.version import parse_version
+from services.lib.trust import Session, is_url
+from services.lib.trust.layout import CHANNELS, previous_channel
+from tests.runner import plan, report, runs, subjects
+from tests.runner.errors import QualifyError
+from tests.runner.ledger import SignedLedger
+from tests.runner.runner import Run
+from tests.runner.signer import qualifier, secret_variables
+from tools.brand import load_brand
+from tools.workspace import repo_root
+
+
+@dataclass(frozen=True, slots=True)
+class _Choice:
+    """The options that choose checks, and what to do with them."""
+
+    only: tuple[str, ...]
+    shard: tuple[int, int] | None
+    retry: bool
+    list_only: bool
+    as_json: bool
+
+    def apply(
+        self, request: runs.Request, policy: QualificationPolicy
+    ) -> tuple[runs.Request, Sequence[plan.Job]]:
+        """Return the request with the checks to report, and the checks to run here."""
+        required = plan.required(policy, request.channel)
+        chosen = plan.named(policy, self.only) if self.only else required
+        covered = tuple(dict.fromkeys((*required, *chosen)))
+        mine = plan.share(chosen, *self.shard) if self.shard else chosen
+        if self.shard and not mine:
+            click.echo("this share is empty, because there are more hosts than checks", err=True)
+        return replace(request, jobs=covered), mine
+
+    def options(self, request: runs.Request) -> list[str]:
+        """Return the options that choose the same checks, directory and key, quoted for a shell."""
+        values = {
+            "--only": ",".join(self.only),
+            "--shard": "/".join(map(str, self.shard or ())),
+            "--output": shell_path(request.output) if request.output else "",
+            # Other URIs may contain a PIN.
+            "--key": shlex.quote(request.key) if request.key.startswith(("file:", "env:")) else "",
+        }
+        return [f"{option} {value}" for option, value in values.items() if value]
+
+
+def _parse_shard(
+    context: click.Context, parameter: click.Parameter, text: str | None
+) -> tuple[int, int] | None:
+    if text is None:
+        return None
+    match = re.fullmatch(r"([0-9]{1,3})/([0-9]{1,3})", text)
+    if not match or not 1 <= int(match[1]) <= int(match[2]):
+        raise click.BadParameter("expected this host's number and the count, such as 1/3")
+    return int(match[1]), int(match[2])
+
+
+@click.command()
+@click.argument("version", required=False, shell_complete=complete_versions)
+@click.option(
+    "--for",
+    "channel",
+    type=ChannelName(GATED),
+    help="The channel whose checks to run.  [default: the release's next one, or beta]",
+)
+@click.option("--newest", is_flag=True, help="Test the newest release of the channel before it.")
+@click.option("--only", metavar="NAME", multiple=True, help="Run only this check; may be repeated.")
+@click.option("--shard", metavar="I/N", callback=_parse_shard, help="Run share I of N hosts.")
+@click.option("--retry", is_flag=True, help="Also run the checks that have failed.")
+@click.option(
+    "--changed-since",
+    metavar="REV",
+    help="For the work tree: run the checks that its changes since this commit can affect.",
+)
+@click.option("--list", "list_only", is_flag=True, help="Run nothing; show each check's state.")
+@click.option(
+    "--add",
+    "additions",
+    type=CallerPath(exists=True),
+    multiple=True,
+    help="Run nothing; add another host's result, or its --output directory; may be repeated.",
+)
+@click.option(
+    "--output",
+    type=CallerPath(file_okay=False),
+    help=f"Where results, logs and reports go.  [default: {runs.OUTPUT}/BRAND_VERSION]",
+)
+@click.option("--key", metavar="URI", help="The key that signs results.  [default: the keyring's]")
+@click.option(
+    "--daily",
+    "scheduler",
+    type=click.Choice(list(schedule.TEMPLATES)),
+    help="Run nothing; print a systemd timer, cron line or CI job that runs --newest daily.",
+)
+@location_option
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print each check's state as JSON.")
+def qualify(
+    version: str | None,
+    channel: str | None,
+    newest: bool,
+    only: tuple[str, ...],
+    shard: tuple[int, int] | None,
+    retry: bool,
+    changed_since: str | None,
+    list_only: bool,
+    additions: tuple[Path, ...],
+    output: Path | None,
+    key: str | None,
+    scheduler: str | None,
+    repository: str | None,
+    keys: Path | None,
+    brand: str,
+    as_json: bool,
+) -> None:
+    """Run a channel's checks on the published files of VERSION, and sign the results.
+
+    ./strake promote requires these results. Each is added to the repository as soon as its check
+    ends, so you can interrupt the command and run it again. Without VERSION or --newest, the checks
+    test the work tree, and nothing is signed.
+
+    \b
+    ./strake qualify 401.0.0 --for beta
+    ./strake qualify 401.0.0 --for beta --shard 1/3     on the first of three hosts
+    ./strake qualify --for beta --daily systemd | sh    install a timer
+    ./strake qualify --changed-since origin/main        test a change
+
+    Exits with status 1 unless every chosen check has passed or is not applicable.
+    """
+    is_release = bool(version or newest or scheduler)
+    for is_wrong, message in (
+        (version and (newest or scheduler), "VERSION excludes --newest and --daily"),
+        (changed_since is not None and is_release, "--changed-since is only for the work tree"),
+        ((additions or key) and not is_release, "--add and --key need a VERSION"),
+        (additions and list_only, "choose one of --add and --list"),
+        (
+            scheduler and (additions or list_only or retry),
+            "--daily excludes --add, --list, --retry",
+        ),
+    ):
+        if is_wrong:
+            raise click.UsageError(message)
+    own, key_directory = load_brand(brand_dir(brand)), open_keys(keys, brand)
+    if channel:
+        require_channel(channel, own, key_directory.keyring)
+    request = runs.Request(
+        repo_root(), own, key_directory, channel or GATED[0], (), now, output, key or ""
+    )
+    names = tuple(name for each in only for name in each.split(","))
+    choice = _Choice(names, shard, retry, list_only, as_json)
+    policy = key_directory.keyring.qualification
+    if not is_release:
+        default = QualificationPolicy(LONG if brand == DEFAULT_BRAND else SHORT)
+        _qualify_work_tree(request, policy or default, choice, changed_since)
+        return
+    if policy is None:
+        message = "the keyring has no policy, and no key that signs test results"
+        raise QualifyError(message, "turn the gate on", command=TURN_ON)
+    location = source_location(repository, brand)
+    if scheduler:
+        choice.apply(request, policy)  # A wrong name must not show only when the timer fires.
+        task = _daily_task(request, choice, location, keys)
+        click.echo(schedule.TEMPLATES[scheduler](task), nl=False)
+        return
+    with history_session(location, brand, key_directory.complete_roots()[-1].to_bytes()) as session:
+        if release := _find(session, version, request.channel, choice):
+            following = dict(pairwise(CHANNELS)).get(release.channel, release.channel)
+            request = replace(request, channel=channel or following)
+            _qualify_release(request, policy, choice, release, location, additions)
+
+
+def _find(
+    session: Session, version: str | None, channel: str, choice: _Choice
+) -> subjects.Published | None:
+    if version:
+        return subjects.find(session, parse_version(version))
+    release = subjects.newest_before(session, channel)
+    if release and release.channel == previous_channel(channel):
+        return release
+    click.echo(
+        f"nothing to do: no release of {previous_channel(channel)} awaits {channel}", err=True
+    )
+    if choice.as_json:
+        click.echo(json.dumps({"version": None, "channel": channel, "checks": []}, indent=2))
+    return None
+
+
+def _qualify_release(
+    request: runs.Request,
+    policy: QualificationPolicy,
+    choice: _Choice,
+    release: subjects.Published,
+    location: str,
+    additions: Sequence[Path],
+) -> None:
+    request, chosen = choice.apply(request, policy)
+    run, ledger, prepare = runs.of_published(request, release, location)
+    version, channel = release.manifest.version, request.channel
+    for text in ledger.rejected:
+        click.echo(f"not counted: {text}", err=True)
+    store = None if choice.list_only else _writable_store(release.session, location)
+    if store or os.path.isdir(location):  # Like `promote`, do not rely on the index.
+        ledger.include(RESULTS.read(store or Store(Path(location)), version))
+    if choice.list_only:
+        _print(run, chosen, choice, str(version), channel)
+        return
+    if store:
+        ledger.publish_to(store)
+    elif additions:
+        raise QualifyError(
+            f"cannot add results to {location}", "pass a writable directory or bucket"
+        )
+    if additions:
+        _add(ledger, additions)
+        run.add_logs(additions)
+        chosen = ()
+    elif run.pending(chosen, choice.retry):
+        here = resolve_from_caller(Path())
+        given = open_signer(request.key, here, prompt_secret) if request.key else None
+        ledger.sign_with(qualifier(request.keys, given))
+    run.complete(chosen, choice.retry, prepare)
+    if store:  # Other shards may have added results meanwhile.
+        ledger.include(RESULTS.read(store, version))
+        ledger.publish_to(store)
+        run.write_reports()
+    _print(run, request.jobs, choice, str(version), channel)
+    again = f"./strake qualify {version} --for {channel}"
+    if ledger.unpublished:
+        add = f"{again} --add {shell_path(run.directory)}"
+        click.echo(f"copy the results to the repository's host, and add them: {add}", err=True)
+    if additions:
+        chosen = [job for job in request.jobs if run.finding(job).status is Status.FAILED]
+    _exit_unless_met(run, chosen, " ".join([again, *choice.options(request)]))
+    required = plan.required(policy, channel)
+    if left := sum(run.finding(job).blocks for job in required):
+        suggest(f"{channel} requires {left} more", command=again, err=True)
+    elif not ledger.unpublished and release.channel != channel:
+        promote = f"./strake promote {version} {release.channel} {channel}"
+        suggest(f"{version} has passed the checks of {channel}", command=promote, err=True)
+
+
+def _writable_store(session: Session, location: str) -> Store | None:
+    if is_url(location) or session.source.is_export:
+        return None
+    store = Store(path_at(location))
+    try:
+        store.probe()
+    except BucketError as error:
+        click.echo(f"warning: the results cannot be added: {error.message}", err=True)
+        return None
+    return store if store.is_bucket or os.access(location, os.W_OK) else None
+
+
+def _qualify_work_tree(
+    request: runs.Request, policy: QualificationPolicy, choice: _Choice, since: str | None
+) -> None:
+    _, chosen = choice.apply(request, policy)
+    if since is not None:
+        count = len(chosen)
+        chosen = plan.affected(chosen, WorkTree(request.root).changed_since(since))
+        click.echo(f"the changes since {since} affect {len(chosen)} of {count} checks", err=True)
+    request = replace(request, jobs=chosen)
+    run, prepare = runs.of_work_tree(request, lambda targets: run_build(*targets))
+    if not choice.list_only:
+        run.complete(chosen, True, prepare)
+    _print(run, chosen, choice, None, request.channel)
+    if not choice.list_only:
+        _exit_unless_met(run, chosen, "")
+
+
+def _add(ledger: SignedLedger, paths: Sequence[Path]) -> None:
+    before = len(ledger.results)
+    ledger.add_files(paths)
+    click.echo(f"added {len(ledger.results) - before} new results", err=True)
+
+
+def _print(
+    run: Run, jobs: Sequence[plan.Job], choice: _Choice, version: str | None, channel: str
+) -> None:
+    if choice.as_json:
+        checks = replace(run, jobs=jobs).record().as_json()["checks"]
+        click.echo(json.dumps({"version": version, "channel": channel, "checks": checks}, indent=2))
+    else:
+        width = max((len(job.name) for job in jobs), default=0)
+        for job in jobs:
+            minutes = f"{job.row.cpu_minutes:>3} min  " if choice.list_only else ""
+            click.echo(f"{job.name:<{width}}  {minutes}{run.finding(job).describe()}")
+    if not choice.list_only:
+        click.echo(f"report: {shell_path(run.directory / report.PAGE)}", err=True)
+
+
+def _exit_unless_met(run: Run, jobs: Sequence[plan.Job], again: str) -> None:
+    unmet = replace(run, jobs=[job for job in jobs if run.finding(job).blocks]).record()
+    if not unmet.findings:
+        return
+    click.echo(f"error: {run.title}: {unmet.summary()}", err=True)
+    if not any(each.status is Status.FAILED for each in unmet.findings):
+        click.echo("hint: run the skipped checks on a host that has what they need", err=True)
+    elif again:
+        hint = "hint: a failure stays on record; if the release is not its cause, retry"
+        suggest(hint, command=f"{again} --retry", err=True)
+    sys.exit(1)
+
+
+def _daily_task(
+    request: runs.Request, choice: _Choice, location: str, keys: Path | None
+) -> schedule.Task:
+    """Return this invocation with absolute paths, so that it can run anywhere."""
+    brand, channel = request.brand.directory.name, request.channel
+    argv = [str((assembled_product() or request.root) / "strake"), "qualify", "--newest"]
+    key = request.key
+    if key.startswith("file:"):
+        key = f"file:{resolve_from_caller(Path(key.removeprefix('file:')))}"
+    for option, value in (
+        ("--for", channel),
+        ("--brand", brand),
+        ("--repository", location),
+        ("--keys", keys and keys.resolve()),
+        ("--key", key),
+        ("--output", request.output),
+        ("--shard", choice.shard and "/".join(map(str, choice.shard))),
+        ("--only", ",".join(choice.only)),
+    ):
+        argv += [option, str(value)] if value else []
+    uris = [key] if key else [entry.uri for entry in request.keys.keyring.keys_for(QUALIFIERS)]
+    purpose = f"Qualify the newest {brand} release for {channel}"
+    return schedule.Task(argv, f"qualify-{brand}-{channel}", purpose, secret_variables(uris))

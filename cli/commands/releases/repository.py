@@ -1,0 +1,230 @@
+"""`./strake repository`: configure a repository, check it from outside, or move it to a bucket."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import asdict, replace
+from pathlib import Path
+
+import click
+
+from cli.groups import SubcommandGroup
+from cli.hints import suggest
+from cli.options.release_options import (
+    RepositoryPath,
+    keys_option,
+    now,
+    open_repository,
+    repository_dir,
+    repository_option,
+    writable_store,
+)
+from cli.progress.builds import log
+from cli.progress.byte_bar import DelayedProgressBar
+from release.repository import Repository, RepositoryError, Store, public, settings
+from release.repository import move as moves
+from release.repository.garbage import live_files
+from release.repository.settings import Settings
+from services.lib.errors import StrakeError
+from services.lib.text.plural import counted
+
+_CONFIGURE = "./strake repository configure"
+
+
+@click.group(cls=SubcommandGroup)
+def repository() -> None:
+    """Configure a release repository, check it from outside, or move it to a bucket.
+
+    \b
+    ./strake repository move s3://acme-os/releases --public-url https://os.example.org
+    ./strake repository configure --keep-releases 5
+    ./strake repository check --repository s3://acme-os/releases
+    """
+
+
+def _count(context: click.Context, parameter: click.Parameter, text: str | None) -> str | None:
+    if text not in (None, "all") and not (text and text.isdecimal() and int(text[:9]) > 0):
+        raise click.BadParameter(f"{text!r} is neither a number from 1 nor `all`")
+    return text
+
+
+@repository.command()
+@click.option(
+    "--public-url",
+    metavar="URL",
+    help="Where machines read the repository, or `none`. Each change is then checked there.",
+)
+@click.option(
+    "--keep-releases",
+    metavar="N",
+    callback=_count,
+    help="Keep the images of each channel's newest N releases, or of `all`.",
+)
+@click.option("--dry-run", is_flag=True, help="Show the result, and change nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@repository_option
+@keys_option
+def configure(
+    public_url: str | None,
+    keep_releases: str | None,
+    dry_run: bool,
+    as_json: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Show or change the settings, which are stored in the repository for all its publishers.
+
+    With --keep-releases, each cut, promotion and refresh takes the images of older releases out of
+    the metadata. That cannot be undone, so the releases that are due are listed. Their manifests,
+    SBOMs, signatures and sources stay, and so does every image that machines still need.
+
+    \b
+    ./strake repository configure --public-url https://os.example.org
+    ./strake repository configure --keep-releases 5 --dry-run
+    """
+
+    def change(old: Settings) -> Settings:
+        if public_url is not None:
+            old = replace(old, public_url=None if public_url == "none" else public_url.rstrip("/"))
+        if keep_releases is not None:
+            old = replace(old, keep_releases=None if keep_releases == "all" else int(keep_releases))
+        return old
+
+    store = Store(repository_dir(repository, brand))
+    new, exists = change(settings.load(store)), store.exists()
+    if not exists:
+        click.echo(f"note: nothing has been published in {store.directory} yet", err=True)
+    due = []
+    if new.keep_releases and exists:
+        opened = open_repository(store.directory, keys, brand)
+        state = opened.state()
+        due = opened.to_prune(state, now(), new.keep_releases) if state else []
+    if not dry_run and (public_url, keep_releases) != (None, None):
+        new = settings.change(writable_store(store.directory, brand), change)
+    if keep_releases and new.keep_releases == 1:
+        log("warning: if you withdraw the only release that is kept, its channel has no images")
+    if as_json:
+        rows = [
+            {"channel": e.channel, "version": str(e.version), "files": len(e.files), "size": e.size}
+            for e in due
+        ]
+        click.echo(json.dumps({**asdict(new), "to_prune": rows}, indent=2))
+        return
+    click.echo(f"public URL:     {new.public_url or 'none'}")
+    click.echo(f"releases kept:  {new.keep_releases or 'all'}")
+    for each in due:
+        files = f"{counted(len(each.files), 'file')}, {each.size / 1e6:,.0f} MB"
+        click.echo(f"{each.version} in {each.channel} will lose {files}")
+    if dry_run:
+        click.echo("nothing was changed", err=True)
+    elif due:
+        suggest("apply it now", command="./strake refresh", err=True)
+    elif public_url and new.public_url and exists:
+        suggest("try the URL", command="./strake repository check", err=True)
+
+
+@repository.command()
+@click.option("--public-url", metavar="URL", help="Check this URL instead of the configured one.")
+@click.option(
+    "--restore-from",
+    "copy",
+    type=RepositoryPath(),
+    metavar="LOCATION",
+    help="First take lost files from this copy of the repository. Their digests are checked.",
+)
+@repository_option
+@keys_option
+def check(
+    public_url: str | None,
+    copy: Path | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Check that the public URL serves every signed file, and that a bucket is safe to publish in.
+
+    A bucket must honour conditional writes. Through the public URL, metadata is compared in full,
+    and other files by their size. The server must answer range requests. To hash every file as
+    well, run ./strake verify with that URL.
+    """
+    opened = open_repository(repository, keys, brand)
+    url = Settings(public_url).public_url or settings.load(opened.store).public_url
+    if opened.store.is_bucket:
+        opened.store.probe()
+        click.echo(f"{opened.store.directory} honours conditional writes")
+    if copy is not None:
+        restored = moves.restore(opened, copy)
+        click.echo(f"restored {counted(len(restored), 'file')} from {copy}")
+    if url is None:
+        raise RepositoryError(
+            f"{opened.store.directory} has no public URL",
+            "pass --public-url URL, here or to this command",
+            command=_CONFIGURE,
+        )
+    _check(opened, opened.store, url)
+
+
+@repository.command()
+@click.argument("destination", type=RepositoryPath(), metavar="DESTINATION")
+@click.option("--public-url", metavar="URL", help="Where machines will read DESTINATION.")
+@repository_option
+@keys_option
+def move(
+    destination: Path,
+    public_url: str | None,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Copy the repository to DESTINATION, to publish there from now on.
+
+    DESTINATION is an s3://, gs:// or az:// URL. To leave a bucket, it can be a directory.
+
+    Everything is copied, also the archived packages, sources and statements. Nothing is signed
+    again. The source keeps its files, but refuses further changes. If the command is interrupted,
+    run it again: it skips what has arrived.
+
+    \b
+    ./strake repository move s3://acme-os/releases --public-url https://os.example.org
+    """
+    url = Settings(public_url and public_url.rstrip("/")).public_url
+    source, store = open_repository(repository, keys, brand), Store(destination)
+    with DelayedProgressBar("copying") as bar:
+        moved = moves.move(source, destination, bar.set_total, bar.advance)
+    if url:
+        settings.change(store, lambda old: replace(old, public_url=url))
+    click.echo(f"{destination} has {counted(moved.files, 'file')}, {moved.size / 1e6:,.0f} MB")
+    try:
+        moves.retire(source.store, destination)
+    except (StrakeError, OSError) as error:
+        log(f"warning: {source.store.directory} cannot be marked as moved: {error}")
+    click.echo(
+        f"{source.store.directory} keeps its files; from now on, publish only in the copy: "
+        f"export STRAKE_REPOSITORY={shlex.quote(str(destination))}",
+        err=True,
+    )
+    if not (url := settings.load(store).public_url):
+        command = f"{_CONFIGURE} --repository {destination} --public-url URL"
+        if store.is_bucket:
+            log(f"warning: not checked as machines see it; set the URL: {command}")
+        return
+    try:
+        _check(source, store, url)
+    except public.NotPublicError as error:
+        error.message = f"the files have arrived, but {error.message}"
+        error.command += f" --repository {destination}" if error.command else ""
+        raise
+
+
+def _check(signed: Repository, store: Store, url: str) -> None:
+    state = signed.state()
+    names = [*live_files(state)] if state else []
+    names += [f"metadata/{each.name}" for each in store.metadata.glob("*.root.json")]
+    log(f"checking {counted(len(names), 'file')} through {url}")
+    sizes = store.sizes(store.targets)
+    largest = sorted(sizes.keys() & names, key=lambda name: (sizes[name], name))[-1:]
+    paths, ranged = ([store.directory / name for name in each] for each in (names, largest))
+    count = public.check(store, url, paths, log, ranged)
+    click.echo(f"{url} serves all {count} signed files")

@@ -1,0 +1,120 @@
+"""`./strake sources`: collect or publish the corresponding source code of a release."""
+
+from __future__ import annotations
+
+import json
+import os
+from pathlib import Path
+
+import click
+
+from cli.options.rebuilders import release_signers
+from cli.options.release_options import (
+    complete_versions,
+    keys_option,
+    now,
+    open_repository,
+    repository_option,
+)
+from cli.paths import CallerPath
+from cli.progress.builds import log
+from cli.progress.download_bar import download_bar
+from release.assurance.rebuilds.published import PublishedRelease, find
+from release.repository import Repository, add_supplements, supplements
+from release.source_tree.git import WorkTree
+from release.workflows.sources import archive, bundle
+from release.workflows.sources.collect import Network
+from services.lib.cli.table import printable
+from services.lib.release.version import parse_version
+from services.lib.text.plural import counted
+from services.lib.trust.layout import SOURCES
+from tools.debian import commands, mirrors, settings
+from tools.debian.catalogue import Catalogue
+from tools.debian.transport import Transport
+from tools.workspace import repo_root, store_dir
+
+
+@click.command()
+@click.argument("version", shell_complete=complete_versions)
+@click.argument("output", metavar="[DIR]", required=False, type=CallerPath(file_okay=False))
+@click.option("--publish", is_flag=True, help="Put the sources in the repository instead of DIR.")
+@click.option("--accept-gaps", is_flag=True, help="Go on although some sources are missing.")
+@repository_option
+@keys_option
+@click.option("--json", "as_json", is_flag=True, help="Print the files and the gaps as JSON.")
+def sources(
+    version: str,
+    output: Path | None,
+    publish: bool,
+    accept_gaps: bool,
+    repository: Path | None,
+    keys: Path | None,
+    brand: str,
+    as_json: bool,
+) -> None:
+    """Collect the corresponding source code of release VERSION in DIR/VERSION.
+
+    That is the Debian source of every package in the release and of the code linked into it, the
+    kernel's configuration, and the release's commit. One DIR can hold many releases, and stores
+    each file once. If any source is missing, the command lists it and exits with status 1.
+
+    \b
+    ./strake sources 400.0.0 /srv/sources
+    ./strake sources 400.0.0 --publish      beside the release, linked from its download page
+    """
+    if publish == (output is not None):
+        raise click.UsageError("give either DIR or --publish")
+    wanted, repo = parse_version(version), open_repository(repository, keys, brand)
+    release = find(repo, wanted, release_signers(repo.keys))
+    tree, store = WorkTree(repo_root()), store_dir()
+    if publish:
+        for channel in bundle.channels_with(repo, wanted):
+            repo.keys.require_threshold(channel)  # before the long download
+    packages = archive.locked_at(tree, release.commit, release.brand)
+    with download_bar("sources") as (note, progress):
+
+        def catalogue() -> Catalogue:
+            archive.restore(packages, repo.store.directory, store)  # Only the catalogue reads them.
+            return commands.open_catalogue(tree.root, store, note, progress)
+
+        network = Network(
+            catalogue=catalogue,
+            connect=lambda: (
+                mirrors.choose_with_debian(store),
+                Transport(settings.network(store, os.environ)),
+            ),
+            note=note,
+            progress=progress,
+        )
+        directory = output or repo.store.directory / bundle.DIRECTORY
+        result = bundle.write(tree, repo, release, directory, network, accept_gaps=accept_gaps)
+    if publish and result.directory:
+        _sign(repo, release, result.directory)
+    if as_json:
+        where = str(result.directory) if result.directory else None
+        click.echo(json.dumps({"directory": where, **result.index}, indent=2))
+    for gap in () if as_json else result.gaps:
+        click.echo(f"missing: {printable(str(gap))}")
+    incomplete = counted(len({gap.component for gap in result.gaps}), "component")
+    if result.directory is None:
+        raise bundle.SourcesError(
+            f"the sources of {incomplete} are missing, so {directory / version} was not written",
+            "the downloads are kept; set STRAKE_DEBIAN_MIRROR to a mirror that has the rest, such "
+            "as snapshot.debian.org, or pass --accept-gaps",
+        )
+    for path in result.private_keys:
+        log(f"left out, because it has a private key: {path}")
+    rows = result.index["files"]
+    size = sum({row["sha256"]: row["size"] for row in rows}.values()) / 1e6
+    state = f"WITHOUT the sources of {incomplete}" if result.gaps else "complete"
+    log(f"{counted(len(rows), 'file')}, {size:,.0f} MB, in {result.directory}: {state}")
+
+
+def _sign(repository: Repository, release: PublishedRelease, directory: Path) -> None:
+    """Sign the index, which has the hashes of all files, in each channel that has the release."""
+    version, index = release.manifest.version, (directory / bundle.INDEX).read_bytes()
+    name = f"{release.manifest.fields['brand']}_{version}-sources.json"
+    for channel in bundle.channels_with(repository, version):
+        file = supplements.File(name, index, version)
+        add_supplements(repository, channel, SOURCES, [file], now())
+        log(f"signed the list of sources in {channel}")

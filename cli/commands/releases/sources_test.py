@@ -1,0 +1,147 @@
+"""`bump`, `cut`, `reproduce` and `sources` together, against local Debian archives."""
+
+import hashlib
+import json
+import shutil
+import sys
+import tarfile
+
+import pytest
+
+from cli.testkit import call, ok, small_tree, stub_slow_operations
+from release.workflows.bump.testkit import copy_world, make_world
+from release.workflows.cut.testkit import NOW
+from tests.harness.programs import programs
+from tools.debian import commands, fetch, lock, testkit
+
+VERSION = "324.0.0"
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", f"{programs('resolve')}:/usr/bin:/bin")
+        with testkit.signing_key(tmp_path_factory.mktemp("key")) as key:
+            world = make_world(tmp_path_factory.mktemp("world"), key)
+            for archive in (world.old, world.new):
+                archive.valid_for = None
+                archive.publish(key)
+            yield world
+
+
+@pytest.fixture
+def world(template, tmp_path, monkeypatch):
+    made = copy_world(template, tmp_path)
+    monkeypatch.setattr("cli.testkit.make_tree", lambda _: made.tree)
+    small_tree(tmp_path, monkeypatch)
+    # The fake build's SBOM lists other packages than this lock.
+    monkeypatch.setattr(sys.modules["release.workflows.cut.cut"], "_check", lambda *_: ())
+    for module in ("bump", "sources"):
+        monkeypatch.setattr(f"cli.commands.releases.{module}.repo_root", lambda: made.tree.root)
+    for module in ("cut", "sources", "reproduce_release"):
+        monkeypatch.setattr(f"cli.commands.releases.{module}.now", lambda: NOW)
+    monkeypatch.setenv("STRAKE_KEYS", str(tmp_path / "keys"))
+    monkeypatch.setenv("STRAKE_REPOSITORY", str(tmp_path / "repository"))
+    monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(made.old.root))
+    monkeypatch.delenv("STRAKE_MIRROR", raising=False)
+    return made
+
+
+def test_a_release_can_be_rebuilt_after_debian_deleted_its_packages(world, tmp_path, monkeypatch):
+    locked = lock.load(commands.lock_path(world.tree.root)).packages
+    packages = [each for each in locked if each.sets != ("vm",)]
+    shutil.rmtree(world.tree.store)  # as after a build on another host
+    assert "warning" not in ok("cut", "alpha").stderr
+    for gone in (world.old.root, world.tree.store):
+        shutil.rmtree(gone)
+    env = {"STRAKE_MIRROR": str(tmp_path / "repository/.packages"), "HOME": "/nonexistent"}
+    assert len(fetch.ensure(packages, tmp_path / "other-store", env=env)) == len(packages)
+    stub_slow_operations(monkeypatch)
+    assert f"took {len(packages)} packages from" in ok("reproduce", VERSION).stderr
+    assert len(fetch.ensure(packages, world.tree.store)) == len(packages)
+    shutil.rmtree(world.tree.store)
+    shutil.rmtree(tmp_path / "repository/.packages")
+    assert "cannot be rebuilt from the archive" in ok("cut", "alpha").stderr
+
+
+def test_the_sources_are_complete_stored_once_and_published(world, tmp_path):
+    world.tree.write("os/brands/other/plans.txt", "secret")
+    world.tree.write("os/brands/strake/keys/own.pem", "-----BEGIN EC PRIVATE KEY-----")
+    world.tree.write("os/brands/strake/audit.toml", '[feeds]\ndebian = "https://a:b@example.org"')
+    world.tree.git("add", "-A")
+    world.tree.git("commit", "-qm", "Add another brand")
+    ok("cut", "alpha")
+    ok("cut", "alpha")
+    assert ok("sources", VERSION, "--publish").stderr.endswith(": complete\n")
+    shutil.rmtree(world.old.root)
+    ok("sources", "324.0.1", "--publish")
+    first, second = (tmp_path / "repository/sources" / each for each in (VERSION, "324.0.1"))
+    assert {path.name for path in (first / "debian").iterdir()} == {
+        f"{name}_1"
+        for name in "bash curl glibc golang libold linux linux-signed-amd64 openssl podman".split()
+    }
+    for line in (first / "SHA256SUMS").read_text().splitlines():
+        digest, name = line.split()
+        assert hashlib.sha256((first / name).read_bytes()).hexdigest() == digest
+        assert not name.startswith("debian/") or (first / name).samefile(second / name)
+    assert (first / "kernel/config").read_text().endswith("\nCONFIG_NFS_FS=m\n")
+    with tarfile.open(first / f"strake_{VERSION}.tar.gz") as tar:
+        names = [name.partition("/")[2] for name in tar.getnames()]
+    assert {"os/brands/strake/brand.toml", "os/brands/strake/keys/test-secure-boot.key"} <= {*names}
+    assert not [name for name in names if "/other/" in name or name.endswith("own.pem")]
+    assert "os/brands/strake/audit.toml" not in names
+    (signed,) = (tmp_path / "repository/targets").rglob(f"*strake_{VERSION}-sources.json")
+    assert signed.read_bytes() == (first / "sources.json").read_bytes()
+
+
+def test_gaps_are_listed_and_fail_the_command_until_accepted_or_filled(world, tmp_path):
+    ok("cut", "alpha")
+    pool, out = world.old.root / "debian/pool/main", tmp_path / "out"
+    (pool / "bash_1.dsc").rename(tmp_path / "bash_1.dsc")
+    done = call("sources", VERSION, str(out))
+    assert done.stdout == "missing: bash 1: bash_1.dsc: the mirror does not have it\n"
+    assert "1 component" in done.exception.message
+    assert not (out / VERSION).exists()
+    index = json.loads(ok("sources", VERSION, out, "--accept-gaps", "--json").stdout)
+    assert (index["complete"], index["gaps"][0]["file"]) == (False, "bash_1.dsc")
+    assert "<h2>Missing</h2>" in (out / VERSION / "index.html").read_text()
+    # The package moves, as it does from the security archive at a point release.
+    shutil.copytree(pool, pool.with_name("moved"))
+    (tmp_path / "bash_1.dsc").rename(pool.with_name("moved") / "bash_1.dsc")
+    world.old.sources = [{**each, "Directory": "pool/moved"} for each in world.old.sources]
+    world.old.publish(world.key)
+    assert json.loads(ok("sources", VERSION, out, "--json").stdout)["complete"]
+    (out / VERSION / "sources.json").unlink()
+    assert "does not hold the sources" in call("sources", VERSION, str(out)).exception.message
+
+
+def test_a_release_without_a_source_lock_is_resolved_late(world, tmp_path):
+    world.tree.git("rm", "-q", "os/packages/sources.lock")
+    world.tree.git("commit", "-qm", "Be an older release")
+    ok("cut", "alpha")
+    world.old.sources = [each for each in world.old.sources if each["Package"] != "golang"]
+    world.old.publish(world.key)
+    done = ok("sources", VERSION, tmp_path / "out", "--accept-gaps")
+    assert done.stdout == "missing: golang 1: the mirror does not list this version\n"
+
+
+def test_bump_builds_boots_and_reports(world, monkeypatch):
+    built, problems = [], ["sshd failed"]
+    monkeypatch.setenv("STRAKE_DEBIAN_MIRROR", str(world.new.root))
+    monkeypatch.setattr("cli.commands.system.bump._build", lambda _, targets: built.extend(targets))
+    monkeypatch.setattr("cli.commands.system.bump.boot_problems", lambda _: problems)
+    monkeypatch.setattr("cli.commands.system.bump.run", lambda *_, **__: None)
+    before = world.snapshot()
+    assert "sshd failed" in call("bump").exception.message
+    assert world.snapshot() == before
+    assert {"os/image:strake", "os/image:metal", "os/image:docker-sysext"} <= set(built)
+    assert "os/image/formats:qcow2" not in built
+    problems.clear()
+    found = json.loads(ok("bump", "--only", "bash", "openssl", "--json").stdout)
+    assert [each["name"] for each in found["changes"]] == ["bash", "libssl3", "openssl"]
+    assert found["commit"] == world.tree.git("rev-parse", "HEAD")
+    assert "no update for bash" in ok("bump", "--only", "bash").stderr
+    assert "write --only bash" in call("bump", "bash").output
+    line = ok("bump", "--only", "kernel", "--daily", "cron").stdout
+    assert line.startswith(f"17 5 * * * {world.tree.root}/strake bump --brand strake")
+    assert line.endswith(" --only kernel\n")

@@ -1,0 +1,264 @@
+"""`./strake verify`: verify a published repository against a trusted TUF root."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import json
+import shutil
+import sys
+import tempfile
+from dataclasses import replace
+from pathlib import Path
+
+import click
+
+from cli.options.rebuilders import load_rebuilder_keys, rebuilders_option
+from cli.options.release_options import (
+    CHANNEL,
+    REPOSITORY_DEFAULT,
+    complete_versions,
+    keys_option,
+    now,
+    pinned_root,
+    source_location,
+)
+from cli.options.repository_reader import root_option
+from cli.progress.byte_bar import DelayedProgressBar
+from release.assurance.verify import (
+    ApplyDelta,
+    Omission,
+    Rebuilders,
+    ReleaseReport,
+    Report,
+    Selection,
+)
+from release.assurance.verify import verify as verify_release
+from release.contents.delta.sandboxed import verify_delta
+from release.publishing.export.oci import filters
+from release.publishing.export.oci.contents import source_catalog
+from release.repository.bucket import source_at
+from services.lib import trust
+from services.lib.release.version import parse_version
+from services.lib.text.plural import counted
+from tools.workspace import cache_dir
+
+
+@click.command()
+@click.argument("location", required=False)
+@click.option(
+    "--repository",
+    metavar="LOCATION",
+    envvar="STRAKE_REPOSITORY",
+    help=f"Alternative to LOCATION.  {REPOSITORY_DEFAULT}",
+)
+@click.option(
+    "--channel",
+    "names",
+    type=CHANNEL,
+    multiple=True,
+    help="Verify only this channel; may be repeated.",
+)
+@click.option("--version", shell_complete=complete_versions, help="Verify only this version.")
+@click.option("--newest", is_flag=True, help="Verify only the newest release of each channel.")
+@root_option
+@click.option(
+    "--reproduced-by",
+    "min_rebuilders",
+    default=0,
+    help="Require this many trusted rebuilders for every file.  [default: 0]",
+)
+@rebuilders_option
+@click.option(
+    "--apply", "apply_deltas", is_flag=True, help="Also apply each delta, as a machine would."
+)
+@click.option("--fresh", is_flag=True, help="Discard the metadata cached for LOCATION.")
+@click.option("--json", "as_json", is_flag=True, help="Print the report as JSON.")
+@keys_option
+def verify(
+    location: str | None,
+    repository: str | None,
+    names: tuple[str, ...],
+    version: str | None,
+    newest: bool,
+    root: Path | None,
+    min_rebuilders: int,
+    trusted: Path | None,
+    apply_deltas: bool,
+    fresh: bool,
+    as_json: bool,
+    keys: Path | None,
+    brand: str,
+) -> None:
+    """Verify the repository at LOCATION, a directory, a bucket or a URL, against a TUF root.
+
+    LOCATION defaults to the brand's repository: dist/repository or dist/repository-BRAND. A
+    directory is verified offline. An OCI export, in a registry or a directory, works too, and
+    may lack what its --since and --updates-only have left out.
+
+    \b
+    ./strake verify
+    ./strake verify oci://registry.example.org/os
+    ./strake verify https://alpha.release.example.org --newest
+
+    The metadata must be signed as the root requires, must not have expired, and must not be older
+    than metadata seen before. Every file must match its signed digest. Every signature and
+    statement must cover these files and come from a signer listed in the metadata.
+
+    Rebuilders' statements count if their key is in the metadata or in --rebuilders. Deltas are
+    checked by digest like all other files. --apply also checks that each delta produces its target.
+
+    Each release is shown with the checks that it has passed, and with any waivers. With --version,
+    or with --newest and --channel, every check and file is listed. Exits with status 1 if
+    verification fails.
+    """
+    location = source_location(location or repository, brand)
+    pinned = pinned_root(root, keys, brand)
+    selection = Selection(names or None, parse_version(version) if version else None, newest)
+    cache = _cache(location)
+    if fresh:
+        shutil.rmtree(cache, ignore_errors=True)
+    with tempfile.TemporaryDirectory() as scratch, DelayedProgressBar("verifying") as bar:
+        known = Rebuilders(load_rebuilder_keys(trusted), min_rebuilders)
+        apply_delta = verify_delta if apply_deltas else None
+        report = _verify(location, pinned, cache, selection, known, Path(scratch), bar, apply_delta)
+    if as_json:
+        click.echo(json.dumps(report.as_json(), indent=2))
+    else:
+        # List individual files only if specific releases were selected.
+        _print(report, bool(version or (newest and names)))
+    if not report.good:
+        sys.exit(1)
+
+
+def _verify(
+    location: str,
+    pinned: bytes,
+    cache: Path,
+    selection: Selection,
+    known: Rebuilders,
+    scratch: Path,
+    bar: DelayedProgressBar,
+    apply_delta: ApplyDelta | None,
+) -> Report:
+    source = source_at(location)
+    try:
+        with trust.session(cache, pinned, source, now()) as session:
+            return verify_release(
+                session,
+                location,
+                replace(selection, omitted=_omitted(session, selection)),
+                scratch,
+                bar.set_total,
+                bar.advance,
+                known,
+                apply_delta,
+            )
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        hint = "free space, or set XDG_CACHE_HOME to another directory"
+        raise trust.TrustError(
+            f"the disk of {cache} is full, so the metadata of {location} cannot be cached", hint
+        ) from error
+    except trust.RollbackError as error:
+        hint = "this may be a rollback attack; if you recreated the repository, pass --fresh"
+        raise trust.RollbackError(error.message, hint) from error
+
+
+def _omitted(session: trust.Session, selection: Selection) -> dict[str, Omission]:
+    """Return what an export says that it has left out.
+
+    Its catalog is not signed, so it cannot excuse a file that an update of a machine needs.
+    """
+    catalog, found = source_catalog(session), {}
+    for name in (selection.channels or session.channel_names()) if catalog else ():
+        offers, used = session.channel(name).offers, filters.recorded(catalog, name)
+        kept = replace(used, even_current=False).offers(offers)
+        kinds = used.without_kinds and used.without_kinds & filters.installation_kinds()
+        versions = frozenset(e.version for e in offers if e not in kept)
+        found[name] = Omission(versions, kinds, used.without_architectures)
+    return found
+
+
+def _cache(location: str) -> Path:
+    """Return the metadata cache of a repository, which is needed to detect rollback attacks."""
+    return cache_dir() / "trust" / hashlib.sha256(location.encode()).hexdigest()[:32]
+
+
+def _print(report: Report, with_files: bool) -> None:
+    for release in report.releases:
+        size = sum(file.size for file in release.files)
+        count = len(release.files)
+        state = "broken" if release.problems else "verified"
+        click.echo(
+            f"{release.channel:<7} {release.version!s:<12}{count:>4} files {_size(size)}  {state}"
+            f"{_reproduction_summary(release)}"
+        )
+        if release.pruned:
+            click.echo(f"  retention has removed {counted(len(release.pruned), 'file')}")
+        if release.left_out:
+            click.echo(f"  the export has left out {counted(len(release.left_out), 'disk image')}")
+        for line in _qualification(release, with_files):
+            click.echo(f"  {line}")
+        if with_files:
+            width = max((len(file.name) for file in release.files), default=0)
+            for file in release.files:
+                click.echo(f"  {file.name:<{width}}  {_size(file.size)}  {file.sha256}")
+            for old, size in release.deltas:
+                click.echo(f"  {f'delta from {old}':<{width}}  {_size(size)}")
+    for channel, version in report.left_out:
+        click.echo(f"{channel:<8}{version!s:<12}left out of the export")
+    if not report.releases:
+        click.echo("no release is offered")
+    if report.supplements:
+        broken = {each.path for each in report.supplements} & {p.path for p in report.metadata}
+        files = counted(len(report.supplements), "file")
+        click.echo(
+            f"advisories and other supplements: {files}  {'broken' if broken else 'verified'}"
+        )
+    speed = ""
+    if report.bytes_read > 10_000_000:
+        speed = f", {_size(int(report.bytes_read / report.seconds)).strip()}/s"
+    click.echo(
+        f"root {report.root}, valid until {report.expires:%Y-%m-%d %H:%M} UTC; "
+        f"{_size(report.bytes_read).strip()} read in {report.seconds:.1f} s{speed}"
+    )
+    if report.test_keys:
+        click.echo("warning: signed with publicly known test keys", err=True)
+    for release in report.releases:
+        for text in release.rebuilds.rejected:
+            click.echo(f"not counted: {text}", err=True)
+        for text in release.qualification_notes:
+            click.echo(f"warning: {text}", err=True)
+    for problem in report.problems:
+        click.echo(f"error: {problem.path} {problem.message}", err=True)
+
+
+def _qualification(release: ReleaseReport, in_full: bool) -> list[str]:
+    """Return the lines that say what a release has passed."""
+    record = release.qualification
+    if record is None:
+        return []
+    if in_full:
+        return [f"check {each.name}: {each.describe()}" for each in record.findings]
+    return [record.summary()]
+
+
+def _reproduction_summary(release: ReleaseReport) -> str:
+    """Summarise a release's reproductions. Return an empty string if there are no statements."""
+    found = release.rebuilds
+    reproductions = min((found.count(file.name) for file in release.files), default=0)
+    words = [f", reproduced by {counted(reproductions, 'rebuilder')}"] if reproductions else []
+    if found.mismatched:
+        files = counted(len(found.mismatched), "file")
+        words.append(f"; NOT REPRODUCED: a trusted rebuilder got other digests for {files}")
+    if found.untrusted:
+        words.append(f"; {counted(found.untrusted, 'statement')} by an unknown key")
+    if found.rejected:
+        words.append(f"; {counted(len(found.rejected), 'statement')} not counted")
+    return "".join(words)
+
+
+def _size(count: int) -> str:
+    return f"{count / 1_000_000:8.1f} MB"

@@ -1,0 +1,1 @@
+"""The commands that define, build and run the system."""

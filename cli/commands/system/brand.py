@@ -1,0 +1,225 @@
+"""`./strake brand`: rebrand the system with a vendor's name, logo, keys and packages."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
+from typing import TypeVar, cast
+
+import click
+
+from cli.commands.system.build import run_build
+from cli.groups import SubcommandGroup
+from cli.hints import shell_path, suggest
+from cli.options.completers import complete_brands
+from cli.options.key_services import service_option, service_uri, uri_option
+from cli.options.release_options import brand_dir, now
+from cli.paths import assembled_product, with_product_paths
+from cli.progress.builds import spinner
+from release.contents.artifacts import artifact_set
+from release.contents.drivers import lock as module_lock
+from release.signing.keys.service import ServiceUri
+from release.source_tree.versions import load
+from release.vendor.brand import (
+    allow_internal_names,
+    create,
+    find_inconsistencies,
+    find_traces,
+    lock_packages,
+    replace_test_key,
+)
+from release.vendor.brand.packages import load_brand_lock
+from release.vendor.brand.secureboot_service import KEY_NAME, use_service_key
+from release.workflows.sources.brand_lock import lock_brand_sources
+from services.lib.text.plural import counted
+from tools.brand import Brand, load_brand
+from tools.debian.lock import changes
+from tools.workspace import repo_root, store_dir
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+@click.group(cls=SubcommandGroup)
+def brand() -> None:
+    """Rebrand the system. All files of a brand are in os/brands/NAME.
+
+    \b
+    ./strake brand new acme                 create editable name, logo, texts, keys and units
+    ./strake brand lock acme                resolve and lock the brand's extra packages
+    ./strake build os/brands/acme:image     build its image
+    ./strake brand check acme               check that no trace of the base brand is left
+    ./strake brand secure-boot acme         generate a Secure Boot key, which git ignores
+    ./strake cut alpha --brand acme         release it
+    """
+
+
+@brand.command()
+@click.argument("name")
+@click.option("--title", default="", help="Display name, such as 'Acme OS'.")
+@click.option("--domain", default="", help="Domain for its URLs, such as acme.example.org.")
+def new(name: str, title: str, domain: str) -> None:
+    """Create a brand in os/brands/NAME."""
+    if assembled_product():
+        raise click.UsageError("a product has exactly one brand; create a new product instead")
+    root = repo_root()
+    created = create(root, name, title, domain)
+    path = created.directory.relative_to(root)
+    click.echo(f"created {created.name} in {path}")
+    click.echo(f"edit {path}/brand.toml; {_commit_hint(created, f'Add {created.name}')}")
+    suggest(
+        "releases are signed with test keys until you generate your own",
+        command=f"./strake keys init --generate --brand {name}",
+    )
+
+
+def _brand_argument(function: _Command) -> _Command:
+    """Add NAME and `--brand NAME` to a command, and pass it the loaded brand as `selected`."""
+
+    @wraps(function)
+    def wrapper(name: str | None, brand: str | None, **options: object) -> object:
+        if (brand_id := name or brand) is None:
+            raise click.UsageError("missing the brand's NAME")
+        return function(selected=load_brand(brand_dir(brand_id)), **options)
+
+    option = click.option(
+        "--brand",
+        envvar="STRAKE_BRAND",
+        shell_complete=complete_brands,
+        help="Alternative to NAME.",
+    )
+    argument = click.argument("name", required=False, shell_complete=complete_brands)
+    return cast(_Command, argument(option(wrapper)))
+
+
+@brand.command("secure-boot")
+@_brand_argument
+@service_option
+@uri_option
+@click.option(
+    "--replace", is_flag=True, help="Replace the brand's own key and certificate with the new key."
+)
+def secure_boot(selected: Brand, service: str | None, uri: str | None, replace: bool) -> None:
+    """Generate a Secure Boot key for brand NAME.
+
+    The key signs the brand's unified kernel images (UKIs). Beta and stable releases require it in
+    place of the test key. It is stored in the brand's trust/private, which git and builds ignore.
+    To use a key on a hardware token or in an environment variable instead, set its URI in [keys] of
+    brand.toml. The URIs are the same as for ./strake keys.
+
+    With --service, the key is PREFIX-secure-boot in a key service, which signs its certificate.
+    With the --uri of the current key, imported into a service, the certificate stays the same.
+    """
+    if service is not None and uri is not None:
+        raise click.UsageError("choose one of --service and --uri")
+    if service is not None or uri is not None:
+        place = service_uri(service or uri or "", selected.directory)
+        _use_service(selected, place.named(KEY_NAME) if service else place, bool(service), replace)
+        return
+    if replace:
+        raise click.UsageError("--replace needs --service or --uri")
+    root = repo_root()
+    path = replace_test_key(selected, now())
+    certificate = load_brand(selected.directory).keys.secure_boot_certificate.relative_to(root)
+    click.echo(with_product_paths(f"the private key is in {path}: keep a copy in a safe place"))
+    click.echo(with_product_paths(f"enrol this certificate in the firmware: {certificate}"))
+    click.echo(_commit_hint(selected, f"Add a Secure Boot key for {selected.name}"))
+
+
+def _use_service(selected: Brand, uri: ServiceUri, create: bool, replace: bool) -> None:
+    move = use_service_key(selected, uri, now(), create=create, replace=replace)
+    click.echo(f"{'created the' if move.is_new_key else 'adopted the existing'} key {move.uri}")
+    path = load_brand(selected.directory).keys.secure_boot_certificate.relative_to(repo_root())
+    if move.is_new_certificate:
+        click.echo(with_product_paths(f"enrol this certificate in the firmware: {path}"))
+    else:
+        click.echo(with_product_paths(f"it is the key of {path}, so machines need no change"))
+    if move.replaced:
+        click.echo(
+            f"warning: machines that trust only {move.replaced.name} cannot boot the next release, "
+            "and their TPM will not unlock encrypted disks for it; prepare them before you cut",
+            err=True,
+        )
+    click.echo(_commit_hint(selected, f"Keep the Secure Boot key of {selected.name} in a service"))
+
+
+@brand.command()
+@_brand_argument
+def lock(selected: Brand) -> None:
+    """Resolve the packages that brand NAME adds to the image, and write its packages.lock."""
+    lock_brand(selected)
+
+
+def lock_brand(selected: Brand, as_json: bool = False) -> None:
+    """Resolve and lock a brand's packages, and print the changes."""
+    before, modules_before = load_brand_lock(selected), module_lock.load(selected)
+    with spinner("resolving packages"):
+        modules, gaps = module_lock.update(repo_root(), store_dir(), selected)
+        found = lock_packages(repo_root(), store_dir(), selected, lambda _: None)
+        warnings = lock_brand_sources(repo_root(), store_dir(), selected.directory, found)
+    for line in (*warnings, *gaps):
+        click.echo(f"warning: {line}", err=True)
+    changed = [str(each) for each in (*changes(before, found), *changes(modules_before, modules))]
+    count = len(found.packages) + len(modules.packages)
+    if as_json:
+        click.echo(json.dumps({"packages": count, "changes": changed}, indent=2))
+        return
+    for line in changed:
+        click.echo(line)
+    click.echo(f"{count} packages of {selected.name} are locked, {len(changed)} changed")
+    if (found, modules) != (before, modules_before):
+        click.echo(_commit_hint(selected, f"Lock the packages of {selected.name}"))
+
+
+@brand.command()
+@_brand_argument
+def check(selected: Brand) -> None:
+    """Build brand NAME and check that no trace of the base brand is left.
+
+    If brand.toml disagrees with the brand's other files, lists the problems and builds nothing.
+    Otherwise, builds every image, which can take many minutes, and searches it and its artifacts
+    for the words in [clean] of brand.toml. Exits with status 1 if it finds a problem.
+    """
+    root = repo_root()
+    mismatches = find_inconsistencies(root, selected)
+    for line in mismatches:
+        click.echo(line)
+    _exit_if_any(len(mismatches), selected)
+    click.echo(f"building the images of {selected.name}, which can take many minutes", err=True)
+    built = artifact_set(root, selected, load(root).version)
+    clean = allow_internal_names(selected.clean, root)
+    traces: set[str] = set()
+    for names in ((each.role("tree"), each.image_role) for each in selected.variants):
+        tree, image = (built.addresses[name] for name in names)
+        run_build(tree, image)
+        outputs = set(_output_dir(root, image).iterdir()) - {_output_dir(root, image) / "root.slot"}
+        found = find_traces(clean, _output_dir(root, tree) / "root.tar", outputs)
+        for note in found.notes():
+            click.echo(note, err=True)
+        for trace in map(str, found.traces):
+            if trace not in traces:
+                traces.add(trace)
+                click.echo(trace)
+    _exit_if_any(len(traces), selected)
+    words = ", ".join(selected.clean.words) or "anything, because [clean] lists no words"
+    click.echo(f"{selected.name} has no trace of {words}")
+
+
+def _exit_if_any(problems: int, selected: Brand) -> None:
+    if problems:
+        click.echo(f"error: {counted(problems, 'problem')} in {selected.name}", err=True)
+        sys.exit(1)
+
+
+def _commit_hint(selected: Brand, message: str) -> str:
+    """Return a hint with the git command that commits the brand's files."""
+    path = shell_path(assembled_product() or selected.directory)
+    return f"then: git add {path} && git commit -m {shlex.quote(message)}"
+
+
+def _output_dir(root: Path, address: str) -> Path:
+    folder, _, target = address.partition(":")
+    return root / "dist" / folder.replace("/", ".") / target

@@ -1,0 +1,326 @@
+"""The work of `./strake container build`: from its options to a daemon, and back to its output."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import click
+
+from cli.paths import resolve_from_caller
+from services.lib import files
+from services.lib.buildkit import (
+    BuildError,
+    BuildKitError,
+    Client,
+    DaemonError,
+    Dockerfile,
+    Event,
+    Log,
+    MissingFeature,
+    Output,
+    PlainProgress,
+    Result,
+    Tls,
+    find_daemon,
+)
+from services.lib.buildkit.llb import Network
+from services.lib.buildkit.plan import is_url
+from tools.buildkit import daemon, flags
+from tools.workspace import cache_dir, repo_root, store_dir
+
+PRIVATE = "private"
+
+_ARCHIVE_HINT = "unpack it, and name the directory"
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The command line, as click passes it."""
+
+    context: str
+    file: str | None
+    tags: Sequence[str]
+    outputs: Sequence[str]
+    push: bool
+    load: bool
+    target: str
+    args: Sequence[str]
+    contexts: Sequence[str]
+    labels: Sequence[str]
+    annotations: Sequence[str]
+    platforms: Sequence[str]
+    secrets: Sequence[str]
+    agents: Sequence[str]
+    cache_from: Sequence[str]
+    cache_to: Sequence[str]
+    no_cache: bool
+    no_cache_filter: Sequence[str]
+    pull: bool
+    network: Network
+    hosts: Sequence[str]
+    allow: Sequence[str]
+    shm_size: str | None
+    ulimits: Sequence[str]
+    attest: Sequence[str]
+    provenance: str | None
+    sbom: str | None
+    timestamp: int | None
+    builder: str | None
+    tlscacert: Path | None
+    tlscert: Path | None
+    tlskey: Path | None
+    iidfile: Path | None
+    metadata_file: Path | None
+    progress: str
+    quiet: bool
+    as_json: bool
+
+
+def private_state() -> Path:
+    """Return the directory with the private daemon's cache."""
+    return cache_dir() / "buildkit"
+
+
+def run(options: Options) -> None:
+    """Build, and print the result. Raises BuildKitError and DebianError."""
+    # Messages name files as the user does, so relative paths stay relative.
+    with _in_caller_directory(), tempfile.TemporaryDirectory() as empty:
+        outputs = _outputs(options)
+        build = _prepare(options, Path(empty), outputs)
+        result = _on_some_daemon(options, build, outputs)
+    document = json.dumps(_metadata(result), indent=2, sort_keys=True)
+    if options.metadata_file:
+        files.write(options.metadata_file, f"{document}\n".encode())
+    if options.iidfile:
+        if not result.digest:
+            raise BuildKitError("--iidfile needs an output that is an image")
+        files.write(options.iidfile, result.digest.encode())
+    if options.as_json:
+        click.echo(document)
+    elif result.digest:
+        click.echo(result.digest, err=any(each.dest is sys.stdout.buffer for each in outputs))
+
+
+@contextmanager
+def _in_caller_directory() -> Iterator[None]:
+    before = Path.cwd()
+    sys.path[:] = map(os.path.abspath, sys.path)
+    os.chdir(resolve_from_caller(Path()))
+    try:
+        yield
+    finally:
+        os.chdir(before)
+
+
+def _outputs(options: Options) -> list[Output]:
+    outputs = [flags.output(text, Path(), sys.stdout.buffer) for text in options.outputs]
+    if options.push:
+        pushed = [
+            replace(o, attrs={**o.attrs, "push": "true"}) for o in outputs if o.type == "image"
+        ]
+        outputs = [o for o in outputs if o.type != "image"] + pushed
+        if not pushed and all(each.type != "registry" for each in outputs):
+            outputs.append(Output("registry"))
+    if options.load:
+        outputs.append(Output("docker"))
+    streams = sum(each.dest is sys.stdout.buffer for each in outputs)
+    if streams and (streams > 1 or options.as_json or sys.stdout.isatty()):
+        raise BuildKitError(
+            "standard output is a terminal, or is needed for something else",
+            "name a file, as in --output oci=app.tar",
+        )
+    for path in (options.iidfile, options.metadata_file):
+        if path and not path.parent.is_dir():
+            raise BuildKitError(f"cannot write {path}: its directory does not exist")
+    return outputs
+
+
+def _is_load(output: Output) -> bool:
+    return output.type == "docker" and output.dest is None
+
+
+def _prepare(options: Options, empty: Path, outputs: list[Output]) -> Callable[[Client], Result]:
+    """Parse the options, so that a mistake is reported before a daemon starts."""
+    here, env = Path(), os.environ
+    source = _dockerfile(options, empty)
+    name = partial(
+        flags.named, tags=options.tags, extra=flags.annotation_attrs(options.annotations)
+    )
+    name(outputs)
+    secrets = dict(flags.secret(text, here, env) for text in options.secrets)
+    ssh = dict(flags.ssh(text, here, env) for text in options.agents)
+    cache_from = [flags.cache("--cache-from", text, here) for text in options.cache_from]
+    cache_to = [flags.cache("--cache-to", text, here) for text in options.cache_to]
+
+    def build(client: Client) -> Result:
+        # Only the private daemon has steps on the host's network by default.
+        has_store = client.daemon.is_docker and not client.daemon.host_network
+        if any(map(_is_load, outputs)) and not has_store:
+            raise BuildKitError(
+                "only a running dockerd can store the image",
+                "use --output docker=app.tar, and then `podman load` or `docker load`",
+            )
+        wanted = [replace(each, type="image") if _is_load(each) else each for each in outputs]
+        if not wanted and has_store:
+            wanted = [Output("image")]
+        with _display(options) as progress:
+            result = client.build(
+                source,
+                outputs=name(wanted),
+                secrets=secrets,
+                ssh=ssh,
+                cache_from=cache_from,
+                cache_to=cache_to,
+                allow=_split(options.allow),
+                progress=progress,
+            )
+        if not wanted and not cache_to:
+            _say("warning: the result is only in the build cache; add --output or --push")
+        return result
+
+    return build
+
+
+def _dockerfile(options: Options, empty: Path) -> Dockerfile:
+    context, file, text = options.context, options.file, None
+    if context == "-" and file == "-":
+        raise BuildKitError("standard input cannot be both the context and the Dockerfile")
+    if "-" in (context, file):
+        text, file = sys.stdin.buffer.read(), None if file == "-" else file
+        if b"\0" in text or file:
+            raise BuildKitError("standard input can be only a Dockerfile", _ARCHIVE_HINT)
+    elif file and Path(file).is_fifo():
+        text, file = Path(file).read_bytes(), None
+    if not is_url(context) and context != "-" and not os.path.isdir(context):
+        raise BuildKitError(f"the context {context!r} is not a directory")
+    args = flags.pairs("--build-arg", options.args, os.environ)
+    if epoch := os.environ.get("SOURCE_DATE_EPOCH"):
+        args.setdefault("SOURCE_DATE_EPOCH", epoch)
+    attrs = {
+        "add-hosts": flags.hosts(options.hosts),
+        "shm-size": str(flags.size("--shm-size", options.shm_size)) if options.shm_size else "",
+        "ulimit": ",".join(options.ulimits),
+    }
+    shorthands = {"provenance": options.provenance, "sbom": options.sbom}
+    return Dockerfile(
+        empty if context == "-" else context if is_url(context) else Path(context),
+        file=Path(file) if file else None,
+        text=text,
+        target=options.target,
+        args=args,
+        labels=flags.pairs("--label", options.labels, None),
+        contexts=dict(flags.context(each, Path()) for each in options.contexts),
+        platforms=_split(options.platforms),
+        network=options.network,
+        no_cache=options.no_cache or _split(options.no_cache_filter),
+        pull=options.pull,
+        source_date_epoch=options.timestamp,
+        attrs={k: v for k, v in attrs.items() if v}
+        | flags.attestations(options.attest, shorthands),
+    )
+
+
+def _split(texts: Sequence[str]) -> list[str]:
+    return [word for text in texts for word in text.split(",") if word]
+
+
+def _on_some_daemon(
+    options: Options, build: Callable[[Client], Result], outputs: Sequence[Output]
+) -> Result:
+    """Build in the chosen daemon. If none is chosen, prefer a running one that is able to."""
+    chosen = options.builder or os.environ.get("BUILDKIT_HOST")
+    pems = (options.tlscacert, options.tlscert, options.tlskey)
+    if any(pems) and chosen in (None, "", PRIVATE):
+        raise BuildKitError("the TLS options need --builder tcp://HOST:PORT")
+    if chosen and chosen != PRIVATE:
+        with Client(chosen, tls=Tls(*pems) if any(pems) else None) as client:
+            return build(client)
+    reason = ""
+    if not chosen:
+        try:
+            client = Client(find_daemon())
+        except DaemonError as error:
+            if any(map(_is_load, outputs)):
+                raise
+            reason = f", because {error.message}"
+        else:
+            try:
+                with client:
+                    return build(client)
+            except MissingFeature as error:
+                if any(_is_load(each) or each.type == "image" for each in outputs) or not outputs:
+                    raise
+                reason = f", because {error.message}"
+    # Imported lazily, like the terminal's display: start-up is most of a cached build's time.
+    from cli.progress.builds import spinner
+    from tools.debian import lock, toolstree
+
+    with ExitStack() as stack:
+        with ExitStack() as waiting:
+            if not _is_quiet(options):
+                waiting.enter_context(spinner(f"starting a private BuildKit daemon{reason}"))
+            packages = lock.load(repo_root() / "os/packages/packages.lock").subset(daemon.SET)
+            tree = toolstree.materialise(packages, store_dir())
+            on_wait = partial(_say, "waiting for another build that uses the private daemon")
+            private = daemon.private_daemon(tree, private_state(), on_wait=on_wait)
+            client = stack.enter_context(private)
+        return build(client)
+
+
+def _is_quiet(options: Options) -> bool:
+    return options.quiet or options.progress in ("quiet", "rawjson")
+
+
+@contextmanager
+def _display(options: Options) -> Iterator[Callable[[Event], None] | None]:
+    """Yield the display of progress. After a failure, show the output and the lines at fault."""
+    mode = "quiet" if options.quiet else options.progress
+    if mode == "auto":
+        mode = "tty" if sys.stderr.isatty() and os.environ.get("TERM") != "dumb" else "plain"
+    try:
+        if mode == "tty":
+            from rich.console import Console
+
+            from cli.progress.container_builds import TerminalProgress
+
+            with TerminalProgress(Console(stderr=True)) as live:
+                yield live
+        elif mode == "plain":
+            yield PlainProgress(_say)
+        else:
+            yield _print_event if mode == "rawjson" else None
+    except BuildError as error:
+        excerpt = error.location.excerpt() if error.location else []
+        if mode != "rawjson" and (error.log or excerpt):
+            _say("\n".join(("", *error.log, *([""] if error.log and excerpt else []), *excerpt)))
+        raise
+
+
+def _print_event(event: Event) -> None:
+    fields = asdict(event)
+    if isinstance(event, Log):
+        fields["data"] = base64.b64encode(event.data).decode()
+    _say(json.dumps({"type": type(event).__name__.lower(), **fields}))
+
+
+def _metadata(result: Result) -> dict[str, object]:
+    """Return the metadata as buildx writes it, with the documents in it decoded."""
+    document: dict[str, object] = dict(result.metadata)
+    for key, value in result.metadata.items():
+        with suppress(ValueError):
+            if isinstance(decoded := json.loads(base64.b64decode(value, validate=True)), dict):
+                document[key] = decoded
+    return document
+
+
+def _say(line: str) -> None:
+    click.echo(line, err=True)

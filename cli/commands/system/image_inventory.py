@@ -1,0 +1,96 @@
+"""What `./strake config check` knows about a brand's image, without building it.
+
+The inventory of the default image is generated and committed. A brand adds its overlay and kernel
+fragments, which are read directly, and an inventory of its own if it has packages. The metal
+flavor adds a committed inventory too.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from cli.options.completers import brand_names
+from services.config.predict import scan
+from services.config.predict.inventory import Inventory
+from services.lib import files
+from services.lib.release import flavors
+from services.lib.text import textfile
+from tools.brand import BrandError
+from tools.image.boot import cmdline
+from tools.workspace import repo_root
+
+DEFAULT = "os/inventory/inventory.json"
+_METAL = "os/inventory/metal.json"
+_DEFAULT_BRAND = "strake"
+
+
+def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
+    """Return the inventory of a brand's image. Raises BrandError or ConfigError."""
+    directory = _directory(brand)
+    inventory = _read(repo_root() / DEFAULT)
+    if flavor == flavors.METAL:
+        inventory.update(_read(repo_root() / _METAL))
+    if (directory / "inventory.json").exists():
+        inventory.update(_read(directory / "inventory.json"))
+    elif (directory / "packages.lock").exists():
+        command = f"./strake config inventory --brand {brand}"
+        click.echo(f"note: the packages of {brand} are unknown until you run `{command}`", err=True)
+    scan.add_overlay(inventory, directory / "overlay")
+    if extensions := sorted(path.parent.name for path in directory.glob("extensions/*/overlay")):
+        scan.add_extensions(inventory, extensions)
+    own_kernel = (repo_root() / "os/kernel/fragments", directory / "kernel.d")
+    for fragments in own_kernel if flavor == flavors.DEFAULT else ():
+        for fragment in sorted(fragments.glob("*.config")):
+            scan.add_file_systems(inventory, textfile.read(fragment))
+    return inventory
+
+
+def kernel_arguments(flavor: str = flavors.DEFAULT) -> str:
+    """Return the kernel arguments that are the same in every release."""
+    names = ["os/image/cmdline.toml", *["os/metal/arguments.toml"] * (flavor == flavors.METAL)]
+    arguments = (
+        a for name in names for a in cmdline.parse(textfile.read(repo_root() / name), name)
+    )
+    return " ".join(argument for argument in arguments if "{" not in argument)
+
+
+def tree_target(brand: str) -> str:
+    """Return the target that builds a brand's root.tar. Raises BrandError."""
+    name = _directory(brand).name
+    return "os/rootfs:tree" if name == _DEFAULT_BRAND else f"os/brands/{name}:tree"
+
+
+def regenerate_metal(root_tar: Path) -> tuple[Path, bool]:
+    """Write what the metal flavor adds to the inventory. Return the same as `regenerate`."""
+    inventory = scan.scan(root_tar)
+    scan.add_modules(inventory, root_tar)
+    return _write(inventory.without(_read(repo_root() / DEFAULT)), repo_root() / _METAL)
+
+
+def regenerate(brand: str, root_tar: Path) -> tuple[Path, bool]:
+    """Write the inventory of a built tree. Return its path, and whether it has changed."""
+    inventory, path = scan.scan(root_tar), repo_root() / DEFAULT
+    if brand != _DEFAULT_BRAND:
+        inventory, path = inventory.without(_read(path)), _directory(brand) / "inventory.json"
+    return _write(inventory, path)
+
+
+def _write(inventory: Inventory, path: Path) -> tuple[Path, bool]:
+    data = inventory.dumps().encode()
+    changed = not path.exists() or path.read_bytes() != data
+    if changed:
+        files.write(path, data)
+    return path, changed
+
+
+def _directory(brand: str) -> Path:
+    names = brand_names(repo_root())
+    if brand not in (*names, _DEFAULT_BRAND):
+        raise BrandError(f"there is no brand {brand}", f"the brands are: {', '.join(names)}")
+    return repo_root() / "os/brands" / brand
+
+
+def _read(path: Path) -> Inventory:
+    return Inventory.loads(textfile.read(path), str(path))

@@ -1,0 +1,166 @@
+"""`./strake lock` and `./strake mirror`: lock package versions and mirror the packages."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import os
+import sys
+from pathlib import Path
+
+import click
+
+from cli.commands.system.brand import lock_brand
+from cli.groups import SubcommandGroup
+from cli.options.completers import brand_names
+from cli.options.release_options import brand_dir
+from cli.paths import CallerPath, assembled_product
+from cli.progress.download_bar import download_bar
+from release.contents.drivers import lock as module_lock
+from release.vendor.brand.packages import debian_architectures, load_brand_lock, lock_is_stale
+from tools.brand import Brand, load_brand
+from tools.debian import commands, source_lock
+from tools.debian.lock import NATIVE
+from tools.debian.sync import sync as sync_packages
+from tools.workspace import repo_root, store_dir
+
+
+@click.command()
+@click.argument("names", metavar="[NAME]...", nargs=-1)
+@click.option(
+    "--check",
+    is_flag=True,
+    help="Only check that the locks are current and the mirror has every package.",
+)
+@click.option("--python", is_flag=True, help="Lock the Python packages of 3rdparty/python instead.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def lock(names: tuple[str, ...], check: bool, python: bool, as_json: bool) -> None:
+    """Resolve the Debian package lists and write their lock files.
+
+    \b
+    ./strake lock            lock the newest versions for all lists, using apt's solver
+    ./strake lock packages   only os/packages/packages.toml (the image and its build tools)
+    ./strake lock trixie     only 3rdparty/debian/trixie.toml (programs for tests)
+    ./strake lock --check    exit 1 if the mirror dropped a package or a list was edited
+
+    Beside packages.lock, it also writes sources.lock and notices.json, for the source packages.
+    The same three files for arm64 are in os/packages/arm64.
+    To update, build, check and commit in one step, use ./strake bump.
+
+    A package index must be signed by a key in the `keys` directory next to the list.
+    docs/reference/build.md explains how the mirror is chosen.
+
+    In a product, this locks only the packages that brand.toml adds. The base locks the rest.
+    """
+    if assembled_product() and not check:
+        if names or python:
+            raise click.UsageError(
+                "these locks belong to the base; a product locks only its own packages"
+            )
+        lock_brand(load_brand(brand_dir(os.environ["STRAKE_BRAND"])), as_json)
+    elif python:
+        _lock_python()
+    elif check:
+        _check(names, as_json)
+    else:
+        _lock(names, as_json)
+
+
+def _lock(names: tuple[str, ...], as_json: bool) -> None:
+    packages, changes, warnings = 0, [], []
+    root = repo_root()
+    lists = commands.package_list_paths(root, names)
+    for path, arch in [(each, arch) for each in lists for arch in commands.architectures_of(each)]:
+        with download_bar("lock") as (note, progress):
+            done = commands.lock(
+                root, store_dir(), note, progress, package_list=path, architecture=arch
+            )
+            if path == commands.package_list_path(root):
+                directory = commands.lock_path(root, arch).parent
+                gaps = source_lock.update(directory, done.lock.packages, done.catalogue)
+                warnings += gaps.lines()
+        packages += len(done.lock.packages)
+        found = [f"{change}{'' if arch == NATIVE else f' on {arch}'}" for change in done.changes]
+        changes += found
+        if not as_json:
+            for change in found:
+                click.echo(f"{path.stem}: {change}")
+    for line in dict.fromkeys(warnings):
+        click.echo(f"warning: {line}", err=True)
+    if as_json:
+        click.echo(json.dumps({"packages": packages, "changes": changes}, indent=2))
+    else:
+        click.echo(f"{packages} packages are locked, {len(changes)} changed")
+
+
+def _check(names: tuple[str, ...], as_json: bool) -> None:
+    with download_bar("check") as (_, progress):
+        found = commands.check(repo_root(), store_dir(), progress, names=names)
+    edited = (each.id for each in _brands() if _has_stale_lock(each))
+    found = dataclasses.replace(found, stale=(*found.stale, *(() if names else edited)))
+    if as_json:
+        gone = [f"{package.name} {package.version}" for package in found.missing]
+        click.echo(
+            json.dumps({"total": found.total, "gone": gone, "stale": list(found.stale)}, indent=2)
+        )
+    else:
+        for line in found.lines():
+            click.echo(line)
+        click.echo(
+            f"{found.total} packages checked against {found.origin}: "
+            f"{len(found.missing)} are missing, {len(found.stale)} sets were edited"
+        )
+    sys.exit(found.exit_code)
+
+
+def _brands() -> list[Brand]:
+    return [load_brand(brand_dir(name)) for name in brand_names(repo_root())]
+
+
+def _has_stale_lock(brand: Brand) -> bool:
+    if brand.packages and lock_is_stale(repo_root(), brand):
+        return True
+    return module_lock.is_needed(brand) and module_lock.is_stale(brand)
+
+
+def _lock_python() -> None:
+    from tools import pylock
+
+    status = pylock.main([])
+    if status:
+        sys.exit(status)
+
+
+@click.group(cls=SubcommandGroup)
+def mirror() -> None:
+    """Maintain a local mirror of the locked packages.
+
+    A mirror filled by `sync` lets you build offline, and preserves versions that Debian removes.
+    Set STRAKE_MIRROR to the directory, or to the URL of a web server that serves it:
+
+    \b
+    ./strake mirror sync /srv/strake
+    STRAKE_MIRROR=/srv/strake ./strake build
+    """
+
+
+@mirror.command()
+@click.argument("directory", type=CallerPath(file_okay=False))
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def sync(directory: Path, as_json: bool) -> None:
+    """Download every locked package into DIRECTORY, and verify the packages already there.
+
+    It is safe to run this again at any time.
+    """
+    with download_bar("sync") as (_, progress):
+        done = commands.sync(repo_root(), store_dir(), directory, progress)
+        for brand in _brands():
+            for each in debian_architectures(brand) if brand.packages else ():
+                own = load_brand_lock(brand, each)
+                done += sync_packages(own.packages, directory, store_dir(), progress)
+            if for_modules := module_lock.load(brand).packages:
+                done += sync_packages(for_modules, directory, store_dir(), progress)
+    if as_json:
+        click.echo(json.dumps(dataclasses.asdict(done), indent=2))
+        return
+    click.echo(str(done))

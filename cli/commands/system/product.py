@@ -1,0 +1,260 @@
+"""`./strake new` and `./strake base`: create a product and manage its base version.
+
+A product is a brand in its own git repository. Its strake.toml pins the base, which is the version
+of Strake that it is built from. Commands run in a cached tree assembled from both.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from cli.groups import SubcommandGroup
+from cli.hints import shell_path, suggest
+from cli.options.completers import complete_brands
+from cli.paths import ASSEMBLED_FOR_ENV, CallerPath, calling_product, resolve_from_caller
+from release.contents.artifacts import BRANDS
+from release.source_tree.git import WorkTree
+from release.vendor.product import (
+    Base,
+    BaseCache,
+    MergedTree,
+    ProductError,
+    Settings,
+    create_product,
+    load,
+    set_base,
+)
+from release.vendor.product.settings import FILE
+from services.lib.release.version import parse_version
+from tools.brand import load_brand
+from tools.workspace import cache_dir, repo_root
+
+_RUN_DIRECTLY = ("", "new", "base", "completion", "doctor")
+"""Commands that run directly, because they do not need the product's pinned base."""
+
+_PACKAGE_SUFFIXES = (".whl", ".tar.gz")
+_PUSH_TAGS_NOTE = (
+    "the base is stored under a git tag; to share this repository, also run git push --tags"
+)
+
+
+@click.command()
+@click.argument("directory", type=CallerPath(), metavar="[NAME]", required=False)
+@click.option("--title", default="", help="Display name, such as 'Acme OS'.")
+@click.option("--domain", default="", help="Domain for its URLs, such as acme.example.org.")
+@click.option(
+    "--from",
+    "brand",
+    metavar="BRAND",
+    shell_complete=complete_brands,
+    help="Create the product from this brand of a clone, given by name or directory.",
+)
+@click.option(
+    "--sources",
+    metavar="URL",
+    help="Git URL of the base.  [default: where Strake was cloned or installed from]",
+)
+def new(
+    directory: Path | None, title: str, domain: str, brand: str | None, sources: str | None
+) -> None:
+    """Create a product: a new git repository that contains only your own files.
+
+    \b
+    ./strake new ../acme --title "Acme OS"
+    ./strake new --from os/brands/acme        creates acme next to the clone
+
+    The product's strake.toml pins its base, which is the version of Strake that runs this command.
+    Use `./strake base update` to move to a newer base.
+    """
+    moved = _brand_directory(brand) if brand else None
+    if moved and (title or domain):
+        raise click.UsageError("--from takes the title and domain from the brand's brand.toml")
+    if directory is None:
+        if moved is None or moved.parent.parts[-2:] != BRANDS.parts:
+            raise click.UsageError("missing the product's NAME")
+        directory = moved.parents[2].parent / moved.name
+    target, bases = directory.resolve(), BaseCache.in_cache(cache_dir())
+    first, url = _first_base(bases, sources)
+    created = create_product(target, bases, first, url, title=title, domain=domain, brand=moved)
+    click.echo(
+        f"created {created.name} in {shell_path(target)} on base {first.version}; from there, run"
+    )
+    click.echo("  ./strake boot        to build it and log in to it in a virtual machine")
+    click.echo("  ./strake cut alpha   to release it")
+    if not url:
+        click.echo(_PUSH_TAGS_NOTE)
+    if moved:
+        click.echo(f"the copy in the clone is no longer needed: git rm -r {shell_path(moved)}")
+
+
+def _brand_directory(given: str) -> Path:
+    """Return the directory of a brand, given its path or its name in a clone."""
+    here = resolve_from_caller(Path())
+    candidates = (here / BRANDS / given, here / given, repo_root() / BRANDS / given)
+    return next(
+        (each for each in candidates if (each / "brand.toml").exists()), here / given
+    ).resolve()
+
+
+def _first_base(bases: BaseCache, sources: str | None) -> tuple[Base, str]:
+    """Return the base that runs this command and its git URL, which is empty for a package."""
+    root = repo_root()
+    if sources and resolve_from_caller(Path(sources)).exists():
+        sources = str(resolve_from_caller(Path(sources)).resolve())
+    if (root / ".git").exists():
+        return bases.from_git(str(root), "HEAD"), sources or WorkTree(
+            root
+        ).origin_if_pushed() or str(root)
+    if sources:
+        return bases.from_git(sources, "HEAD"), sources
+    if installed := os.environ.get("STRAKE_SOURCES"):
+        return bases.from_git(installed, os.environ["STRAKE_COMMIT"]), installed
+    return bases.from_package(root), ""
+
+
+@click.group(cls=SubcommandGroup)
+def base() -> None:
+    """Show or update the base: the version of Strake that a product is built from.
+
+    \b
+    ./strake base show
+    ./strake base update              update to the newest release
+    ./strake base update 360.0.1
+    ./strake base update strake-360.0.1-py3-none-any.whl
+    """
+
+
+@base.command()
+def show() -> None:
+    """Show the base version of this product."""
+    _, found = _product()
+    click.echo(f"{found.name} is based on {found.base.version}, commit {found.base.commit[:12]}")
+    click.echo(f"from {found.sources or 'a package'}")
+
+
+@base.command()
+@click.argument("requested", metavar="[BASE]", default="")
+def update(requested: str) -> None:
+    """Update the base to the newest release, or to BASE.
+
+    BASE is a version, branch or tag of the git repository set as `sources` in strake.toml, or the
+    path of a wheel or source distribution. If `sources` is not set, the newest release is the
+    installed version.
+
+    The change to strake.toml is committed separately. The product's extra packages are then
+    resolved, and its kernel options are checked, against the new base.
+    """
+    root, found = _product()
+    bases, product = BaseCache.in_cache(cache_dir()), WorkTree(root)
+    packaged = requested.endswith(_PACKAGE_SUFFIXES) or not found.sources
+    selected = (
+        _from_package(bases, requested) if packaged else bases.from_git(found.sources, requested)
+    )
+    newer = parse_version(selected.version) > parse_version(found.base.version)
+    rebuilt = packaged and selected.version == found.base.version
+    if selected == found.base or not (requested or newer or rebuilt):
+        where = "installed; install a newer strake first" if packaged else f"in {found.sources}"
+        state = "already the base" if requested else f"the newest release {where}"
+        click.echo(f"{found.base.version} is {state}")
+        _check_against_base(root, found.name, found.base)
+        return
+    if packaged:
+        bases.store_in(selected, product)
+    set_base(root, selected)
+    product.commit(f"Update the base to {selected.version}", Path(FILE))
+    click.echo(
+        f"updated the base from {found.base.version} to {selected.version} and committed {FILE}"
+    )
+    if packaged:
+        click.echo(_PUSH_TAGS_NOTE)
+    _check_against_base(root, found.name, selected)
+    suggest("see what changes", command="./strake diff")
+
+
+def _from_package(bases: BaseCache, requested: str) -> Base:
+    """Return the base from a package file, or the installed base.
+
+    Raises:
+        ProductError: the requested version is not the installed one.
+    """
+    if requested.endswith(_PACKAGE_SUFFIXES):
+        return bases.from_package(resolve_from_caller(Path(requested)))
+    installed = bases.from_package(repo_root())
+    if requested not in ("", installed.version):
+        raise ProductError(
+            f"{installed.version} is installed, and {FILE} has no sources for {requested}",
+            'pass the path of its wheel instead, or add sources = "GIT URL"',
+        )
+    return installed
+
+
+def _check_against_base(root: Path, name: str, base: Base) -> None:
+    """Check a product's extra packages, kernel options and kernel modules against its base.
+
+    Raises:
+        ProductError: a check failed. The check has already printed the details.
+    """
+    brand = load_brand(root)
+    checks = [["brand", "lock", name]] if brand.packages or brand.kernel_modules else []
+    if brand.kernel_fragments:
+        checks.append(["build", f"{BRANDS}/{name}:config"])
+    if brand.kernel_modules:
+        checks.append(["build", f"{BRANDS}/{name}:modules"])
+    statuses = [run_in_assembled_tree(root, args) for args in checks]
+    if any(statuses):
+        raise ProductError(
+            f"{brand.name} is not compatible with base {base.version} yet",
+            "git revert the update, or fix the errors above and check again",
+            command="./strake base update",
+        )
+
+
+def needs_assembled_tree(command: str) -> bool:
+    """Return whether a command must run in the product's assembled tree."""
+    return command not in _RUN_DIRECTLY
+
+
+def run_in_assembled_tree(root: Path, args: Sequence[str]) -> int:
+    """Run a command of the product's base in the assembled tree, and return its exit status.
+
+    Raises:
+        ProductError, GitError: the tree cannot be assembled, or changes cannot be copied back.
+    """
+    layout = MergedTree.of(root, cache_dir())
+    layout.sync(repo_root())
+    environment = {**os.environ, "STRAKE_BRAND": layout.settings.name, ASSEMBLED_FOR_ENV: str(root)}
+    program = [str(layout.merged.root / "strake"), *args]
+    where = os.environ.get("STRAKE_CALLER_DIR", ".")
+    try:
+        with subprocess.Popen(program, env=environment, cwd=where) as child:
+            return _wait(child)
+    finally:
+        layout.sync_back()
+
+
+def _wait(child: subprocess.Popen[bytes]) -> int:
+    while True:
+        try:
+            return child.wait()
+        except KeyboardInterrupt:
+            continue  # the child also received SIGINT and reports it
+        except BaseException:
+            child.terminate()
+            child.wait()
+            raise
+
+
+def _product() -> tuple[Path, Settings]:
+    root = calling_product()
+    if root is None:
+        raise ProductError(
+            "there is no strake.toml here, or in a directory above",
+            "create a product",
+            command="./strake new acme",
+        )
+    return root, load(root)

@@ -1,0 +1,142 @@
+"""Tests of the product commands against a small base."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cli.commands.system import product
+from cli.commands.system.build import product_target
+from cli.paths import ASSEMBLED_FOR_ENV, with_product_paths
+from cli.testkit import call, small_tree, stub_slow_operations
+from release.source_tree.git import WorkTree
+from release.workflows.cut.testkit import FakeTree
+
+VERSION = "release/version.toml"
+
+
+@pytest.fixture
+def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
+    return small_tree(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def acme(tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> Path:
+    root = tmp_path / "acme"
+    done = call("new", str(root), "--title", "Acme OS")
+    assert done.exit_code == 0, (done.output, done.exception)
+    assert "./strake cut alpha" in done.stdout
+    monkeypatch.setenv("STRAKE_CALLER_DIR", str(root / "overlay"))
+    return root
+
+
+def test_new_refuses_a_non_empty_directory(tmp_path: Path, base: FakeTree) -> None:
+    (tmp_path / "acme").mkdir()
+    (tmp_path / "acme/notes").write_text("mine")
+    done = call("new", str(tmp_path / "acme"))
+    assert "already exists" in str(done.exception)
+    assert [path.name for path in (tmp_path / "acme").iterdir()] == ["notes"]
+
+
+def test_new_from_a_brand_name(tmp_path: Path, base: FakeTree) -> None:
+    assert call("brand", "new", "acme", "--title", "Old Acme").exit_code == 0
+    done = call("new", str(tmp_path / "moved"), "--from", "acme")
+    assert "created Old Acme in" in done.stdout, done.exception
+    assert 'name = "acme"' in (tmp_path / "moved/strake.toml").read_text()
+
+
+def test_base_update_finds_checks_and_commits_a_newer_base(
+    acme: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tried: list[list[str]] = []
+
+    def run_in_assembled_tree(root: Path, words: list[str]) -> int:
+        tried.append(words)
+        return len(tried) - 1
+
+    monkeypatch.setattr(product, "run_in_assembled_tree", run_in_assembled_tree)
+    assert "324.0.0 is the newest" in call("base", "update").stdout
+    text = (base.root / VERSION).read_text()
+    for number in (1, 2):
+        base.write(VERSION, text.replace("patch = 0", f"patch = {number}"))
+        base.git("commit", "-qam", f"Cut 324.0.{number}")
+    brand = acme / "brand.toml"
+    brand.write_text(brand.read_text().replace("packages = []", 'packages = ["tmux"]'))
+
+    assert "from 324.0.0 to 324.0.1" in call("base", "update", "324.0.1").stdout
+    assert "acme is based on 324.0.1" in call("base", "show").stdout
+    assert "is not compatible with base 324.0.2 yet" in str(call("base", "update").exception)
+    assert tried == [["brand", "lock", "acme"]] * 2
+    assert "has no release 9.9.9" in str(call("base", "update", "9.9.9").exception)
+
+
+def test_new_from_a_brand_directory(tmp_path: Path, base: FakeTree) -> None:
+    assert call("brand", "new", "acme").exit_code == 0
+    done = call("new", "--from", "os/brands/acme/")
+    assert "git rm -r os/brands/acme" in done.stdout, done.exception
+    assert (tmp_path / "acme/strake.toml").is_file()
+    assert "no brand in" in str(call("new", "--from", "os/brands/none").exception)
+
+
+def test_a_product_follows_the_installed_package(
+    tmp_path: Path, base: FakeTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.rmtree(base.root / ".git")
+    assert "git push --tags" in call("new", "../acme").stdout
+    monkeypatch.setenv("STRAKE_CALLER_DIR", str(tmp_path / "acme"))
+    assert "install a newer strake" in call("base", "update").stdout
+    base.write(VERSION, (base.root / VERSION).read_text().replace("patch = 0", "patch = 1"))
+    assert "has no sources" in str(call("base", "update", "9.9.9").exception)
+    assert "from 324.0.0 to 324.0.1" in call("base", "update").stdout
+    assert len(FakeTree(tmp_path / "acme").git("tag").split()) == 2
+    assert WorkTree(tmp_path / "acme").uncommitted() == ()
+
+
+@pytest.fixture
+def assembled(base: FakeTree, monkeypatch: pytest.MonkeyPatch) -> FakeTree:
+    """Make the tree look like the assembled tree of a product in /srv/acme."""
+    assert call("brand", "new", "acme").exit_code == 0
+    base.name = "acme"
+    base.git("add", "-A")
+    base.git("commit", "-qm", "Add Acme")
+    monkeypatch.setenv(ASSEMBLED_FOR_ENV, "/srv/acme")
+    monkeypatch.setenv("STRAKE_BRAND", "acme")
+    monkeypatch.setattr(
+        "cli.options.checkout.assembled_product", lambda: None
+    )  # It has no repository.
+    return base
+
+
+def test_base_targets_map_to_product_targets(assembled: FakeTree) -> None:
+    right = {
+        "os/image:strake": "os/brands/acme:image",
+        "os/rootfs:tree": "os/brands/acme:tree",
+        "os/image/formats:iso": "os/brands/acme:iso",
+        "os/kernel:kernel": "os/kernel:kernel",
+    }
+    assert {address: product_target(address) for address in right} == right
+
+
+def test_messages_refer_to_the_product_instead_of_the_cache(
+    assembled: FakeTree, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stub_slow_operations(monkeypatch)
+    assert call("cut", "alpha").exception is None
+    assert " /srv/acme/strake refresh " in call("refresh", "--daily", "cron").stdout
+    assert "packages of Acme are locked" in call("lock").stdout
+    assert "git add /srv/acme &&" in call("brand", "secure-boot").stdout
+    assert with_product_paths(f"{assembled.brand.logo}: bad") == "/srv/acme/logo.svg: bad"
+
+
+def test_diff_shows_unreleased_changes(assembled: FakeTree) -> None:
+    assert call("cut", "alpha").exception is None
+    assembled.overrides["kernel-facts"] = {"symbols": {"XFS_FS": "y"}}
+    done = call("diff")
+    assert "not yet released" in done.stdout and "XFS_FS" in done.stdout, done.exception
+    assert "qcow2" not in done.stdout
+
+
+def test_base_fails_outside_a_product(base: FakeTree) -> None:
+    assert "there is no strake.toml here" in str(call("base", "show").exception)

@@ -1,0 +1,484 @@
+"""`./strake bench`: run benchmarks and print the results next to their limits and targets."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+
+from cli.groups import SubcommandGroup
+from cli.paths import CallerPath, assembled_product
+from cli.progress.builds import log
+from services.lib.release import flavors
+from tests.bench import builds, results
+from tests.harness.measurements import Row, table
+from tools.workspace import cache_dir, repo_root
+
+
+def _note_record(context: click.Context, _: click.Parameter, given: bool) -> None:
+    if given:
+        results.load(repo_root() / results.FILE)  # Reject a damaged file before the slow part.
+    context.meta["record"] = given
+
+
+_record_option = click.option(
+    "--record",
+    is_flag=True,
+    expose_value=False,
+    callback=_note_record,
+    help="Store the results, with the command and the host, in tests/bench/results.json.",
+)
+
+
+@click.group(cls=SubcommandGroup)
+def bench() -> None:
+    """Run benchmarks several times and print the medians.
+
+    \b
+    ./strake bench image
+    ./strake bench containers --record && ./strake docs generate    update the manual's figures
+
+    A limit must hold: a result that breaks it is marked FAILED, and the exit status is 1. A target
+    is only reported as met or missed. Run benchmarks on an idle machine.
+
+    With --json, `value`, `limit` and `target` are costs, so lower is better: a rate is the time per
+    operation, and etcd's "2 times as fast" is 50 %. `met` is about the limit, and `target_met`
+    about the target.
+    """
+
+
+@bench.command()
+@click.option("--cold", is_flag=True, help="Also measure a build from empty caches (slow).")
+@click.option(
+    "--boots", default=5, show_default=True, type=click.IntRange(1), help="Boots per measurement."
+)
+@click.option("--skip-builds", is_flag=True, help="Do not measure incremental builds.")
+@click.option(
+    "--beside",
+    "baseline",
+    metavar="DIR",
+    type=CallerPath(exists=True, file_okay=False),
+    help="Compare the time from power-on to login with the earlier image in this directory.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def image(cold: bool, boots: int, skip_builds: bool, baseline: Path | None, as_json: bool) -> None:
+    """Measure build times, boot times under emulation, idle memory and image sizes.
+
+    \b
+    ./strake bench image
+    ./strake bench image --cold
+    ./strake bench image --beside ../before/dist/os.image/strake
+
+    Build and boot times depend on the host, so they have no absolute limit. With --beside, the two
+    images are booted alternately, and the ratio of their times to login has a limit and a target.
+    """
+    from cli.commands.system.boot import image_dir, vm_programs
+    from cli.commands.system.build import IMAGE, product_target, run_build
+    from tests.bench import boot as vm_bench
+    from tools.vm import Image
+
+    if baseline is not None:
+        Image.load(baseline)  # Reject a directory without an image before the slow builds.
+    root, work = repo_root(), cache_dir() / "bench"
+    rows: list[Row] = []
+    directory = image_dir(run_build(IMAGE).artifacts)
+    if not skip_builds:
+        rows += builds.warm(root, product_target(IMAGE), work, log)
+    if cold:
+        rows += builds.cold(root, product_target(IMAGE), work, log)
+    rows += vm_bench.rows(directory, vm_programs(), boots, log, baseline)
+    _finish(rows, as_json)
+
+
+@bench.command()
+@click.option(
+    "--quick",
+    is_flag=True,
+    help="Only run the cases that have a target, without TLS, a million keys or leader loss.",
+)
+@click.option(
+    "--seconds", type=click.IntRange(1), help="Duration of each run.  [default: 3; 2 with --quick]"
+)
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Runs per case."
+)
+@click.option(
+    "--nodes",
+    "sizes",
+    multiple=True,
+    type=click.IntRange(1),
+    help="Cluster size; may be repeated.  [default: 1 and 3]",
+)
+@click.option(
+    "--streams",
+    multiple=True,
+    type=click.IntRange(1),
+    help="Only run the cases with this many streams or connections; may be repeated.",
+)
+@click.option("--tls/--no-tls", default=None, help="Also measure a single node with TLS.")
+@click.option("--million/--no-million", default=None, help="Also measure with a million keys.")
+@click.option("--loss/--no-loss", default=None, help="Also measure recovery from leader loss.")
+@click.option(
+    "--proxy/--no-proxy",
+    default=None,
+    help="Also measure watchers behind grpc-proxy.  [default: unless --streams or --beside]",
+)
+@click.option(
+    "--beside",
+    type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
+    help="Compare with this checkout of Strake instead of Debian's etcd.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def etcd(
+    quick: bool,
+    seconds: int | None,
+    rounds: int,
+    sizes: tuple[int, ...],
+    streams: tuple[int, ...],
+    tls: bool | None,
+    million: bool | None,
+    loss: bool | None,
+    proxy: bool | None,
+    beside: Path | None,
+    as_json: bool,
+) -> None:
+    """Compare the image's etcd with Debian's: throughput, memory, restart and leader failover.
+
+    \b
+    ./strake bench etcd
+    ./strake bench etcd --quick
+    ./strake bench etcd --nodes 1 --streams 64 --no-tls --no-million --no-loss
+    ./strake bench etcd --beside ../before --rounds 9
+
+    The image's root file system is built first, and its etcd runs on this host with the image's
+    Python, libraries and compiled modules. The two servers run alternately, and both acknowledge a
+    write only after fdatasync. Throughput is shown as a multiple of upstream etcd's.
+
+    With --beside, both checkouts run their server as `./strake run etcd` does, and each case has a
+    limit instead of a target: it must be as fast as the other checkout's slowest round.
+    """
+    from cli.caches.compiled import prepare
+    from cli.caches.protos import activate
+    from cli.commands.testing.try_setup import containers
+
+    activate(repo_root(), cache_dir())
+    from tests.bench.etcd.suite import Checkout, Image, Suite, run
+
+    if beside is not None:
+        prepare(repo_root(), cache_dir())
+    subject: Image | Checkout = Image(containers().tree) if beside is None else Checkout(beside)
+    suite = Suite(
+        seconds=seconds or (2 if quick else 3),
+        rounds=rounds,
+        sizes=sizes or (1, 3),
+        streams=frozenset(streams),
+        targets_only=quick,
+        tls=not quick if tls is None else tls,
+        million_keys=not quick if million is None else million,
+        leader_loss=not quick if loss is None else loss,
+        proxy=not (streams or beside) if proxy is None else proxy,
+    )
+    rows = run(suite, subject, cache_dir() / "bench" / "etcd", log)
+    _finish(rows, as_json)
+
+
+@bench.command()
+@click.option(
+    "--old",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Also measure the update from the earlier image in this directory.",
+)
+@click.option(
+    "--packages-of",
+    "commit",
+    metavar="COMMIT",
+    help="Also measure the update from an image built with the package versions locked in COMMIT."
+    " If its kernel version differs, that kernel is compiled once.",
+)
+@click.option(
+    "--flavor",
+    default=flavors.DEFAULT,
+    show_default=True,
+    type=click.Choice(flavors.ALL),
+    help="With another flavor, measure only the delta from the earlier image.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def update(old: Path | None, commit: str | None, flavor: str, as_json: bool) -> None:
+    """Compare the download size, time and memory of an update with other delta tools.
+
+    \b
+    ./strake bench update
+    ./strake bench update --packages-of COMMIT
+    ./strake bench update --old ~/before/dist/os.image/strake
+
+    The update target is the image of this source tree. casync, ostree, xdelta3 and zstd are given
+    the same two images. The benchmark then measures an update check, and updates two virtual
+    machines: one is idle, and the other serves etcd writes during the update.
+    """
+    from cli.commands.system.boot import image_dir, vm_programs
+    from cli.commands.system.build import image_target, product_target, run_build
+    from cli.options.release_options import open_keys, pinned_root
+    from release.contents.artifacts import DEFAULT_BRAND
+    from release.source_tree.git import WorkTree
+    from tests.bench.updates import suite
+    from tools.debian import lock
+
+    only_release = flavor != flavors.DEFAULT
+    if only_release and old is None and commit is None:
+        raise click.UsageError(f"--flavor {flavor} needs --old or --packages-of")
+    earlier: Path | lock.Lock | None = old
+    if commit is not None:
+        if old is not None:
+            raise click.UsageError("--old and --packages-of are mutually exclusive")
+        tree = WorkTree(repo_root())
+        if not tree.has_path(commit, builds.LOCK):
+            raise builds.BenchError(
+                f"there is no commit {commit} that contains {builds.LOCK}",
+                "list the commits that changed it",
+                command=f"git log -- {builds.LOCK}",
+            )
+        earlier = lock.parse(tree.read(commit, builds.LOCK), f"{commit}:{builds.LOCK}")
+    target = image_target(DEFAULT_BRAND, flavor)
+    new = image_dir(run_build(target).artifacts)
+    brand = os.environ["STRAKE_BRAND"] if assembled_product() else DEFAULT_BRAND
+    keys, root = open_keys(None, brand), pinned_root(None, None, brand)
+    programs, base = vm_programs(), cache_dir() / "bench"
+    rows: list[Row] = []
+    try:
+        target = product_target(target)
+        rows += suite.rows(
+            earlier, new, target, keys, root, programs, base, log, only_release=only_release
+        )
+    finally:  # If one part fails, still print the earlier results.
+        if as_json:
+            click.echo(json.dumps([row.as_dict() for row in rows], indent=2))
+        elif rows:
+            click.echo(table(rows))
+    _record(rows)
+    sys.exit(1 if any(row.met is False for row in rows) else 0)
+
+
+@bench.command()
+@click.option(
+    "--boots", default=3, show_default=True, type=click.IntRange(1), help="Boots of each kind."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def selinux(boots: int, as_json: bool) -> None:
+    """Measure what SELinux adds to idle memory, to the boot and to a container's start."""
+    from cli.commands.system.boot import image_dir, vm_programs
+    from cli.commands.system.build import IMAGE, run_build
+    from tests.bench import selinux as selinux_bench
+    from tools.vm import Image
+
+    built = Image.load(image_dir(run_build(IMAGE).artifacts))
+    _finish(selinux_bench.rows(built, vm_programs(), boots, log), as_json)
+
+
+@bench.command("update-server")
+@click.option(
+    "--machines",
+    default=100_000,
+    show_default=True,
+    type=click.IntRange(1000),
+    help="Size of the fleet. The targets apply up to the default.",
+)
+@click.option(
+    "--seconds",
+    default=15,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Duration of each load.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def update_server(machines: int, seconds: int, as_json: bool) -> None:
+    """Measure the update server's checks, pages and memory during a rollout.
+
+    \b
+    ./strake bench update-server
+    ./strake bench update-server --machines 1000000
+
+    The server, PostgreSQL and the load share two CPUs. All machines are in one group, whose rollout
+    is at 10 % with at most 100 updates at once. A million machines take several minutes to
+    register.
+    """
+    from tests.bench.update_server import measure
+
+    _finish(measure(machines, seconds, cache_dir() / "bench" / "update-server", log), as_json)
+
+
+@bench.command()
+@click.option(
+    "--only",
+    type=click.Choice(["made-up", "real", "secure"]),
+    help="Run only the simulated (made-up) clusters, both real ones, or the real secure one.",
+)
+@click.option(
+    "--machines", type=click.IntRange(1), help="Run only one simulated cluster of this size."
+)
+@click.option(
+    "--units",
+    default=20_000,
+    show_default=True,
+    type=click.IntRange(10),
+    help="Number of units, with --machines.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def fleet(only: str | None, machines: int | None, units: int, as_json: bool) -> None:
+    """Measure unit scheduling on thousands of simulated machines, and unit starts on five.
+
+    \b
+    ./strake bench fleet
+    ./strake bench fleet --only real
+    ./strake bench fleet --only secure
+    ./strake bench fleet --machines 1000 --units 10000
+
+    In the simulated clusters, placements are written to a real etcd, whose CPU time is included,
+    but no units are started. The real clusters are systemd instances in namespaces on this host,
+    which requires root. An open one of five starts units. A secure one of three measures DNS, the
+    container network, and the agent's memory with all of its features in use.
+    """
+    if machines and only in ("real", "secure"):
+        raise click.UsageError(
+            f"--machines applies to simulated clusters, which --only {only} excludes"
+        )
+    rows: list[Row] = []
+    if only in (None, "made-up"):
+        rows += _simulated_fleet_rows(machines, units)
+    if only in (None, "real") and not machines:
+        rows += _real_fleet_rows()
+    if only != "made-up" and not machines:
+        rows += _secure_fleet_rows()
+    _finish(rows, as_json)
+
+
+@bench.command("containers")
+@click.option(
+    "--rounds", default=9, show_default=True, type=click.IntRange(1), help="Installs per method."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def gear(rounds: int, as_json: bool) -> None:
+    """Measure gear's installs, its API, and the replacement of a container under load.
+
+    \b
+    ./strake bench containers
+
+    The machine is a systemd instance in namespaces on this host, which requires root. Installs by
+    gear alternate with a hand-written Quadlet file and `systemctl daemon-reload`.
+    """
+    from cli.commands.testing.try_setup import containers
+    from tests.bench.containers import measure
+    from tools.lab import Lab
+
+    with Lab(containers()) as lab:
+        rows = list(measure(lab.start("one"), rounds, log))
+    _finish(rows, as_json)
+
+
+@bench.command("container-build")
+@click.option(
+    "--rounds", default=3, show_default=True, type=click.IntRange(1), help="Builds of each kind."
+)
+@click.option(
+    "--files",
+    default=50_000,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Number of files in the large context.",
+)
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@_record_option
+def container_build(rounds: int, files: int, as_json: bool) -> None:
+    """Compare `container build` with `docker buildx`: cold, cached, and with a large context.
+
+    The two commands take turns on one private daemon, which needs no root.
+    """
+    from cli.caches.protos import activate
+
+    activate(repo_root(), cache_dir())
+    from tests.bench.container_build import measure
+
+    with tempfile.TemporaryDirectory(prefix="bench-", dir=cache_dir()) as work:
+        rows = measure(repo_root(), Path(work), rounds, files, log)
+    _finish(rows, as_json)
+
+
+def _finish(rows: list[Row], as_json: bool) -> None:
+    """Print the results, and exit with status 1 if one breaks its limit."""
+    click.echo(json.dumps([row.as_dict() for row in rows], indent=2) if as_json else table(rows))
+    _record(rows)
+    sys.exit(1 if any(row.met is False for row in rows) else 0)
+
+
+def _record(rows: list[Row]) -> None:
+    """Store the results if the command was given --record."""
+    context = click.get_current_context()
+    if not context.meta["record"]:
+        return
+    from release.source_tree.git import WorkTree
+
+    command = shlex.join(["./strake", "bench", str(context.info_name), *_given_options(context)])
+    source = f"commit {WorkTree(repo_root()).head()[:8]}"
+    title = command.removeprefix("./strake ")
+    results.record(repo_root() / results.FILE, title, command, source, rows)
+    log(f"Recorded in {results.FILE}. To update the manual: ./strake docs generate")
+
+
+def _given_options(context: click.Context) -> Iterator[str]:
+    """Yield the options that affect the results. A path is shown as DIR."""
+    for option in context.command.params:
+        name = str(option.name)
+        source = context.get_parameter_source(name)
+        if name in ("as_json", "record") or source is not click.core.ParameterSource.COMMANDLINE:
+            continue
+        value = context.params[name]
+        for each in value if isinstance(value, tuple) else (value,):
+            yield option.secondary_opts[0] if each is False else option.opts[0]
+            if not isinstance(each, bool):
+                yield "DIR" if isinstance(each, Path) else str(each)
+
+
+def _simulated_fleet_rows(machines: int | None, units: int) -> list[Row]:
+    from cli.caches.compiled import prepare
+    from cli.caches.protos import activate
+
+    activate(repo_root(), cache_dir())
+    prepare(repo_root(), cache_dir())
+    from tests.bench.fleet import SIZES, ClusterSize, benchmark_placements, simulate_partitions
+
+    sizes = (ClusterSize(machines, units, SIZES[-1].target_rate),) if machines else SIZES
+    rows = benchmark_placements(sizes, cache_dir() / "bench" / "fleet", log)
+    return rows if machines else [*rows, simulate_partitions(log)]
+
+
+def _real_fleet_rows() -> list[Row]:
+    from cli.commands.testing.try_setup import containers
+    from tests.bench import cluster as cluster_bench
+    from tests.clusters import cluster
+    from tools.lab import Lab
+
+    with Lab(containers()) as lab:
+        config = cluster.fleet_config(cluster_bench.SYSTEMS)
+        systems = cluster.start(lab, cluster_bench.SYSTEMS, config, log).systems
+        return list(cluster_bench.measure(systems, log))
+
+
+def _secure_fleet_rows() -> list[Row]:
+    from cli.commands.testing.try_setup import containers
+    from tests.bench import features
+    from tools.lab import Lab
+
+    with Lab(containers()) as lab:
+        return list(features.measure(lab, log))

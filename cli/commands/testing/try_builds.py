@@ -1,0 +1,99 @@
+"""The scenarios of `./strake try` that build from the source tree."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import click
+
+from cli import remote as remote_options
+from cli.commands.system.build import artifacts, product_target, run_build
+from cli.commands.testing.try_setup import scenario
+from cli.options.completers import complete_targets
+from cli.paths import CallerPath
+from cli.progress.builds import Durations, Progress
+from tests.harness.under_test import IMAGE
+from tests.release.builds import modules as kernel_modules
+from tests.release.builds import product_images as product
+from tools.buildsystem import pants
+from tools.buildsystem.interpreter import same_python
+from tools.remote.endpoint import Endpoint
+from tools.workspace import cache_dir, repo_root, store_dir
+
+
+@click.command("product-images")
+def product_images() -> None:
+    """Cut a product that has a Containerfile and carries a container image, and update it.
+
+    The product is based on the current commit, and is cut twice. A virtual machine boots the first
+    release without a network, updates by a delta, rolls back, and recovers from a full disk. Each
+    time, it must run that release's program and image. The exit status is 1 if any step fails.
+    """
+    with scenario() as context:
+        product.run(context)
+
+
+@click.command()
+def modules() -> None:
+    """Build a brand with kernel modules of its own, and load them under Secure Boot.
+
+    The modules come from a source directory, a dkms.conf and one of Debian's DKMS packages. A
+    virtual machine must load them before and after an update. A machine that lacks the brand's key
+    must boot without them, and say why. The exit status is 1 if any step fails.
+    """
+    with scenario() as context:
+        kernel_modules.run(context)
+
+
+@click.command()
+@click.option(
+    "--directory",
+    type=CallerPath(file_okay=False),
+    help="Keep all files here. Another run goes on with the step that failed.",
+)
+def hotfix(directory: Path | None) -> None:
+    """Take a CVE from a feed to a hotfix in a bucket, and to a machine that demands a rebuilder.
+
+    A new brand keeps its keys in a mock of Vault, and its releases in an S3 server on this host. It
+    cuts a stable release, a newer alpha and a qualified hotfix. The machine must wait until a
+    rebuilder has reproduced the hotfix, and the unfixed beta must not reach stable. The exit status
+    is 1 if any step fails.
+    """
+    from tests.release.hotfix.scenario import run
+
+    with scenario() as context:
+        run(context, directory)
+
+
+@click.command()
+@click.argument("target", required=False, shell_complete=complete_targets)
+def remote(target: str | None) -> None:
+    """Build TARGET on an empty worker, and compare the result with the local build.
+
+    TARGET defaults to the disk image, so the worker compiles the kernel. The worker runs on this
+    host, with TLS and a token. It is killed twice during a step. The first time it stays away, and
+    the build must fail with an error that says so. The second time it returns, and the build must
+    finish. The exit status is 1 if either does not happen, or if a file differs.
+    """
+    remote_options.stay_local("this scenario starts its own worker")
+    remote_options.load_protocol()
+    from tests.release.builds.remote import Digests, run
+
+    address = product_target(target or IMAGE)
+
+    def take(built: pants.BuildResult) -> Digests:
+        return {str(one.path.relative_to(repo_root())): one.sha256 for one in artifacts(built)}
+
+    def build(endpoint: Endpoint, watch: Callable[[str], None]) -> Digests:
+        options = remote_options.pants_options(endpoint)
+        with Progress(Durations(cache_dir() / "durations-try-remote.json")) as progress:
+
+            def report(line: pants.StepLine) -> None:
+                progress.report(line)
+                watch(line.text)
+
+            return take(pants.package(address, repo_root(), store_dir(), report, options=options))
+
+    with scenario() as context:
+        run(context, [*same_python(), "-m", "cli"], take(run_build(address)), build)

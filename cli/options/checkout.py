@@ -1,0 +1,45 @@
+"""The user's git repository, as the release commands use it."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import click
+
+from cli.paths import assembled_product
+from release.source_tree.git import WorkTree
+from release.vendor.product import MergedTree
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.guard import FLAG
+from tools.brand import Brand
+from tools.workspace import cache_dir
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+
+def open_checkout(root: Path, brand: str) -> Checkout:
+    """Return the checkout for the source tree in `root`, which may be a product's merged tree."""
+    product = assembled_product()
+    return Checkout(WorkTree(root), brand, MergedTree.of(product, cache_dir()) if product else None)
+
+
+def regressions_option(function: _Command) -> _Command:
+    """Add the flag that lets a release take something away from a channel."""
+    return click.option(
+        FLAG,
+        is_flag=True,
+        help="Publish even if the channel would lose a fix or get an older package.",
+    )(function)
+
+
+def warn_if_unsupported(brand: Brand, channel: str, now: datetime.datetime) -> None:
+    """Warn if the channel's support has ended. A late fix may still be published."""
+    if (end := brand.support_end(channel)) and end <= now.date():
+        click.echo(
+            f"warning: {channel} has had no support since {end}, and its machines say so; "
+            "to extend it, change support_end in brand.toml and cut a release",
+            err=True,
+        )

@@ -1,0 +1,46 @@
+"""Shell completion callbacks for brand names and build targets."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from pathlib import Path
+
+import click
+
+from tools.workspace import cache_dir, repo_root
+
+
+def brand_names(root: Path) -> list[str]:
+    """Return the names of the brands in a source tree."""
+    return sorted(path.parent.name for path in (root / "os/brands").glob("*/brand.toml"))
+
+
+def complete_brands(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    """Complete a brand name."""
+    return _with_prefix(prefix, brand_names(repo_root()))
+
+
+def complete_targets(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    """Complete a target: a release artifact, or any target that was built on this host."""
+    from cli.progress.builds import target_address
+    from release.contents.artifacts import artifact_set
+    from release.source_tree.versions import load
+    from tools.brand import load_brand
+
+    root = repo_root()
+    found: set[str] = set()
+    for name in brand_names(root):
+        brand = load_brand(root / "os/brands" / name)
+        found.update(artifact_set(root, brand, load(root).version).targets)
+    try:
+        built = json.loads((cache_dir() / "durations.json").read_text())
+    except (OSError, ValueError):
+        built = {}
+    return _with_prefix(
+        prefix, sorted(found | {target_address(step) for step in built if " " not in step})
+    )
+
+
+def _with_prefix(prefix: str, names: Iterable[str]) -> list[str]:
+    return [name for name in names if name.startswith(prefix)]

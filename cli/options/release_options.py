@@ -1,0 +1,284 @@
+"""Options and helpers that the release commands share to find the repository and the keys."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from cli.hints import propagate_options, shell_path
+from cli.options.channel_name import ChannelName
+from cli.options.completers import brand_names, complete_brands
+from cli.paths import CallerPath, resolve_from_caller
+from cli.publication import finish_publication
+from release.contents.artifacts import BRANDS, DEFAULT_BRAND, FORMATS_FILE
+from release.publishing import theme as face
+from release.publishing.diff import read_slot
+from release.publishing.site import publish as site
+from release.repository import Repository, RepositoryError, State, Store
+from release.repository.bucket import BucketError, is_bucket, path_at
+from release.signing.keys import KeyDirectory
+from services.lib import trust
+from services.lib.errors import StrakeError
+from services.lib.release.version import BRANCHES
+from tools.brand import BrandError, load_brand
+from tools.formats import table
+from tools.workspace import repo_root
+
+REPOSITORY = "dist/repository"
+TRUST = "trust"
+"""The subdirectory of a brand that holds its keyring and its TUF root and targets metadata."""
+
+_Command = TypeVar("_Command", bound=Callable[..., object])
+
+CHANNEL = ChannelName(BRANCHES)
+
+REPOSITORY_DEFAULT = f"[default: {REPOSITORY}, or {REPOSITORY}-BRAND]"
+
+_PLACES = "a directory, or an s3://, gs:// or az:// URL"
+_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+]*://")
+
+
+class RepositoryPath(CallerPath):
+    """A directory, or the URL of a bucket, which becomes a `BucketPath`."""
+
+    def __init__(self) -> None:
+        super().__init__(file_okay=False)
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, context: click.Context | None
+    ) -> Any:
+        """Return the path. Raises click.BadParameter for any other URL."""
+        if is_bucket(text := str(value)):
+            try:
+                return value if isinstance(value, Path) else path_at(text)
+            except BucketError as error:
+                self.fail(f"{error.message}; {error.hint}", param, context)
+        # The variable may hold a mirror's URL for other commands, and this one may not need it.
+        given_by = context.get_parameter_source(param.name or "") if context and param else None
+        is_mirror = given_by is ParameterSource.ENVIRONMENT and trust.is_url(text)
+        if (scheme := _SCHEME.match(text)) and not is_mirror:
+            self.fail(f"this command cannot use {scheme[0]}; give {_PLACES}", param, context)
+        return super().convert(value, param, context)
+
+
+repository_option = click.option(
+    "--repository",
+    type=RepositoryPath(),
+    metavar="LOCATION",
+    envvar="STRAKE_REPOSITORY",
+    help=f"The release repository: {_PLACES}.  {REPOSITORY_DEFAULT}",
+)
+
+
+def keys_option(function: _Command) -> _Command:
+    """Add `--keys DIR` and `--brand NAME`, and propagate the caller's options into hints."""
+    with_brand = click.option(
+        "--brand",
+        default=DEFAULT_BRAND,
+        envvar="STRAKE_BRAND",
+        shell_complete=complete_brands,
+        help="The brand of the releases.  [default: strake]",
+    )
+    return with_brand(
+        click.option(
+            "--keys",
+            type=CallerPath(file_okay=False),
+            envvar="STRAKE_KEYS",
+            help=f"The key directory.  [default: os/brands/BRAND/{TRUST}]",
+        )(propagate_options(function))
+    )
+
+
+def floor_option(function: _Command) -> _Command:
+    """Add `--floor VERSION`, the minimum version from which machines may update."""
+    return click.option(
+        "--floor",
+        metavar="VERSION",
+        shell_complete=complete_versions,
+        help="Minimum version: machines that run an older one install VERSION first.",
+    )(function)
+
+
+def complete_versions(context: click.Context, parameter: click.Parameter, prefix: str) -> list[str]:
+    """Complete a version, newest first, from the repository given on the command line."""
+    given = context.params
+    location = given.get("location") or given.get("repository")
+    if is_bucket(str(location)):
+        return []  # Completion sends no requests.
+    chosen = resolve_from_caller(Path(location)) if location else None
+    try:
+        directory = repository_dir(chosen, given.get("brand") or DEFAULT_BRAND)
+    except BrandError:
+        return []
+    found = {path.name for path in directory.glob("targets/*/*.*.*") if path.is_dir()}
+    return sorted(
+        (name for name in found if name.startswith(prefix)), key=_version_key, reverse=True
+    )
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(part) if part.isdigit() else 0 for part in version.split(".")]
+
+
+def repository_dir(given: Path | None, brand: str) -> Path:
+    """Return the repository directory. Each brand has its own, because their keys differ.
+
+    Raises:
+        BrandError: the brand does not exist.
+    """
+    if given:
+        return given
+    brand_dir(brand)
+    own = REPOSITORY if brand == DEFAULT_BRAND else f"{REPOSITORY}-{brand}"
+    return (repo_root() / own).resolve()  # in a product, this resolves to the product's directory
+
+
+def keys_dir(given: Path | None, brand: str) -> Path:
+    """Return the key directory. Raises BrandError if the brand does not exist."""
+    return given or brand_dir(brand) / TRUST
+
+
+def brand_dir(brand: str) -> Path:
+    """Return the directory of the named brand.
+
+    Raises:
+        BrandError: the brand does not exist.
+    """
+    names = brand_names(repo_root())
+    if brand not in names:
+        raise BrandError(f"there is no brand {brand}", f"the brands are: {', '.join(names)}")
+    return repo_root() / BRANDS / brand
+
+
+def open_keys(given: Path | None, brand: str) -> KeyDirectory:
+    """Open the key directory. Passphrases and PINs are prompted for on the terminal."""
+    return KeyDirectory(keys_dir(given, brand), prompt_secret)
+
+
+def open_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:
+    """Open an existing repository with its signing keys.
+
+    Raises:
+        RepositoryError: the repository does not exist. Only `cut` creates one.
+        KeysError: there are no keys.
+    """
+    return _with_keys(existing_repository(repository, brand), keys, brand)
+
+
+def _with_keys(directory: Path, keys: Path | None, brand: str) -> Repository:
+    """Open a repository. What it publishes is checked and reported when the command ends."""
+
+    def support_ends() -> dict[str, datetime.date | None]:
+        own = load_brand(brand_dir(brand))
+        return {name: own.support_end(name) for name in own.lines}
+
+    opened = Repository(
+        directory, open_keys(keys, brand), _page_writer(directory, brand), support_ends
+    )
+    if context := click.get_current_context(silent=True):
+        context.call_on_close(lambda: finish_publication(opened, context.params))
+    return opened
+
+
+def existing_repository(given: Path | None, brand: str) -> Path:
+    """Return the directory of an existing repository.
+
+    Raises:
+        RepositoryError: nothing has been published there.
+    """
+    directory = repository_dir(given, brand)
+    if Store(directory).exists():
+        if place := Store(directory).moved_to():
+            click.echo(f"warning: {directory} is an old copy; it has moved to {place}", err=True)
+        return directory
+    default = repo_root() / REPOSITORY
+    other = f"there is one in {shell_path(default)}; or " if Store(default).exists() else ""
+    raise RepositoryError(
+        f"no repository in {directory}", f"{other}create one", command="./strake cut alpha"
+    )
+
+
+def source_location(given: str | None, brand: str) -> str:
+    """Return the URL or the absolute path of a repository or an OCI export to read.
+
+    Raises:
+        RepositoryError: the directory holds neither.
+    """
+    if given and trust.is_url(given):
+        return given.rstrip("/")
+    if given and is_bucket(given):
+        return str(existing_repository(path_at(given), brand))
+    directory = resolve_from_caller(Path(given)) if given else None
+    if directory is None or not trust.Source.at(str(directory)).is_export:
+        directory = existing_repository(directory, brand)
+    return str(directory.resolve())
+
+
+def open_or_create_repository(repository: Path | None, keys: Path | None, brand: str) -> Repository:
+    """Open the repository for a cut. The directory may be empty or missing.
+
+    Raises:
+        RepositoryError: the directory contains other files, or its timestamp metadata is missing.
+        KeysError: there are no keys.
+    """
+    return _with_keys(writable_store(repository, brand).directory, keys, brand)
+
+
+def writable_store(repository: Path | None, brand: str) -> Store:
+    """Return a repository that may be empty or missing. A bucket is probed before any long work.
+
+    Raises:
+        RepositoryError: it contains other files, or its timestamp metadata is missing.
+        BucketError: the bucket is not writable, or ignores conditional writes.
+    """
+    store = Store(repository_dir(repository, brand))
+    if not store.exists() and (other := store.foreign_entry()):
+        raise RepositoryError(
+            f"{store.directory} is not a repository: it contains {other}",
+            "pass an empty directory or an existing repository to --repository",
+        )
+    store.refuse_moved()
+    store.probe()
+    return store
+
+
+def _page_writer(directory: Path, brand: str) -> Callable[[State], None]:
+    """Return a callback that writes the repository's web pages.
+
+    A failure is only a warning, because it must not undo the publication.
+    """
+
+    def write(state: State) -> None:
+        try:
+            theme = face.load(brand_dir(brand))
+            formats = {row.name: row for row in table.load(repo_root() / FORMATS_FILE)}
+            store = Store(directory)
+            with store.indexed():
+                site.write(store, state, theme, formats, read_slot)
+        except (StrakeError, OSError) as error:
+            click.echo(f"warning: the pages in {directory} are not up to date: {error}", err=True)
+
+    return write
+
+
+def pinned_root(given: Path | None, keys: Path | None, brand: str) -> bytes:
+    """Return the trusted TUF root: the given file, or the newest fully signed root."""
+    if given is not None:
+        return given.read_bytes()
+    return open_keys(keys, brand).complete_roots()[-1].to_bytes()
+
+
+def prompt_secret(what: str) -> str:
+    """Prompt for a secret without echoing it."""
+    return str(click.prompt(what, hide_input=True, err=True))
+
+
+def now() -> datetime.datetime:
+    """Return the current time in UTC."""
+    return datetime.datetime.now(datetime.UTC)

@@ -1,0 +1,82 @@
+"""The live display of a container build on a terminal."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Self
+
+from rich.console import Console, Group
+from rich.live import Live
+from rich.text import Text
+
+from services.lib.buildkit import Event, Log, Notice, Step, Task
+from services.lib.buildkit.progress import Lines, printable
+from services.lib.text.gotext import format_size
+
+_TAIL = 6
+
+
+@dataclass(slots=True)
+class _Row:
+    step: Step
+    seen: float = field(default_factory=time.monotonic)
+    tasks: dict[str, Task] = field(default_factory=dict)
+    tail: deque[str] = field(default_factory=lambda: deque(maxlen=_TAIL))
+
+
+class TerminalProgress:
+    """Shows a line for each step, and below a running one its transfers and last output."""
+
+    def __init__(self, console: Console) -> None:
+        self._console = console
+        self._rows: dict[str, _Row] = {}
+        self._lines = Lines()
+        self._running = True
+        self._live = Live(console=console, get_renderable=self._render, redirect_stdout=False)
+
+    def __enter__(self) -> Self:
+        self._live.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._running = False
+        self._live.stop()
+
+    def __call__(self, event: Event) -> None:
+        match event:
+            case Notice():
+                self._console.print(Text(f"warning: {printable(event.text)}", "yellow"))
+            case Step() if event.started is not None:
+                self._rows.setdefault(event.id, _Row(event)).step = event
+            case Task() if event.step in self._rows:
+                self._rows[event.step].tasks[event.name] = event
+            case Log() if event.step in self._rows:
+                self._rows[event.step].tail.extend(self._lines.feed(event))
+
+    def _render(self) -> Group:
+        # The display's thread calls this, so it works on copies.
+        lines = [line for row in list(self._rows.values()) for line in _describe(row)]
+        for line in lines:
+            line.truncate(self._console.width - 1, overflow="ellipsis")
+        return Group(*(lines[1 - self._console.height :] if self._running else lines))
+
+
+def _describe(row: _Row) -> list[Text]:
+    step = row.step
+    name = printable(step.name)
+    if step.completed is not None and step.started is not None:
+        outcome, style = f"{step.completed - step.started:.1f}s", "blue"
+        if step.error.endswith("context canceled"):
+            outcome, style = "CANCELED", "yellow"
+        elif step.error:
+            outcome, style = "ERROR", "red"
+        return [Text(f"{'CACHED' if step.cached else outcome:>8}  {name}", style)]
+    details = [
+        f"{task.name} {' / '.join(format_size(n) for n in (task.current, task.total) if n)}"
+        for task in list(row.tasks.values())
+        if not task.done
+    ]
+    below = [Text(f"{'':12}{printable(line)}", "dim") for line in (*details, *row.tail.copy())]
+    return [Text(f"{time.monotonic() - row.seen:7.1f}s  {name}", "bold"), *below]

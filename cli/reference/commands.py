@@ -1,0 +1,194 @@
+"""The reference of the commands, which is what `--help` prints for each of them."""
+
+from __future__ import annotations
+
+import importlib
+import multiprocessing
+import os
+import re
+import runpy
+import sys
+import tempfile
+import warnings
+from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import chain
+from pathlib import Path
+
+import click
+
+from cli.reference.markdown import GenerateError, page, table
+from services.lib.proc import run
+from services.programs import PROGRAMS, Program
+
+LAUNCHERS = Path("os/rootfs/overlay/usr/bin")
+ETCD_FLAGS = Path("services/etcd/server/flags.md")
+
+Words = tuple[str, ...]
+Help = Callable[[Words], str]
+"""Returns the help of a subcommand, or an empty string if it has none of its own."""
+
+_UNLISTED = {"etcd": (("grpc-proxy", "start"), ("gateway", "start"))}
+"""Subcommands that are programs of their own."""
+_ON_MACHINES = ("coreos-cloudinit", "flanneld", "fleetd", "rpm-ostree", "update_engine_client")
+"""The launchers of the image's other Python programs."""
+_WIDTH = 100
+_TIMEOUT_S = 300
+_MAX_DEPTH = 3
+_SECTION = re.compile(r"^(\S[^\n]*):\n((?:[ \t]+\S.*\n?)+)", re.MULTILINE)
+_ENTRY = re.compile(
+    r"^([ \t]+)([a-z][a-z0-9-]*(?: [a-z][a-z0-9-]*)*)(?: {2,}|\t|$)(?!\s*Not supported)",
+    re.MULTILINE,
+)
+_UNTITLED_LIST = re.compile(r"(?<=\.)\n\n(?=  [a-z]+ {2,}[A-Z])")
+"""The start of a list of commands without a title, as rkt prints it."""
+_LAUNCH = re.compile(r"exec /usr/lib/strake/[a-z-]+ (?=services\.)")
+_DISPATCH = re.compile(r"\*:([a-z-]+):\*")
+
+
+def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
+    """Yield the name and the page of each program. `strake` is the root of `./strake`."""
+    about = "It builds, tests and releases the system. An installed package calls it `strake`."
+    yield "strake", _page("./strake", about, _click_help(strake, "./strake"))
+    about = "It manages a machine. Commands that change something need `sudo`."
+    yield "strakectl", _page("strakectl", about, _strakectl_help(root))
+    for name, program in PROGRAMS.items():
+        about = f"{program.summary} In a clone, run it as `./strake run {name}`."
+        help_of = partial(_program_help, name, program, {})
+        unlisted = (_walk(help_of, words) for words in _UNLISTED.get(name, ()))
+        text = _page(name, about, chain(_walk(help_of), *unlisted))
+        yield name, text + (_etcd_flags(root) if name == "etcd" else "")
+    v2_help = partial(_program_help, "etcdctl", PROGRAMS["etcdctl"], {"ETCDCTL_API": "2"})
+    about = "These are the commands of the v2 API, which `ETCDCTL_API=2` selects."
+    yield "etcdctl-v2", _page("etcdctl", about, _walk(v2_help), "etcdctl for v2")
+    for name in _ON_MACHINES:
+        yield name, _page(name, "It runs on a machine.", iter([((), _launcher_help(root, name))]))
+
+
+def _etcd_flags(root: Path) -> str:
+    """Return a section with the flags of upstream etcd that have a remark, such as "ignored"."""
+    rows = re.findall(r"(?m)^\| (`--[^`]+`) \|.* \*([^*]+)\* \|$", (root / ETCD_FLAGS).read_text())
+    return f"\n## Differences from upstream\n\n{table(('Flag', 'Here'), rows)}\n"
+
+
+def _page(name: str, about: str, helps: Iterator[tuple[Words, str]], title: str = "") -> str:
+    parts, top = [], ""
+    for words, text in helps:
+        if words:
+            parts.append(f"## {' '.join((name, *words))}")
+        shown = _without_shared_options(text, top)
+        lines = (line.expandtabs(2).rstrip() for line in shown.strip("\n").splitlines())
+        parts.append("```text\n" + "\n".join(lines).rstrip() + "\n```")
+        top = top or text
+    return page(f"{title or name}: commands and flags", about, *parts)
+
+
+def _without_shared_options(text: str, top: str) -> str:
+    """Leave out the global options of a subcommand, if the program's own help lists them."""
+
+    def kept(section: re.Match[str]) -> str:
+        flags = re.findall(r"--[a-z-]+", section[2])
+        is_shared = "global" in section[1].lower() and all(flag in top for flag in flags)
+        return "" if is_shared else section[0]
+
+    return _SECTION.sub(kept, text)
+
+
+def subcommands(text: str) -> list[Words]:
+    """Return the subcommands that a help text lists, in the styles of Go, click and argparse."""
+    found = []
+    for title, body in _SECTION.findall(_UNTITLED_LIST.sub("\n\ncommands:\n", text)):
+        entries = _ENTRY.findall(body)
+        if title.lower().endswith("commands") and entries:
+            indent = min((indent for indent, _ in entries), key=len)
+        elif title == "positional arguments":
+            indent = "    "
+        else:
+            continue
+        found += [tuple(name.split()) for each, name in entries if each == indent]
+    return [words for words in found if words != ("help",)]
+
+
+def _walk(help_of: Help, words: Words = (), parent: str = "") -> Iterator[tuple[Words, str]]:
+    text = help_of(words)
+    if text and text != parent:
+        yield words, text
+        for more in subcommands(text) if len(words) < _MAX_DEPTH else ():
+            yield from _walk(help_of, more if more[:-1] == words else (*words, *more), text)
+
+
+def _click_help(
+    command: click.Command, name: str, parent: click.Context | None = None
+) -> Iterator[tuple[Words, str]]:
+    # --help itself is left out: click caches its spelling from whichever call came first.
+    context = click.Context(
+        command, parent, name, terminal_width=_WIDTH, max_content_width=_WIDTH, help_option_names=[]
+    )
+    yield tuple(context.command_path.split()[1:]), command.get_help(context)
+    if isinstance(command, click.Group):
+        for each in command.list_commands(context):
+            found = command.get_command(context, each)
+            # The programs below `run` print their own help.
+            if found is not None and found.add_help_option and not found.hidden:
+                yield from _click_help(found, each, context)
+
+
+def _program_help(name: str, program: Program, env: dict[str, str], words: Words) -> str:
+    main = importlib.import_module(program.module).main
+    return _output([name, *words, "--help"], lambda: main(sys.argv[1:]), **env)
+
+
+def _module_help(argv: list[str], module: str) -> str:
+    return _output(argv, lambda: runpy.run_module(module, run_name="__main__") and 0)
+
+
+def _launcher_help(root: Path, name: str) -> str:
+    (module,) = re.findall(r" (services\.[\w.]+) ", (root / LAUNCHERS / name).read_text("utf-8"))
+    return _module_help([name, "--help"], module)
+
+
+def _strakectl_help(root: Path) -> Iterator[tuple[Words, str]]:
+    """Follow the launcher, a shell script, to the module of each command."""
+    script = (root / LAUNCHERS / "strakectl").read_text("utf-8")
+    yield (), run(["/bin/sh", "-c", script, "strakectl", "--help"]).stdout.decode()
+
+    def help_of(words: Words) -> str:
+        argv = ["/bin/sh", "-c", _LAUNCH.sub("exec echo ", script), "strakectl", *words, "--help"]
+        module, *arguments = run(argv).stdout.decode().split()
+        return _module_help(["strakectl", *arguments], module)
+
+    branches = (each for each in script.split(";;") if _LAUNCH.search(each))
+    for name in sorted({name for each in branches for name in _DISPATCH.findall(each)}):
+        yield from _walk(help_of, (name,))
+
+
+def _output(argv: list[str], main: Callable[[], object], **env: str) -> str:
+    """Return what `main` prints in a child process that has none of the caller's settings.
+
+    Raises:
+        GenerateError: it failed.
+    """
+
+    def child(descriptor: int) -> None:
+        os.environ.clear()
+        os.environ.update(COLUMNS=str(_WIDTH), HOME="~", **env)
+        os.dup2(descriptor, 1)
+        os.dup2(descriptor, 2)
+        sys.stdout = sys.stderr = os.fdopen(descriptor, "w", buffering=1, encoding="utf-8")
+        sys.argv = argv
+        warnings.simplefilter("ignore")  # runpy warns if the caller has imported the module.
+        status = main()
+        sys.exit(status if isinstance(status, int) else 0)
+
+    with tempfile.TemporaryFile() as file:
+        process = multiprocessing.get_context("fork").Process(target=child, args=(file.fileno(),))
+        process.start()
+        process.join(_TIMEOUT_S)
+        process.kill()
+        file.seek(0)
+        text = file.read().decode()
+    # Programs that imitate Go's flag package exit with status 2 after their help.
+    is_go_help = process.exitcode == 2 and "error:" not in text and "usage" in text.lower()
+    if not text or not (process.exitcode == 0 or is_go_help):
+        raise GenerateError(f"{' '.join(argv)} failed: {text.strip()[-500:]}")
+    return text

@@ -1,0 +1,98 @@
+import sys
+from pathlib import Path
+
+import pytest
+
+from cli.reference import commands, figures, settings
+from cli.reference.markdown import GenerateError
+from services.update.settings import update_conf
+from tests.bench import results
+from tests.harness.measurements import Row
+from tools import brand
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "USAGE:\n\tx COMMAND\n\nCOMMANDS:\n\tget    Get.\n\tlease list  List.\n\thelp  Help.\n",
+        "Commands:\n  get         Get a key, and\n              wrap\n  lease list  List.\n",
+        "positional arguments:\n  {get}\n    get   get\n    lease list  list\n  name  a name\n",
+        "About it.\n\n  get         Get\n  lease list  List\n  put   Not supported: no.\n",
+    ],
+)
+def test_subcommands_are_found_in_every_style(text):
+    assert commands.subcommands(text) == [("get",), ("lease", "list")]
+
+
+def test_help_that_fails_is_an_error():
+    with pytest.raises(GenerateError, match="x --help failed: broken"):
+        commands._output(["x", "--help"], lambda: sys.exit("broken"))
+
+
+def test_a_new_key_of_update_conf_needs_a_description(monkeypatch):
+    monkeypatch.setattr(update_conf, "KEYS", update_conf.KEYS | {"NEW"})
+    with pytest.raises(GenerateError, match=r"NEW of update\.conf has no description"):
+        settings.update_conf_keys()
+
+
+def test_a_new_key_of_brand_toml_needs_a_description(monkeypatch):
+    read = brand.read_brand
+
+    def read_more(top, directory):
+        top.table("urls").string("forum", default="")
+        return read(top, directory)
+
+    monkeypatch.setattr(brand, "read_brand", read_more)
+    with pytest.raises(GenerateError, match=r"urls\.forum of brand\.toml has no description"):
+        settings.brand_toml(ROOT)
+
+
+def test_a_recorded_result_replaces_its_run_and_reaches_the_pages(tmp_path):
+    file = tmp_path / "results.json"
+    file.write_text("[]")
+    results.record(file, "Image", "bench image", "commit a", [Row("size", 1, "MB")])
+    results.record(file, "Other", "bench other", "commit a", [Row("time", 3, "s")])
+    results.record(file, "ignored", "bench image", "commit b", [Row("size", 2, "MB")])
+    runs = results.load(file)
+    assert [(run.title, run.source) for run in runs] == [
+        ("Image", "commit b"),
+        ("Other", "commit a"),
+    ]
+    assert "CPUs" in runs[0].host
+    assert "| size | 2.0 MB |" in figures.measurements(runs)
+    quote = '[{}](../measured.md#image "{}")'
+    current = figures.with_current_figures("a.md", quote.format("1 MB", "size"), runs)
+    assert current == quote.format("2.0 MB", "size")
+    with pytest.raises(GenerateError, match="recorded 0 times"):
+        figures.with_current_figures("a.md", quote.format("1 MB", "invented"), runs)
+
+
+def test_the_page_says_whether_limits_and_targets_are_met(tmp_path):
+    file = tmp_path / "results.json"
+    file.write_text("[]")
+    rows = [Row("memory", 85, "MiB", 95, target=80), Row("time", 3, "s")]
+    results.record(file, "Image", "bench image", "commit a", rows)
+    assert figures.measurements(results.load(file)).splitlines()[-4:] == [
+        "| Measurement | Value | Goal |",
+        "| --- | --- | --- |",
+        "| memory | 85.0 MiB | limit 95 MiB: met; target 80 MiB: missed |",
+        "| time | 3.0 s |  |",
+    ]
+
+
+def test_a_new_result_keeps_the_description_of_the_method(tmp_path):
+    file = tmp_path / "results.json"
+    file.write_text("[]")
+    results.record(file, "Image", "bench image", "commit a", [])
+    file.write_text(file.read_text().replace('"method": ""', '"method": "Three rounds."'))
+    results.record(file, "Image", "bench image", "commit b", [])
+    assert results.load(file)[0].method == "Three rounds."
+
+
+@pytest.mark.parametrize("text", ["", "{", "[1]", '[{"figures": []}]'])
+def test_damaged_results_are_an_error(tmp_path, text):
+    (tmp_path / "results.json").write_text(text)
+    with pytest.raises(results.ResultsError):
+        results.load(tmp_path / "results.json")

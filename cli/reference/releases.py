@@ -1,0 +1,93 @@
+"""The reference of the release checks and of the artifacts."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from cli.reference.markdown import code, page, sentence, table
+from release.contents import artifacts
+from release.workflows.cut.checks import CHECKS
+from services.lib.release import flavors
+from services.lib.release.version import Version
+from tests.runner import table as qualification
+from tools.brand import load_brand
+from tools.formats import table as formats
+
+_VERSION = Version(400, 0, 0)
+_TIERS = {
+    qualification.Tier.BETA: "Before beta and stable",
+    qualification.Tier.STABLE: "Before stable",
+    qualification.Tier.CHANGE: "On every change",
+}
+
+
+def checks() -> str:
+    """Return the reference of the checks that a cut and `./strake qualify` run."""
+    cut = ((code(each.name), sentence(each.description), ", ".join(each.exempt)) for each in CHECKS)
+    parts = [
+        "## When a release is cut",
+        "[`./strake cut`](../release/cut.md) signs a release only if it passes these checks."
+        " `./strake promote` runs those that the new channel requires and the cut skipped.",
+        table(("Check", "What it verifies", "Not required in"), cut),
+        "`modules` lists the modules in `/usr/lib/strake/python` that no unit, D-Bus service or"
+        " launcher imports. `IMAGE_SERVICES` in `build-support/macros.py` decides what is shipped.",
+        "The tables below are the checks of [qualification](../release/qualification.md). A new"
+        " brand must pass only those of the short list."
+        " The minutes are rough CPU times on a host without KVM, for planning.",
+    ]
+    for tier, title in _TIERS.items():
+        rows = (
+            (
+                code(each.name),
+                each.summary,
+                code(*each.needs),
+                str(each.cpu_minutes),
+                "yes" if each.short else "",
+            )
+            for each in qualification.load()
+            if each.tier == tier
+        )
+        parts += [
+            f"## {title}",
+            table(("Check", "What it shows", "Needs", "Minutes", "Short list"), rows),
+        ]
+    return page("Release checks", *parts)
+
+
+def artifact_list(root: Path) -> str:
+    """Return the reference of the files of a release."""
+    default = load_brand(root / artifacts.BRANDS / artifacts.DEFAULT_BRAND)
+    plain = replace(default, id="ID", flavors=(), architectures=(), manual=True)
+    usual = artifacts.artifact_set(root, plain, _VERSION).specs
+    metal = artifacts.artifact_set(root, replace(plain, flavors=(flavors.METAL,)), _VERSION).specs
+    arm64 = artifacts.artifact_set(root, replace(plain, architectures=("arm64",)), _VERSION).specs
+    about = {each.name: each.about for each in formats.load(root / artifacts.FORMATS_FILE)}
+
+    def listed(specs: list[artifacts.ArtifactSpec]) -> str:
+        rows = (
+            (
+                code(each.name.replace(str(_VERSION), "VERSION")),
+                code(each.kind),
+                "" if each.address == artifacts.PACKAGES else code(each.address),
+                about.get(each.kind, ""),
+            )
+            for each in specs
+        )
+        return table(("File", "Kind", "Build target", "For"), rows)
+
+    return page(
+        "The files of a release",
+        "`ID` is the brand's `id`. `manifest.json` lists each of these files with its kind and its"
+        " digest, and the release notes too. A brand's own extension is `ID_VERSION-NAME.raw`, of"
+        " the kind `sysext`. The manual needs `manual = true` in [brand.toml](brand-toml.md).",
+        "## System, images and SBOMs",
+        listed([each for each in usual if each.address != artifacts.PACKAGES]),
+        "## With the metal flavor",
+        listed([each for each in metal if each not in usual]),
+        "## With arm64",
+        listed([each for each in arm64 if each not in usual]),
+        "## Python packages",
+        "They contain the unbranded source tree, so only releases of the default brand have them.",
+        listed([each for each in usual if each.address == artifacts.PACKAGES]),
+    )

@@ -1,0 +1,98 @@
+"""The reference of the REST routes of the update server, gear and fleet."""
+
+from __future__ import annotations
+
+import ast
+import importlib
+from collections.abc import Iterator
+from operator import attrgetter
+from pathlib import Path
+
+from fastapi import FastAPI
+
+from cli.reference.markdown import GenerateError, code, page, table
+from services.containers.api.routes import ROUTES as GEAR_ROUTES
+from services.update_server.api.app import MODULES as UPDATE_SERVER_MODULES
+
+_FLEET = Path("services/fleet")
+
+
+def routes(root: Path) -> str:
+    """Return the page. Raises GenerateError."""
+    return page(
+        "REST routes",
+        "## The update server",
+        "[The update server's API](update-server-api.md) explains tokens, roles and errors.",
+        table(("Route", "Purpose"), _update_server()),
+        "## gear",
+        "[gear's API](gear-api.md) describes the requests and responses.",
+        table(("Path", "Methods"), _gear()),
+        "## fleet",
+        "Relative paths are below `/fleet/v1/`, and `*` is one segment. The role is the least that"
+        " a caller needs. See [the fleet reference](fleet.md).",
+        table(("Route", "Role"), _fleet(root)),
+    )
+
+
+def _update_server() -> Iterator[tuple[str, str]]:
+    app = FastAPI()
+    for module in UPDATE_SERVER_MODULES:
+        app.include_router(module.router)
+    for path, methods in app.openapi()["paths"].items():
+        for method, operation in methods.items():
+            summary = operation.get("description", operation["summary"]).split("\n\n")[0]
+            yield code(f"{method.upper()} {path}"), summary
+
+
+def _gear() -> Iterator[tuple[str, str]]:
+    for path in dict.fromkeys(route.path for route in GEAR_ROUTES):
+        yield code(path), ", ".join(route.method for route in GEAR_ROUTES if route.path == path)
+
+
+def _fleet(root: Path) -> list[tuple[str, str]]:
+    """Read the routes from the source, because only a running fleetd constructs them."""
+    found: dict[tuple[str, str], str] = {}
+    for file in sorted((root / _FLEET).rglob("*.py")):
+        text = file.read_text("utf-8")
+        if "Role." not in text or file.name.endswith(("_test.py", "testkit.py", "conftest.py")):
+            continue
+        nodes = list(ast.walk(ast.parse(text)))
+        module = ".".join(file.relative_to(root).with_suffix("").parts)
+        for method, path, role in _routes_in(module, nodes):
+            found[path, ast.literal_eval(method)] = ast.unparse(role).removeprefix("Role.").lower()
+    if not found:
+        raise GenerateError(f"there is no route in {_FLEET}")
+    return [(code(f"{method} {path}"), role) for (path, method), role in sorted(found.items())]
+
+
+def _routes_in(module: str, nodes: list[ast.AST]) -> Iterator[tuple[ast.expr, str, ast.expr]]:
+    """Yield the method, path and role of each `Route(...)`. Raises GenerateError."""
+    loops = {
+        ast.unparse(node.target): node.iter for node in nodes if isinstance(node, ast.comprehension)
+    }
+    for node in nodes:
+        if not isinstance(node, ast.Call) or ast.unparse(node.func) != "Route":
+            continue
+        match node.args:
+            case [method, ast.Constant(str(path)), role, _]:
+                yield method, path, role
+            case [method, ast.Attribute() as constant, role, _]:
+                read = attrgetter(ast.unparse(constant))
+                yield method, read(importlib.import_module(module)), role
+            case [method, ast.Name(variable), role, _] if variable in loops:
+                for path in ast.literal_eval(loops[variable]):
+                    yield method, path, role
+            case [_, ast.JoinedStr([ast.Constant(str(prefix)), _]), _, _] if rows := _rows(nodes):
+                for method, suffix, role, _ in rows:
+                    yield method, prefix + ast.literal_eval(suffix), role
+            case _:
+                raise GenerateError(
+                    f"{module}, line {node.lineno}: cannot read this route",
+                    "write its method and path as literals",
+                )
+
+
+def _rows(nodes: list[ast.AST]) -> list[list[ast.expr]]:
+    """Return the tuples of a method, a path, a role and a handler that a module loops over."""
+    tuples = (node.elts for node in nodes if isinstance(node, ast.Tuple))
+    return [row for row in tuples if len(row) == 4 and ast.unparse(row[2]).startswith("Role.")]

@@ -1,0 +1,115 @@
+"""The reference of brand.toml and update.conf.
+
+The keys come from the parsers, and so do the types and defaults of brand.toml. `settings.toml` has
+the descriptions. A key without a description is an error, and so is a description without a key.
+"""
+
+from __future__ import annotations
+
+import datetime
+import tomllib
+from collections.abc import Collection, Iterable
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from cli.reference.markdown import GenerateError, code, page, sentence, table
+from release.contents.artifacts import BRANDS, DEFAULT_BRAND
+from services.lib.text import toml
+from services.update.settings import update_conf
+from tools import brand
+
+DESCRIPTIONS = Path(__file__).with_name("settings.toml")
+_ARRAYS = ("container_image", "kernel_module")
+
+
+class _RecordingTable(toml.Table):
+    """A table that records the type of each key that a parser reads, and whether it is optional."""
+
+    def __init__(self, data: Any, prefix: str, keys: dict[str, tuple[str, bool]]) -> None:
+        super().__init__(data, "brand.toml", GenerateError)
+        self._prefix, self._keys = prefix, keys
+
+    def _record(self, key: str, kind: str, *, optional: bool) -> None:
+        self._keys.setdefault(self._prefix + key, (kind, optional))
+
+    def string(
+        self,
+        key: str,
+        string_format: toml.StringFormat = toml.NON_EMPTY,
+        default: str | None = None,
+    ) -> str:
+        self._record(key, string_format.description, optional=default is not None)
+        return super().string(key, string_format, default)
+
+    def strings(
+        self,
+        key: str,
+        string_format: toml.StringFormat = toml.NON_EMPTY,
+        default: Iterable[str] | None = None,
+    ) -> tuple[str, ...]:
+        self._record(
+            key, f"a list; each: {string_format.description}", optional=default is not None
+        )
+        return super().strings(key, string_format, default)
+
+    def __contains__(self, key: str) -> bool:
+        self._record(key, "true or false", optional=True)  # `date` corrects the type.
+        return super().__contains__(key)
+
+    def date(self, key: str) -> datetime.date:
+        self._keys[self._prefix + key] = ("a date without quotes, such as 2030-01-01", True)
+        return super().date(key)
+
+    def boolean(self, key: str) -> bool:
+        self._record(key, "true or false", optional=False)
+        return super().boolean(key)
+
+    def _child(self, data: Any, label: str) -> toml.Table:
+        return _RecordingTable(data, f"{label.split()[0]}.", self._keys)
+
+
+def brand_toml(root: Path) -> str:
+    """Return the reference of brand.toml. Raises GenerateError."""
+    texts = tomllib.loads(DESCRIPTIONS.read_text("utf-8"))["brand"]
+    directory = root / BRANDS / DEFAULT_BRAND
+    sample = tomllib.loads((directory / "brand.toml").read_text("utf-8"))
+    keys: dict[str, tuple[str, bool]] = {}
+    sample["add"] = {**sample.get("add", {}), "flavors": ["metal"]}  # Kernel modules need it.
+    top = _RecordingTable({**sample, **{name: [{"name": "a"}] for name in _ARRAYS}}, "", keys)
+    brand.read_brand(top, directory)
+    _require_same("brand.toml", keys, texts["keys"])
+    parts = [texts["before"]]
+    for name, members in groupby(texts["keys"], lambda key: key.rpartition(".")[0]):
+        rows = (
+            (
+                code(key.rpartition(".")[2]) + (" (optional)" if keys[key][1] else ""),
+                texts["keys"][key],
+                sentence(keys[key][0]),
+            )
+            for key in members
+        )
+        title = f"[[{name}]]" if name in _ARRAYS else f"[{name}]"
+        parts += [f"## {title if name else 'Top-level keys'}"]
+        parts += [table(("Key", "Meaning", "Value"), rows), texts["notes"].get(name, "")]
+    return page("brand.toml", *parts, texts["after"])
+
+
+def update_conf_keys() -> str:
+    """Return the reference of update.conf. Raises GenerateError."""
+    texts = tomllib.loads(DESCRIPTIONS.read_text("utf-8"))["update"]
+    described = [key for rows in texts["keys"].values() for keys in rows for key in keys.split()]
+    _require_same("update.conf", update_conf.KEYS, described)
+    parts = [texts["before"]]
+    for title, rows in texts["keys"].items():
+        cells = ((code(*keys.split()), text) for keys, text in rows.items())
+        parts += [f"## {title}", table(("Key", "Meaning"), cells)]
+    return page("update.conf", *parts)
+
+
+def _require_same(file: str, known: Collection[str], described: Collection[str]) -> None:
+    for key in sorted(set(known) ^ set(described)):
+        problem = "has no description" if key in known else "is described, but does not exist"
+        raise GenerateError(
+            f"the key {key} of {file} {problem}", "edit cli/reference/settings.toml"
+        )

@@ -1,7 +1,0 @@
-python_sources(
-    overrides={"update_server.py": {"dependencies": ["services/update_server/__main__.py"]}},
-)
-
-python_tests(name="tests")
-
-file(name="results", source="results.json")

@@ -1,3 +1,0 @@
-python_sources(sources=["*.py", "!*_test.py"])
-
-python_tests(name="tests")

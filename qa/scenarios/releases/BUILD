@@ -1,8 +1,0 @@
-python_sources(
-    overrides={
-        "derived.py": {"dependencies": ["os/brands/strake:brand"]},
-        "keys.py": {"dependencies": ["os/brands/strake:brand", "os/brands/strake:trust"]},
-    },
-)
-
-python_tests(name="tests")

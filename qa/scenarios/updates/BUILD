@@ -1,3 +1,0 @@
-python_sources()
-
-python_tests(name="tests")

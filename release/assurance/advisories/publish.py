@@ -1,0 +1,322 @@
+"""Publish the advisories of some releases, in one transaction.
+
+The files about a release do not depend on its channel, so a promotion copies them. These rules hold
+after every publication:
+
+- A VEX document gets a new revision only if its content has changed, and in no channel does its
+  revision go back.
+- What is known about a release is replaced by what older or incomplete feeds say only by force.
+- Releases that were not audited keep their files, which show their age.
+"""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import json
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from tuf.api.metadata import TargetFile
+
+from release.assurance.advisories import atom, csaf, names, openvex
+from release.assurance.advisories.statements import Draft, with_first_times
+from release.assurance.audit.model import LINUX
+from release.repository import RefusedError, Repository, RepositoryError, State, Store, supplements
+from release.repository.edit import Edit
+from release.repository.publish import retried
+from release.repository.supplements import Change, File
+from services.lib.release.version import Version, parse_version
+from services.lib.trust import MetadataError, vulnerabilities
+from services.lib.trust.layout import (
+    ADVISORIES,
+    MAX_RECENT_RELEASES,
+    VULNERABILITIES,
+    Channel,
+    custom_fields,
+    format_time,
+    parse_time,
+)
+from services.lib.trust.vulnerabilities import Assessment
+from tools.brand import Brand
+
+MAX_RELEASES = 50
+"""The releases of a channel that have lists for machines, which download the names of them all."""
+_MIN_VANISHED = 3
+_FORCE = "pass --force to publish what these feeds say"
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What was published about one flavor of a release."""
+
+    draft: Draft
+    channels: tuple[str, ...]
+    revision: int
+    changed: bool
+
+
+@retried
+def publish(
+    repository: Repository,
+    brand: Brand,
+    drafts: Sequence[Draft],
+    channels: Collection[str],
+    now: datetime.datetime,
+    *,
+    force: bool = False,
+) -> list[Outcome]:
+    """Publish each draft in those of `channels` that offer its release.
+
+    `force` accepts feeds that are older than the last ones, or that seem to be incomplete.
+
+    Raises:
+        StrakeError: nothing was published.
+    """
+    for name in channels:
+        if name not in brand.channels:
+            raise RepositoryError(
+                f"the advisories of {name} need its URL, which brand.toml lacks",
+                f"use a branch that has [channels.{name}], or name only the other channels",
+            )
+    store = repository.store
+    with store.transaction() as transaction:
+        edit = Edit(store, repository.keys, transaction, now)
+        offered = {name: _channel(edit, name) for name in channels}
+        documents, lists = (
+            {name: Change(store, edit, transaction, name, kind) for name in channels}
+            for kind in (ADVISORIES, VULNERABILITIES)
+        )
+        first, outcomes = _first_times(store, edit.state) if drafts else {}, []
+        for draft in drafts:
+            where = tuple(name for name, each in offered.items() if each.offer(draft.version))
+            if not where:
+                continue  # It was withdrawn during the audit.
+            listing = _list(draft, first)
+            for name in () if force else where:
+                if old := lists[name].files.get(listing.name):
+                    _refuse_older(listing, old)
+                    _refuse_shrunken(draft, _assessment(store, old))
+            files, changed = _documents(store, edit.state, brand, draft, where, now)
+            for name in where:
+                lists[name].put(listing)
+                for file in files:
+                    documents[name].put(file)
+            outcomes.append(Outcome(draft, where, int(files[0].fields["revision"]), changed))
+        for name, channel in offered.items():
+            _drop_old(channel, documents[name], lists[name])
+            for file in _feeds(store, brand, channel, documents[name], lists[name], now):
+                documents[name].put(file)
+            documents[name].finish()
+            lists[name].finish()
+        repository.publish(edit)
+    return outcomes
+
+
+def update_feeds(
+    repository: Repository, brand: Brand, channels: Iterable[str], now: datetime.datetime
+) -> None:
+    """Render the feeds again after a withdrawal or a promotion, where a channel has advisories.
+
+    Raises:
+        StrakeError: nothing was published.
+    """
+    state = repository.state()
+    if advised := [name for name in channels if state and ADVISORIES in state.supplements(name)]:
+        publish(repository, brand, (), advised, now)
+
+
+def as_of(state: State, channel: str) -> datetime.datetime | None:
+    """Return the date of the feeds behind a channel's newest advisories, if it has any."""
+    files = supplements.listed(state, channel, VULNERABILITIES).values()
+    return max((parse_time(_fields(file).get("as_of")) for file in files), default=None)
+
+
+def _channel(edit: Edit, name: str) -> Channel:
+    edit.refuse_test_keys(name)
+    channel = edit.state.channel(name)
+    if channel is None:
+        raise RepositoryError(f"the repository has no channel {name}", command="./strake channels")
+    return channel
+
+
+def _list(draft: Draft, first: Mapping[str, str]) -> File:
+    return File(
+        vulnerabilities.file_name(draft.version, draft.flavor),
+        with_first_times(draft.assessment, first).encode(),
+        draft.version,
+        {"flavor": draft.flavor, "as_of": format_time(draft.assessment.as_of)},
+    )
+
+
+def _refuse_older(listing: File, old: TargetFile) -> None:
+    if (before := _fields(old)["as_of"]) > listing.fields["as_of"]:
+        raise RefusedError(
+            f"the advisories of {listing.version} rest on feeds of {before}, which are newer"
+            f" than these, of {listing.fields['as_of']}; nothing was published",
+            f"use current feeds, or {_FORCE}",
+        )
+
+
+def _refuse_shrunken(draft: Draft, old: Assessment | None) -> None:
+    if problem := shrinkage(draft, old):
+        raise RefusedError(
+            f"{problem}; nothing was published", f"check that the feeds are complete, or {_FORCE}"
+        )
+
+
+def shrinkage(draft: Draft, old: Assessment | None) -> str:
+    """Describe how a draft shows its feeds to be incomplete, or return an empty string.
+
+    A release never changes, so most of its published vulnerabilities cannot vanish. The kernel is
+    counted apart, because it has its own feed.
+    """
+    for is_kernel, where in ((True, "its kernel"), (False, "its packages")):
+        before = {
+            each.id
+            for each in (old.vulnerabilities if old else ())
+            if (each.package == LINUX) is is_kernel
+        }
+        vanished = sum(not draft.assessment.mentions(name) for name in before)
+        if vanished >= _MIN_VANISHED and 2 * vanished > len(before):
+            return (
+                f"{draft.version} has {len(before)} published vulnerabilities in {where}, and these"
+                f" feeds do not mention {vanished} of them"
+            )
+    return ""
+
+
+def _first_times(store: Store, state: State) -> dict[str, str]:
+    """Return the time at which each vulnerability was first published, for any release."""
+    files = {
+        file.hashes["sha256"]: file
+        for channel in state.channel_names()
+        for file in supplements.listed(state, channel, VULNERABILITIES).values()
+    }
+    first: dict[str, str] = {}
+    for assessment in filter(None, (_assessment(store, file) for file in files.values())):
+        for each in assessment.vulnerabilities:
+            first[each.id] = min(each.since, first.get(each.id, each.since))
+    return first
+
+
+def _assessment(store: Store, file: TargetFile) -> Assessment | None:
+    with suppress(MetadataError):
+        return vulnerabilities.decode(supplements.read(store, file) or b"", file.path)
+    return None
+
+
+def _documents(
+    store: Store,
+    state: State,
+    brand: Brand,
+    draft: Draft,
+    where: Collection[str],
+    now: datetime.datetime,
+) -> tuple[list[File], bool]:
+    """Return the OpenVEX and the CSAF document, and whether they are a new revision."""
+    identifier = names.document_id(brand.id, draft.version, draft.flavor)
+    both = names.openvex(identifier), names.csaf(identifier)
+    undated = [openvex.document(brand, draft, 0, _NEVER), csaf.document(brand, draft, [""])]
+    content = hashlib.sha256(_encode(undated)).hexdigest()[:32]
+    published = {
+        channel: [files[name] for name in both]
+        for channel in state.channel_names()
+        if (files := supplements.listed(state, channel, ADVISORIES)).keys() >= set(both)
+    }
+    lowest = max((_revision(published[name]) for name in where if name in published), default=0)
+    newest_first = sorted(published.values(), key=_revision, reverse=True)
+    for pair in newest_first:
+        fields = _fields(pair[0])
+        if fields["content"] == content and _revision(pair) >= lowest:
+            texts = [supplements.read(store, file) or b"" for file in pair]
+            if all(texts):
+                return _files(both, texts, draft.version, fields), False
+    times = [*(_history(store, newest_first[0]) if newest_first else ()), format_time(now)]
+    made = [openvex.document(brand, draft, len(times), now), csaf.document(brand, draft, times)]
+    fields = {"flavor": draft.flavor, "id": identifier, "content": content, "revision": len(times)}
+    fields |= {"published": times[0], "updated": times[-1]}
+    return _files(both, [_encode(each) for each in made], draft.version, fields), True
+
+
+_NEVER = datetime.datetime.fromtimestamp(0, datetime.UTC)
+
+
+def _files(
+    both: Sequence[str], texts: Sequence[bytes], version: Version, fields: Mapping[str, Any]
+) -> list[File]:
+    return [File(name, text, version, fields) for name, text in zip(both, texts, strict=True)]
+
+
+def _revision(pair: Sequence[TargetFile]) -> int:
+    return int(_fields(pair[0])["revision"])
+
+
+def _history(store: Store, pair: Sequence[TargetFile]) -> list[str]:
+    """Return the time of each revision. If the document is lost, two of them are still signed."""
+    if data := supplements.read(store, pair[1]):
+        history = json.loads(data)["document"]["tracking"]["revision_history"]
+        return [each["date"] for each in history]
+    fields = _fields(pair[1])
+    return [fields["published"], *[fields["updated"]] * (_revision(pair) - 1)]
+
+
+def _drop_old(channel: Channel, documents: Change, lists: Change) -> None:
+    """Keep the newest lists, also of withdrawn releases, which machines may still run.
+
+    Documents stay for as long as their release is offered or has a list.
+    """
+    listed = sorted({_version(file) for file in lists.files.values()}, reverse=True)[:MAX_RELEASES]
+    lists.files = {name: file for name, file in lists.files.items() if _version(file) in listed}
+    kept = {*listed, *(offer.version for offer in channel.offers)}
+    documents.files = {
+        name: file
+        for name, file in documents.files.items()
+        if "version" in _fields(file) and _version(file) in kept
+    }
+
+
+def _feeds(
+    store: Store,
+    brand: Brand,
+    channel: Channel,
+    documents: Change,
+    lists: Change,
+    now: datetime.datetime,
+) -> Iterator[File]:
+    entries = {
+        each["id"]: csaf.FeedEntry(
+            each["id"],
+            csaf.title(brand, each["version"], each["flavor"]),
+            each["published"],
+            each["updated"],
+        )
+        for each in map(_fields, documents.files.values())
+    }
+    newest_first = sorted(entries.values(), key=lambda each: (each.updated, each.id), reverse=True)
+    releases = []
+    for offer in channel.offers[:MAX_RECENT_RELEASES]:
+        flavors = {
+            str(_fields(file)["flavor"]): assessment
+            for file in lists.files.values()
+            if _version(file) == offer.version and (assessment := _assessment(store, file))
+        }
+        releases += [(offer, flavors)] if flavors else []
+    if releases or channel.withdrawn:
+        yield File(names.ATOM, atom.render(brand, channel.name, releases, now, channel.withdrawn))
+        yield File(names.CSAF_FEED, _encode(csaf.feed(brand, channel.name, newest_first, now)))
+        yield File(names.CSAF_PROVIDER, _encode(csaf.provider_metadata(brand, channel.name, now)))
+
+
+def _fields(file: TargetFile) -> dict[str, Any]:
+    return dict(custom_fields(file.custom))
+
+
+def _version(file: TargetFile) -> Version:
+    return parse_version(_fields(file)["version"])
+
+
+def _encode(document: object) -> bytes:
+    return json.dumps(document, separators=(",", ":"), sort_keys=True).encode() + b"\n"

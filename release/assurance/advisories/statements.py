@@ -1,0 +1,197 @@
+"""Choose what is published about one flavor of a release. This module does no I/O."""
+
+from __future__ import annotations
+
+import datetime
+import enum
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from release.assurance.audit.model import AuditError, Basis, Finding, Report, Status, by_product
+from services.lib.cli.table import printable
+from services.lib.release.version import Version, parse_version
+from services.lib.trust.layout import format_time
+from services.lib.trust.vulnerabilities import (
+    MAX_TEXT,
+    Assessment,
+    Vulnerability,
+    is_id,
+    most_severe_first,
+)
+
+_MAX_STATEMENT_TEXT = 1000
+
+
+class Verdict(enum.StrEnum):
+    """The status of a statement, as OpenVEX names it."""
+
+    AFFECTED = "affected"
+    UNDER_INVESTIGATION = "under_investigation"
+    NOT_AFFECTED = "not_affected"
+    FIXED = "fixed"
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Product:
+    """A component of the SBOM. Scanners apply a statement only if `purl` is exactly the same."""
+
+    purl: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
+class Statement:
+    """The status of one vulnerability in some packages. No package has two for one vulnerability.
+
+    Attributes:
+        reason: the evidence for the verdict, and what else is known.
+        package_fix: Debian's source package and version with the fix, if the release lacks it.
+        fixed_in: a later release that is free of the vulnerability, if there is one.
+    """
+
+    id: str
+    verdict: Verdict
+    products: tuple[Product, ...]
+    summary: str = ""
+    justification: str = ""
+    reason: str = ""
+    package_fix: str = ""
+    fixed_in: Version | None = None
+
+    @property
+    def action(self) -> str:
+        """What the user of an affected release can do."""
+        if self.fixed_in:
+            return f"Update: release {self.fixed_in} does not have this vulnerability."
+        if self.package_fix:
+            return f"No release has the fix yet. Debian has fixed it in {self.package_fix}."
+        return "There is no fix yet."
+
+
+@dataclass(frozen=True, slots=True)
+class Draft:
+    """What will be published about one flavor of a release."""
+
+    version: Version
+    flavor: str
+    assessment: Assessment
+    statements: tuple[Statement, ...]
+
+
+def drafts(reports: Iterable[Report], now: datetime.datetime) -> list[Draft]:
+    """Return a draft for each report. The reports must come oldest first, and are read one by one.
+
+    Raises:
+        AuditError: a finding has an ID that readers would refuse.
+    """
+    found: list[Draft] = []
+    earlier: set[str] = set()
+    for report in reports:
+        assessment = _assessment(report, now)
+        statements = tuple(_statements(report, earlier))
+        found.append(Draft(parse_version(report.version), report.flavor, assessment, statements))
+        earlier |= assessment.by_id.keys()
+    return [_with_fixes(each, found) for each in found]
+
+
+def with_first_times(assessment: Assessment, first: Mapping[str, str]) -> Assessment:
+    """Return an assessment in which the IDs that were published before keep their time."""
+    entries = (replace(e, since=first.get(e.id, e.since)) for e in assessment.vulnerabilities)
+    return replace(assessment, vulnerabilities=tuple(entries))
+
+
+def _statements(report: Report, earlier: Container[str]) -> Iterator[Statement]:
+    """Yield the statements, sorted by ID.
+
+    Scanners have Debian's data, so the many thousands of findings that it alone clears are left
+    out, unless an earlier release had the vulnerability.
+    """
+    news = {
+        each.id
+        for each in report.findings
+        if each.status.applies or each.basis is not Basis.DEBIAN or each.id in earlier
+    }
+    chosen = by_product(each for each in report.findings if each.id in news)
+    purls: dict[Finding, set[str]] = {}
+    for (_, purl), finding in chosen.items():
+        purls.setdefault(finding, set()).add(purl)
+    for finding in sorted(purls, key=lambda each: (each.id, each.source, each.source_version)):
+        labels = {
+            each.code_purl: f"{finding.source} {finding.source_version}"
+            for each in finding.binaries
+        }
+        labels |= {each.purl: f"{each.name} {each.version}" for each in finding.binaries}
+        products = (Product(purl, _line(labels[purl], MAX_TEXT)) for purl in purls[finding])
+        fix = finding.fixed_version if finding.status.applies else ""
+        yield Statement(
+            finding.id,
+            _verdict(finding),
+            tuple(sorted(products)),
+            _line(finding.summary, _MAX_STATEMENT_TEXT),
+            finding.justification,
+            _line(_reason(finding), _MAX_STATEMENT_TEXT),
+            _line(f"{finding.source} {fix}", MAX_TEXT) if fix else "",
+        )
+
+
+def _verdict(finding: Finding) -> Verdict:
+    if not finding.status.applies:
+        return Verdict.FIXED if finding.status is Status.FIXED else Verdict.NOT_AFFECTED
+    return Verdict.UNDER_INVESTIGATION if finding.undetermined else Verdict.AFFECTED
+
+
+def _reason(finding: Finding) -> str:
+    carriers = ", ".join(each.name for each in finding.binaries if each.static)
+    parts = (
+        "The vendor ships it knowingly:" if finding.accepted else "",
+        finding.evidence,
+        finding.note,
+        f"The code of {finding.source} is linked into {carriers}." if carriers else "",
+    )
+    return " ".join(each if each[-1] in ".:" else f"{each}." for each in parts if each)
+
+
+def _with_fixes(draft: Draft, all_drafts: Sequence[Draft]) -> Draft:
+    later = [e for e in all_drafts if e.flavor == draft.flavor and e.version > draft.version]
+
+    def completed(statement: Statement) -> Statement:
+        if statement.verdict is not Verdict.AFFECTED:
+            return statement
+        free = (each.version for each in later if statement.id not in each.assessment.by_id)
+        return replace(statement, fixed_in=min(free, default=None))
+
+    return replace(draft, statements=tuple(map(completed, draft.statements)))
+
+
+def _assessment(report: Report, now: datetime.datetime) -> Assessment:
+    entries: dict[tuple[str, str], Vulnerability] = {}
+    for finding in report.findings:
+        if not is_id(finding.id):
+            raise AuditError(f"{finding.id[:40]!r} is not a vulnerability's ID", "check the feeds")
+        if not finding.status.applies:
+            continue
+        other = entries.get((finding.id, finding.source))
+        parts = {part for binary in finding.binaries for part in binary.parts}
+        entries[finding.id, finding.source] = Vulnerability(
+            finding.id,
+            _line(finding.source, MAX_TEXT),
+            str(finding.severity),
+            format_time(now),
+            _line(finding.summary, MAX_TEXT),
+            _line(finding.fixed_version, MAX_TEXT),
+            tuple(sorted(parts.union(other.parts if other else ()))),
+            _line(_reason(finding), MAX_TEXT),
+        )
+    cleared = {each.id for each in report.findings} - {name for name, _ in entries}
+    return Assessment(
+        min([now, *(feed.date for feed in report.feeds)]).replace(microsecond=0),
+        tuple(most_severe_first(entries.values())),
+        " ".join(sorted(cleared)),
+        tuple(_line(gap, _MAX_STATEMENT_TEXT) for gap in report.gaps),
+    )
+
+
+def _line(text: str, limit: int) -> str:
+    """Return one printable line, which is also valid in XML."""
+    line = printable(" ".join(text.split()))
+    return line if len(line) <= limit else line[: limit - 1] + "…"

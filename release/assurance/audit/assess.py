@@ -1,0 +1,306 @@
+"""Compare the contents of a release with the feeds and the vendor's decisions. This is pure.
+
+The kernel has two sources of truth. Where they disagree, a vulnerability stays open, unless one
+of them names a fix that this kernel certainly has.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from release.assurance.audit import debian, evidence, kernel
+from release.assurance.audit.feeds import Feeds
+from release.assurance.audit.model import (
+    LINUX,
+    AuditError,
+    Basis,
+    Contents,
+    Finding,
+    Report,
+    Severity,
+    Source,
+    Status,
+)
+from release.assurance.audit.settings import Decision, Ruling
+from services.lib.release import variants
+
+_NOT_PRESENT = "vulnerable_code_not_present"
+_MAX_LAG = 10
+"""Nearly every stable kernel fixes CVEs, whose records follow within a few releases."""
+
+
+def assess(
+    contents: Contents, feeds: Feeds, decisions: Sequence[Decision], today: datetime.date
+) -> Report:
+    """Return all findings of one flavor of a release.
+
+    Raises:
+        AuditError: the Debian feed does not cover the release.
+    """
+    _require(feeds, contents.debian)
+    current: dict[tuple[str, str], list[Decision]] = {}
+    for each in decisions:
+        if not each.has_expired(today) and each.covers(variants.named(contents.flavor)):
+            current.setdefault((each.id, each.package), []).append(each)
+    findings: list[Finding] = []
+    for source in contents.sources:
+        of_source = _of_kernel if source.kernel else _of_package
+        for finding in of_source(source, contents, feeds):
+            if own := current.get((finding.id, finding.source)):
+                findings += _decided(finding, own)
+            else:
+                findings.append(finding)
+    findings.sort(key=lambda each: (each.source, each.id))
+    gaps = (*_outdated_records(contents, feeds), *contents.gaps, *_gaps(contents, feeds))
+    return Report(contents.version, contents.flavor, tuple(findings), feeds.info, gaps)
+
+
+def fixed_between(feeds: Feeds, release: str, source: str, old: str, new: str) -> tuple[str, ...]:
+    """Return the IDs that apply to one version of a source package, and are fixed in another.
+
+    Raises:
+        AuditError: the Debian feed does not cover the Debian release with the number `release`.
+    """
+    _require(feeds, release)
+
+    def findings(version: str) -> Iterator[Finding]:
+        package = Source(source, version, (), kernel=source == LINUX)
+        of_source = _of_kernel if package.kernel else _of_package
+        return of_source(package, Contents("", "", release, (package,)), feeds)
+
+    before = {each.id for each in findings(old) if each.status.applies}
+    return tuple(sorted(before & {each.id for each in findings(new) if not each.status.applies}))
+
+
+def idle_decisions(
+    decisions: Sequence[Decision], reports: Sequence[Report], today: datetime.date
+) -> Iterator[str]:
+    """Yield a sentence for each decision that has changed none of the reports."""
+    decided = {
+        (each.id, each.source, each.evidence)
+        for report in reports
+        for each in report.findings
+        if each.basis is Basis.DECISION
+    }
+    for each in decisions:
+        what = f"The decision about {each.id} in {each.package}"
+        if each.has_expired(today):
+            yield f"{what} expired on {each.expires}, and no longer counts."
+        elif (each.id, each.package, each.reason) not in decided:
+            yield f"{what} changes no finding. Is it fixed, or has its source package another name?"
+
+
+def why_no_finding(name: str, feeds: Feeds) -> str:
+    """Return a sentence about a vulnerability that no report mentions."""
+    if name in feeds.rejected:
+        return f"{name} was rejected."
+    if name in feeds.kernel_records:
+        return f"The kernel's record of {name} lists this kernel's version as not affected."
+    return (
+        f"The feeds do not list {name} for any audited package."
+        " It may be too new for them, or its record was withdrawn."
+    )
+
+
+def _require(feeds: Feeds, release: str) -> None:
+    if release not in feeds.debian_releases:
+        raise AuditError(
+            f"the Debian feed has no entry for Debian {release}",
+            "name a feed that covers it with --debian-feed",
+        )
+
+
+def _of_package(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
+    for entry in feeds.entries(source.debian or contents.debian, source.name):
+        if source.name != LINUX or entry.id not in feeds.rejected:
+            yield _by_debian(source, entry, debian.judge(entry, source.version))
+
+
+def _by_debian(source: Source, entry: debian.Entry, verdict: debian.Verdict) -> Finding:
+    status, notes = verdict.status, [entry.note]
+    if status is Status.FIXED:  # Nearly all are, so this path is short.
+        severity = Severity(entry.severity)
+        where = (source.name, source.version, source.binaries)
+        return Finding(
+            entry.id, *where, status, Basis.DEBIAN, severity, entry.summary, verdict.fixed_version
+        )
+    if status is Status.FIXABLE and any(binary.static for binary in source.binaries):
+        status = Status.OPEN
+        notes.append("Debian has fixed the source, but must rebuild the packages that link it")
+    is_excluded = status is Status.NOT_AFFECTED
+    return Finding(
+        entry.id,
+        source.name,
+        source.version,
+        source.binaries,
+        status,
+        severity=Severity(entry.severity),
+        summary=entry.summary,
+        fixed_version=verdict.fixed_version,
+        justification=_NOT_PRESENT if is_excluded else "",
+        evidence="Debian lists this version as not affected." if is_excluded else "",
+        note="; ".join(filter(None, notes)) if status.applies else "",
+        undetermined=entry.undetermined and status is Status.OPEN,
+    )
+
+
+def _of_kernel(source: Source, contents: Contents, feeds: Feeds) -> Iterator[Finding]:
+    records, upstream = feeds.kernel_records, kernel.upstream_version(source.version)
+    entries = {entry.id: entry for entry in feeds.entries(contents.debian, source.name)}
+    verdicts = feeds.kernel_verdicts(upstream)
+    for name in (entries.keys() | records.keys()) - feeds.rejected:
+        record, entry = records.get(name), entries.get(name)
+        of_debian = None if entry is None else debian.judge(entry, source.version)
+        finding = None
+        if record is not None:
+            finding = _by_record(source, record, verdicts[name], of_debian, contents.debian_kernel)
+        if finding is None and entry is not None and of_debian is not None:
+            finding = _by_debian(source, entry, of_debian)
+        if finding is not None and finding.status.applies:
+            yield _examined(finding, record, entry, contents)
+        elif finding is not None:
+            yield finding
+
+
+def _by_record(
+    source: Source,
+    record: kernel.Record,
+    verdict: kernel.Verdict,
+    of_debian: debian.Verdict | None,
+    is_debians: bool,
+) -> Finding | None:
+    """Return the finding by the kernel's own record, or None if Debian's verdict counts."""
+    note = ""
+    if verdict.status is Status.NOT_AFFECTED:
+        return None
+    if of_debian is not None:
+        is_agreed = not (verdict.status.applies or of_debian.status.applies)
+        if is_agreed or of_debian.status is Status.FIXABLE:
+            return None
+        if verdict.status is Status.OPEN and of_debian.status is Status.FIXED:
+            # Within a series, Debian adds fixes of its own. An older one may have been lost.
+            fixed_in = kernel.upstream_version(of_debian.fixed_version)
+            ours = kernel.upstream_version(source.version)
+            if verdict.undetermined or kernel.is_same_series(fixed_in, ours):
+                return None
+            note = f"Debian lists it as fixed in {of_debian.fixed_version}, but the kernel does not"
+        elif verdict.status is Status.OPEN and of_debian.status is Status.NOT_AFFECTED:
+            if is_debians:
+                return None
+            note = "Debian's own kernel is not affected, but this one has other options"
+    if verdict.status is Status.OPEN and verdict.fixed_version:
+        note = f"Linux {verdict.fixed_version} has the fix"
+    return Finding(
+        record.id,
+        source.name,
+        source.version,
+        source.binaries,
+        verdict.status,
+        Basis.KERNEL_RECORD,
+        Severity(record.severity),
+        record.title,
+        verdict.fixed_version if verdict.status is Status.FIXED else "",
+        note=note,
+        undetermined=verdict.undetermined,
+    )
+
+
+def _examined(
+    finding: Finding, record: kernel.Record | None, entry: debian.Entry | None, contents: Contents
+) -> Finding:
+    """Rate a kernel finding that applies by its version, and look at the build's evidence."""
+    severity = Severity(entry.severity) if entry else Severity.UNRATED
+    # Debian calls a flaw unimportant if its own kernel lacks the option.
+    if severity is Severity.UNRATED or (
+        severity is Severity.UNIMPORTANT and not contents.debian_kernel
+    ):
+        severity = Severity(record.severity) if record else Severity.UNRATED
+    summary = record.title if record and record.title else finding.summary
+    note = finding.note or (entry.note if entry else "")
+    finding = replace(finding, severity=severity, summary=summary, note=note)
+    if record is None or contents.kernel_inputs is None:
+        return finding
+    found = evidence.examine(record.files, contents.kernel_inputs)
+    if found.use is not evidence.Use.NOT_BUILT:
+        return replace(finding, evidence=found.text)
+    return replace(
+        finding,
+        status=Status.NOT_AFFECTED,
+        basis=Basis.BUILD,
+        justification=_NOT_PRESENT,
+        evidence=found.text,
+        undetermined=False,
+    )
+
+
+def _decided(finding: Finding, decisions: Iterable[Decision]) -> Iterator[Finding]:
+    """Apply decisions. One that names only some of the binaries splits the finding."""
+    left = finding.binaries
+    for decision in decisions:
+        chosen = tuple(each for each in left if each.name in (decision.binaries or (each.name,)))
+        is_in_scope = finding.source_version in (decision.versions or (finding.source_version,))
+        if chosen and is_in_scope and (changed := _ruled(finding, decision)):
+            yield replace(changed, binaries=chosen, basis=Basis.DECISION, evidence=decision.reason)
+            left = tuple(each for each in left if each not in chosen)
+    if left:
+        yield replace(finding, binaries=left)
+
+
+def _ruled(finding: Finding, decision: Decision) -> Finding | None:
+    """Return the finding with the decision's status, or None if the decision has no effect."""
+    if finding.status is Status.FIXED:
+        return None
+    if decision.status is Ruling.AFFECTED:
+        reopened = Status.FIXABLE if finding.fixed_version else Status.OPEN
+        status = finding.status if finding.status.applies else reopened
+        return replace(finding, status=status, justification="", undetermined=False)
+    if not finding.status.applies:
+        return None
+    if decision.status is Ruling.ACCEPTED:
+        return replace(finding, accepted=True, undetermined=False)
+    return replace(
+        finding,
+        status=Status.NOT_AFFECTED,
+        justification=decision.justification,
+        undetermined=False,
+    )
+
+
+def _outdated_records(contents: Contents, feeds: Feeds) -> Iterator[str]:
+    """Notice an old kernel feed by its content, because copying it renews its files' times."""
+    for ours in sorted({kernel.upstream_version(s.version) for s in contents.sources if s.kernel}):
+        fixes = {each.fixed_version for each in feeds.kernel_verdicts(ours).values()}
+        in_series = (each for each in fixes if kernel.is_same_series(each, ours))
+        newest = max(in_series, key=kernel.key, default=ours)
+        if kernel.key(ours)[2] - kernel.key(newest)[2] > _MAX_LAG:
+            yield (
+                f"The kernel feed names no fix after Linux {newest}, but this kernel is {ours}. "
+                "So the feed is old or incomplete, and newer vulnerabilities are missing."
+            )
+
+
+def _gaps(contents: Contents, feeds: Feeds) -> Iterator[str]:
+    uncovered = {
+        (part, source.debian)
+        for source in contents.sources
+        if source.debian and source.debian not in feeds.debian_releases
+        for binary in source.binaries
+        for part in binary.parts
+    }
+    for part, release in sorted(uncovered):
+        yield f"{part} is not audited, because the Debian feed has no entry for Debian {release}."
+    others = feeds.debian_releases - {contents.debian}
+    removed = {
+        source.name
+        for source in contents.sources
+        if not source.debian
+        and not feeds.entries(contents.debian, source.name)
+        and any(feeds.entries(release, source.name) for release in others)
+    }
+    if removed and any(each.format == debian.TRACKER for each in feeds.info):
+        yield (
+            f"Debian tracks these source packages only for other releases than {contents.debian}, "
+            f"so they are not audited: {', '.join(sorted(removed))}."
+        )

@@ -1,0 +1,218 @@
+"""The CVE records of the Linux kernel's CNA, in the CVE Record Format 5.
+
+A record has several `affected` entries. Each has a default status and ranges with another status,
+and a version is affected if any entry says so. Ranges of git commits are ignored. The kernel's
+repository moves a rejected record to `cve/rejected`, where it still says `PUBLISHED`.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from release.assurance.audit import cvss, feed_files, fields
+from release.assurance.audit.json_stream import MAX_VALUE, JsonStream, MalformedError
+from release.assurance.audit.model import Severity, Status
+from release.assurance.audit.reduced_feed import Builder, Digest
+from services.lib.text import textfile
+
+FORMAT = "cve"
+
+_RECORDS, _REJECTED = "records", "rejected"
+_AFFECTED, _UNAFFECTED, _UNKNOWN = "affected", "unaffected", "unknown"
+_FILE = re.compile(r"(?:^|/)(?:CVE-[0-9-]+\.json|[^./][^/]*\.jsonl(?:\.(?:gz|xz|bz2))?)$")
+_CVE = re.compile(r"CVE-[0-9]{4}-[0-9]{4,19}")
+_VERSION = re.compile(r"((?:[0-9]{1,9}\.){0,3}(?:[0-9]{1,9}|\*))(?:[-~]rc([0-9]{1,3}))?")
+_RATINGS = ("low", "medium", "high", "critical")
+_LAST = sys.maxsize
+
+Key = tuple[int, ...]
+Range = Sequence[Any]
+"""The first version, the last one, whether that is included, and the status."""
+
+
+class Record(NamedTuple):
+    """A CVE record.
+
+    Attributes:
+        entries: the default status and the ranges of each entry that names versions.
+        files: the files that the fix changes, or none if the record does not name them all.
+    """
+
+    id: str
+    title: str
+    severity: str
+    files: Sequence[str]
+    entries: Sequence[tuple[str, Sequence[Range]]]
+
+
+class Verdict(NamedTuple):
+    """The status of an upstream version, and the release of its series that has the fix."""
+
+    status: Status
+    fixed_version: str = ""
+    undetermined: bool = False
+
+
+def is_feed_file(name: str) -> bool:
+    """Return whether a file in a directory or an archive belongs to the feed."""
+    return _FILE.search(name) is not None and "cve/testing/" not in name
+
+
+def parse(path: Path, latest: float) -> Digest:
+    """Read CVE records. Raises MalformedError, OSError."""
+    builder = Builder(latest)
+    for member in feed_files.members(path, is_feed_file):
+        builder.saw_date(member.date)
+        is_rejected = "rejected" in member.name.split("/")
+        for record in JsonStream(member.read).records():
+            _read_record(record, is_rejected, builder)
+    return builder.finish()
+
+
+def parse_rejected(path: Path, latest: float) -> Digest:
+    """Read a list of rejected IDs, one on each line. Raises MalformedError, OSError."""
+    builder = Builder(latest)
+    for member in feed_files.members(path, lambda name: True):
+        if len(data := member.read(MAX_VALUE + 1)) > MAX_VALUE:
+            raise MalformedError(f"it is larger than {MAX_VALUE >> 20} MiB")
+        try:
+            words = textfile.decode(data, "it").split()
+        except textfile.TextError as error:
+            raise MalformedError(error.message) from None
+        for word in words:
+            if not _CVE.fullmatch(word):
+                raise MalformedError(f"{word[:40]!a} is not a CVE ID")
+            builder.count("list")
+            builder.add(_REJECTED, word)
+    return builder.finish()
+
+
+def records(digest: Digest) -> dict[str, Record]:
+    """Return the records of a feed by ID."""
+    return {row[0]: Record._make(row) for row in digest.rows(_RECORDS)}
+
+
+def rejected(digest: Digest) -> frozenset[str]:
+    """Return the IDs that a feed or a list rejects."""
+    return frozenset(digest.rows(_REJECTED))
+
+
+def upstream_version(debian_version: str) -> str:
+    """Return the kernel version in a Debian version, such as 6.12.9 for 6.12.9-1, or ""."""
+    match = _VERSION.match(debian_version.rpartition(":")[2])
+    return match[0] if match else ""
+
+
+def is_same_series(one: str, other: str) -> bool:
+    """Return whether two versions are of one stable series, such as 6.12."""
+    return key(one)[:2] == key(other)[:2]
+
+
+@functools.lru_cache(maxsize=1 << 14)
+def key(version: str) -> Key:
+    """Return the sort key of a kernel version, or () if it is none. `*` sorts last."""
+    if not (match := _VERSION.fullmatch(version)):
+        return ()
+    parts = [_LAST if part == "*" else int(part) for part in match[1].split(".")]
+    parts += [_LAST if parts[-1] == _LAST else 0] * (4 - len(parts))
+    return (*parts, int(match[2]) if match[2] else _LAST)
+
+
+def judge(record: Record, version: str) -> Verdict:
+    """Return the status of an upstream version. What the record leaves unknown stays open."""
+    ours, states = key(version), set()
+    earlier: list[str] = []
+    later: list[str] = []
+    for default, ranges in record.entries:
+        state = ""
+        for first, last, is_included, status in ranges:
+            start, end = key(first), key(last)
+            if not state and start <= ours and (ours <= end if is_included else ours < end):
+                state = status
+                if status == _UNAFFECTED and last.endswith("*"):
+                    earlier.append(first)
+            elif status == _UNAFFECTED and start > ours and start[:2] == ours[:2]:
+                later.append(first)
+            if status == _AFFECTED and not is_included and end[:2] == ours[:2]:
+                (later if end > ours else earlier).append(last)
+        states.add(state or default)
+    if _AFFECTED in states:
+        return Verdict(Status.OPEN, min(later, key=key, default=""))
+    if states != {_UNAFFECTED}:
+        return Verdict(Status.OPEN, undetermined=True)
+    if earlier:
+        return Verdict(Status.FIXED, max(earlier, key=key))
+    return Verdict(Status.NOT_AFFECTED)
+
+
+def _read_record(record: Any, is_rejected: bool, builder: Builder) -> None:
+    if not isinstance(record, dict) or "cveMetadata" not in record:
+        raise MalformedError("it is not in the CVE Record Format 5")
+    metadata = fields.get(record, "cveMetadata", dict)
+    name = fields.identifier(metadata.get("cveId") or metadata.get("cveID"))
+    builder.saw_date(fields.timestamp(metadata, "dateUpdated"))
+    if is_rejected or metadata.get("state") == "REJECTED":
+        builder.add(_REJECTED, name)
+        return
+    try:
+        cna = fields.get(fields.get(record, "containers", dict), "cna", dict)
+        listed = fields.get(cna, "affected", list)
+        affected = [each for each in listed if _is_linux(each)]
+        if listed and not affected:
+            return
+        files = [fields.get(each, "programFiles", list) for each in affected]
+        names = sorted({fields.checked_name(file) for each in files for file in each})
+        entries = [entry for each in affected if (entry := _entry(each))]
+        row = Record(name, fields.text(cna, "title"), _severity(cna), names, entries)
+    except MalformedError as error:
+        raise MalformedError(f"{name}: {error}") from None
+    builder.count(FORMAT)
+    builder.add(_RECORDS, row)
+
+
+def _is_linux(affected: Any) -> bool:
+    return fields.text(affected, "product").lower() in ("", "linux", "kernel", "linux kernel")
+
+
+def _entry(affected: Any) -> tuple[str, list[Range]] | None:
+    """Return the default status and the ranges, or None if the entry has only commits."""
+    default = fields.name(affected, "defaultStatus") or _UNKNOWN
+    listed = fields.get(affected, "versions", list)
+    versions = [each for each in listed if fields.name(each, "versionType") != "git"]
+    if listed and not versions and default != _AFFECTED:
+        return None
+    ranges = [each for version in versions for each in _ranges(version)]
+    if not all(key(first) and key(last) for first, last, _, _ in ranges):
+        return _UNKNOWN, []
+    return default, ranges
+
+
+def _ranges(version: Any) -> Iterator[Range]:
+    first, status = fields.name(version, "version"), fields.name(version, "status") or _UNKNOWN
+    below = fields.name(version, "lessThan")
+    last = below or fields.name(version, "lessThanOrEqual") or first
+    changes = [
+        (fields.name(each, "at"), fields.name(each, "status") or _UNKNOWN)
+        for each in fields.get(version, "changes", list)
+    ]
+    for at, changed in sorted(changes, key=lambda each: key(each[0])):
+        yield first, at, False, status
+        first, status = at, changed
+    yield first, last, not below, status
+
+
+def _severity(cna: Any) -> str:
+    found = set()
+    for metric in fields.get(cna, "metrics", list):
+        for name in ("cvssV4_0", "cvssV3_1", "cvssV3_0"):
+            score = fields.get(metric, name, dict)
+            given = fields.name(score, "baseSeverity").lower()
+            vector = fields.get(score, "vectorString", str)[: fields.MAX_NAME]
+            found.add(Severity(given) if given in _RATINGS else cvss.rating(vector))
+    rated = found - {Severity.UNRATED}
+    return max(rated, key=lambda each: each.rank, default=Severity.UNRATED).value

@@ -1,0 +1,75 @@
+"""A feed reduced to what audits need. This is what the cache stores.
+
+The records are in named groups, and a group is parsed only when an audit asks for it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from release.assurance.audit.json_stream import MalformedError
+
+MAX_ROWS = 1_000_000
+MAX_BYTES = 128 << 20
+
+_ENCODER = json.JSONEncoder(separators=(",", ":"))
+
+
+@dataclass(frozen=True, slots=True)
+class Digest:
+    """The groups of a feed, each as a JSON array.
+
+    `newest` is the Unix time of the newest record, or 0 if the records have no dates.
+    """
+
+    format: str
+    records: int
+    newest: float
+    groups: Mapping[str, bytes]
+
+    def rows(self, group: str) -> list[Any]:
+        """Return the rows of a group. An unknown group has none."""
+        rows: list[Any] = json.loads(self.groups.get(group, b"[]"))
+        return rows
+
+
+class Builder:
+    """Collects the rows of a digest. Dates after `latest` are wrong, and are ignored."""
+
+    def __init__(self, latest: float) -> None:
+        self.format, self.records = "", 0
+        self._latest, self._newest, self._rows, self._bytes = latest, 0.0, 0, 0
+        self._groups: defaultdict[str, list[str]] = defaultdict(list)
+
+    def count(self, feed_format: str) -> None:
+        """Count a record. Raises MalformedError if there are too many."""
+        self.format, self.records = feed_format, self.records + 1
+        if self.records > MAX_ROWS:
+            raise MalformedError(f"it has more than {MAX_ROWS:,} records")
+
+    def add(self, group: str, row: object) -> None:
+        """Add a row. Raises MalformedError if the digest would grow too large."""
+        encoded = _ENCODER.encode(row)
+        self._groups[group].append(encoded)
+        self._rows, self._bytes = self._rows + 1, self._bytes + len(group) + len(encoded)
+        if self._rows > MAX_ROWS or self._bytes > MAX_BYTES:
+            raise MalformedError(f"it has more than {MAX_ROWS:,} entries or {MAX_BYTES >> 20} MiB")
+
+    def saw_date(self, when: float) -> None:
+        """Note the date of a record."""
+        if self._newest < when <= self._latest:
+            self._newest = when
+
+    def finish(self) -> Digest:
+        """Return the digest. Raises MalformedError if the feed had no record."""
+        if not self.records:
+            raise MalformedError("it has no records")
+        groups = {}
+        while self._groups:
+            name, rows = self._groups.popitem()
+            groups[name] = f"[{','.join(rows)}]".encode()
+        return Digest(self.format, self.records, self._newest, groups)

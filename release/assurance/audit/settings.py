@@ -1,0 +1,211 @@
+"""A brand's `audit.toml`: its feeds, its threshold, and the vendor's decisions.
+
+docs/reference/audit.md describes the keys. A brand without the file has the defaults.
+"""
+
+from __future__ import annotations
+
+import datetime
+import enum
+from dataclasses import dataclass
+from pathlib import Path
+
+from release.assurance.audit import fields
+from release.assurance.audit.model import JUSTIFICATIONS, AuditError, Finding, Severity, Status
+from services.lib.cli.durations import duration
+from services.lib.release import architectures, flavors
+from services.lib.release.variants import Variant
+from services.lib.text import textfile, toml
+from services.lib.text.toml import StringFormat, Table
+
+FILE = "audit.toml"
+DEBIAN_FEED = "https://security-tracker.debian.org/tracker/data/json"
+KERNEL_FEED = "https://git.kernel.org/pub/scm/linux/security/vulns.git/snapshot/vulns-master.tar.gz"
+MAX_AGE = "7d"
+SEVERITIES = tuple(each.value for each in Severity if each is not Severity.UNRATED)
+
+_ID = StringFormat(fields.ID, "an ID such as CVE-2026-12345")
+_PACKAGE = StringFormat("[a-z0-9][a-z0-9.+-]+", "the name of a Debian package")
+_VERSION = StringFormat("[0-9][0-9A-Za-z.+:~-]*", "a Debian version")
+
+
+class FailOn(enum.StrEnum):
+    """The findings that fail an audit."""
+
+    FIXABLE = "fixable"
+    OPEN = "open"
+    """Open and fixable ones."""
+    NEVER = "never"
+
+
+class Ruling(enum.StrEnum):
+    """What a vendor has decided."""
+
+    NOT_AFFECTED = "not_affected"
+    ACCEPTED = "accepted"
+    AFFECTED = "affected"
+    """It applies, although a feed or the build says that it does not."""
+
+
+@dataclass(frozen=True, slots=True)
+class FeedSettings:
+    """Where the feeds are: URLs or absolute paths.
+
+    Attributes:
+        kernel_rejected: a list of rejected IDs, for a kernel feed that does not mark them.
+        max_age: in seconds.
+        offline: use the cached copy of a URL without a request.
+        refresh: ask the server even if the cached copy is recent.
+    """
+
+    debian: str = DEBIAN_FEED
+    kernel: str = KERNEL_FEED
+    kernel_rejected: str = ""
+    max_age: float = duration(MAX_AGE)
+    offline: bool = False
+    refresh: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Threshold:
+    """Which findings fail an audit. An unrated finding may have any severity, so it counts."""
+
+    fail_on: FailOn = FailOn.FIXABLE
+    severity: Severity = Severity.LOW
+
+    def counts(self, finding: Finding) -> bool:
+        """Return whether a finding fails the audit."""
+        if self.fail_on is FailOn.NEVER or not finding.status.applies or finding.accepted:
+            return False
+        if self.fail_on is FailOn.FIXABLE and finding.status is not Status.FIXABLE:
+            return False
+        return finding.severity.rank >= self.severity.rank
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """A vendor's decision about a vulnerability in a source package.
+
+    An empty `versions`, `binaries`, `flavors` or `architectures` means all. `expires` is its last
+    day.
+    """
+
+    id: str
+    package: str
+    status: Ruling
+    reason: str
+    justification: str = ""
+    versions: tuple[str, ...] = ()
+    binaries: tuple[str, ...] = ()
+    flavors: tuple[str, ...] = ()
+    expires: datetime.date | None = None
+    architectures: tuple[str, ...] = ()
+
+    def covers(self, variant: Variant) -> bool:
+        """Return whether the decision is about a flavor and architecture."""
+        scopes = ((variant.flavor, self.flavors), (variant.architecture.name, self.architectures))
+        return all(name in names for name, names in scopes if names)
+
+    def has_expired(self, today: datetime.date) -> bool:
+        """Return whether the decision no longer counts."""
+        return self.expires is not None and self.expires < today
+
+    def overlaps(self, other: Decision) -> bool:
+        """Return whether both could apply to the same binary package."""
+        scopes = (
+            (self.versions, other.versions),
+            (self.binaries, other.binaries),
+            (self.flavors, other.flavors),
+            (self.architectures, other.architectures),
+        )
+        is_same = (self.id, self.package) == (other.id, other.package)
+        return is_same and all(not (a and b) or {*a} & {*b} for a, b in scopes)
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The content of `audit.toml`."""
+
+    feeds: FeedSettings = FeedSettings()
+    threshold: Threshold = Threshold()
+    decisions: tuple[Decision, ...] = ()
+
+
+def load(brand: Path) -> Settings:
+    """Read the settings in a brand's directory. Raises AuditError."""
+    path = brand / FILE
+    if not (path.exists() or path.is_symlink()):
+        return Settings()
+    return parse(textfile.read(path, AuditError), path)
+
+
+def parse(text: str, path: Path) -> Settings:
+    """Parse the file at `path`, to whose directory a feed's path is relative. Raises AuditError."""
+    with toml.parse(text, str(path), AuditError) as top:
+        feeds = _feeds(top.table("feeds", required=False), path.parent)
+        limits = top.table("threshold", required=False)
+        threshold = Threshold(
+            FailOn(limits.string("fail_on", _one_of(*FailOn), Threshold().fail_on)),
+            Severity(limits.string("severity", _one_of(*SEVERITIES), Threshold().severity)),
+        )
+        decisions: dict[str, list[Decision]] = {}
+        for row in top.table_array("decision", "id"):
+            decision = _decision(row)
+            if any(map(decision.overlaps, decisions.setdefault(decision.id, []))):
+                row.fail(
+                    f"there already is a decision about it for {decision.package}",
+                    "remove one, or give them different versions, binaries, flavors"
+                    " or architectures",
+                )
+            decisions[decision.id].append(decision)
+    return Settings(feeds, threshold, tuple(each for same in decisions.values() for each in same))
+
+
+def location(text: str, directory: Path) -> str:
+    """Return a feed's URL as it is, and its path as an absolute one."""
+    return text if not text or "://" in text else str((directory / text).absolute())
+
+
+def _feeds(table: Table, directory: Path) -> FeedSettings:
+    age = table.string("max_age", default=MAX_AGE)
+    try:
+        max_age = duration(age)
+    except ValueError as error:
+        table.fail(f"max_age = {age!r}", str(error))
+    return FeedSettings(
+        location(table.string("debian", default=DEBIAN_FEED), directory),
+        location(table.string("kernel", default=KERNEL_FEED), directory),
+        location(table.string("kernel_rejected", default=""), directory),
+        max_age,
+    )
+
+
+def _decision(row: Table) -> Decision:
+    if "expires" not in row:
+        row.ignore("expires")
+    decision = Decision(
+        id=row.string("id", _ID),
+        package=row.string("package", _PACKAGE),
+        status=Ruling(row.string("status", _one_of(*Ruling))),
+        reason=" ".join(row.string("reason").split()),
+        justification=row.string("justification", _one_of(*JUSTIFICATIONS), default=""),
+        versions=row.strings("versions", _VERSION, default=()),
+        binaries=row.strings("binaries", _PACKAGE, default=()),
+        flavors=row.strings("flavors", _one_of(*flavors.ALL), default=()),
+        architectures=row.strings("architectures", _one_of(*architectures.NAMES), default=()),
+        expires=row.date("expires") if "expires" in row else None,
+    )
+    if not decision.reason.isprintable():
+        row.fail("reason has a control character")
+    if decision.status is Ruling.NOT_AFFECTED and not decision.justification:
+        row.fail("justification is missing", f"choose one of {', '.join(JUSTIFICATIONS)}")
+    if decision.status is not Ruling.NOT_AFFECTED and decision.justification:
+        row.fail("only the status not_affected has a justification", "remove it")
+    for name in ("versions", "binaries", "flavors", "architectures"):
+        if name in row and not getattr(decision, name):
+            row.fail(f"{name} is empty", "remove the key to mean all of them")
+    return decision
+
+
+def _one_of(*values: str) -> StringFormat:
+    return StringFormat("|".join(values), f"one of {', '.join(values)}")

@@ -1,0 +1,77 @@
+"""Verify signed test results, and keep them in the repository below `qualifications/`."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from release.assurance.qualification.result import Result, parse_result
+from release.repository.statements import StatementFolder
+from release.signing.keys import KeyDirectory
+from release.signing.keys.keyring import QUALIFIERS
+from release.signing.sigstore import (
+    BundleError,
+    UnknownSignerError,
+    Verifier,
+    keys_by_hint,
+    parse_bundle,
+)
+from services.lib.errors import StrakeError
+
+RESULTS = StatementFolder("qualifications", max_statements=1024)
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """The test results about one release.
+
+    Attributes:
+        results: the results that count, by the SHA-256 of their files.
+        bundles: the content of those files.
+        rejected: why each other file does not count.
+        damaged: the names of those among them that have changed since they were stored.
+    """
+
+    results: Mapping[str, Result]
+    bundles: Mapping[str, bytes]
+    rejected: tuple[str, ...]
+    damaged: tuple[str, ...]
+
+
+def qualifiers(keys: KeyDirectory) -> Verifier:
+    """Return a verifier for the qualifiers in the signed targets metadata. Raises KeysError."""
+    return Verifier(keys_by_hint(keys.public_keys(QUALIFIERS)))
+
+
+def weigh(release: str, bundles: Iterable[tuple[str, bytes]], signers: Verifier) -> Evidence:
+    """Verify files, given by name and content. `release` is the SHA-256 of the manifest."""
+    results, contents, damaged = {}, {}, []
+    rejected: dict[str, None] = {}
+    for name, data in bundles:
+        try:
+            result = read(release, data, name, signers)
+        except StrakeError as error:
+            rejected[error.message] = None
+            if name != RESULTS.file_name(data):
+                damaged.append(name)
+        else:
+            digest = hashlib.sha256(data).hexdigest()
+            results[digest], contents[digest] = result, data
+    return Evidence(results, contents, tuple(rejected), tuple(damaged))
+
+
+def read(release: str, data: bytes, where: str, signers: Verifier) -> Result:
+    """Verify one file and return its result.
+
+    Raises:
+        SigningError: it is malformed or altered, has an unknown signer, or is for another release.
+    """
+    try:
+        verified = signers.check_statement(parse_bundle(data, where), where)
+    except UnknownSignerError as error:
+        raise UnknownSignerError(f"{where}: signed with a key that is not a qualifier") from error
+    result = parse_result(verified, where)
+    if result.release != release:
+        raise BundleError(f"{where}: is a result of {result.check} for another release")
+    return result

@@ -1,0 +1,98 @@
+"""Find the manifest and the source commit of a published release, in order to rebuild it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from release.assurance.rebuilds.statement import commit_of
+from release.contents.provenance import PREDICATE
+from release.errors import ReleaseError
+from release.manifest import Manifest, parse_manifest
+from release.repository import Repository
+from release.repository.documents import file_target, location
+from release.signing.sigstore import SUFFIX, BundleError, Statement, Verifier, parse_bundle
+from services.lib.release.version import Version
+from services.lib.trust import Session
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import Blob, release_role, target_path
+
+PROVENANCE = f"provenance{SUFFIX}"
+
+
+class NotPublishedError(ReleaseError):
+    """No channel of the repository contains the version."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedRelease:
+    """The manifest and source commit of a release. `brand` is the name of its brand directory."""
+
+    manifest: Manifest
+    commit: str
+    brand: str
+
+
+def find(repository: Repository, version: Version, signers: Verifier) -> PublishedRelease:
+    """Look up a published release and verify its provenance.
+
+    Raises:
+        NotPublishedError: no channel contains the version.
+        SigningError: the provenance is not signed by `signers`, or has no source commit.
+        RepositoryError: the repository is damaged.
+    """
+    state = repository.state()
+    for name in state.channel_names() if state else ():
+        channel = state.channel(name) if state else None
+        offer = channel.offer(version) if channel else None
+        if state is None or offer is None:
+            continue
+        where = location(file_target(name, version, offer.manifest))
+        data = (repository.store.targets / where).read_bytes()
+        manifest = parse_manifest(data, where)
+        listed = state.roles[release_role(name, version)].signed.targets
+        statement = _provenance(repository, name, version, listed, signers)
+        return PublishedRelease(manifest, commit_of(statement), _brand(statement))
+    raise NotPublishedError(
+        f"no channel contains {version}", "list the releases", command="./strake channels"
+    )
+
+
+def find_in_session(session: Session, version: Version, signers: Verifier) -> PublishedRelease:
+    """Like `find`, for a repository that is read as a machine reads it. Also raises TrustError."""
+    for name in session.channel_names():
+        if session.channel(name).offer(version) is None:
+            continue
+        listed = session.find(target_path(name, version, MANIFEST))
+        signed = session.find(target_path(name, version, PROVENANCE))
+        if listed and signed:
+            bundle = parse_bundle(session.read(signed), signed.path)
+            statement = signers.check_statement(bundle, signed.path)
+            if statement.predicate_type == PREDICATE:
+                manifest = parse_manifest(session.read(listed), listed.path)
+                return PublishedRelease(manifest, commit_of(statement), _brand(statement))
+        raise BundleError(f"{version} was published without provenance")
+    raise NotPublishedError(
+        f"no channel contains {version}", "list the releases", command="./strake log"
+    )
+
+
+def _provenance(
+    repository: Repository, channel: str, version: Version, listed: object, signers: Verifier
+) -> Statement:
+    assert isinstance(listed, dict)
+    for path, file in listed.items():
+        if path.rpartition("/")[2] == PROVENANCE:
+            blob = Blob(PROVENANCE, file.hashes["sha256"], file.length)
+            place = repository.store.targets / location(file_target(channel, version, blob))
+            statement = signers.check_statement(parse_bundle(place.read_bytes(), path), path)
+            if statement.predicate_type == PREDICATE:
+                return statement
+    raise BundleError(f"{version} was published without provenance")
+
+
+def _brand(statement: Statement) -> str:
+    try:
+        assert isinstance(statement.predicate, dict)
+        return str(statement.predicate["buildDefinition"]["externalParameters"]["brand"])
+    except (KeyError, TypeError) as error:
+        raise BundleError(f"the provenance does not specify a brand: {error!r}") from error

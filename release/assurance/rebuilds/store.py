@@ -1,0 +1,77 @@
+"""Storage for rebuilder statements. `services.lib.trust.statements` describes the layout."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from release.assurance.rebuilds.signer import self_verified
+from release.assurance.rebuilds.statement import parse_report
+from release.assurance.rebuilds.tally import Tally, tally
+from release.errors import ReleaseError
+from release.manifest import Manifest
+from release.repository import store as repositories
+from release.repository.statements import Fetch, StatementFolder
+from release.signing.sigstore import Verifier, parse_bundle
+from services.lib.release.version import Version
+from services.lib.trust import statements
+
+REPRODUCTIONS = StatementFolder(statements.FOLDER, max_statements=statements.MAX_LISTED)
+
+_MAX_COPIED, _MAX_COPIED_BYTES = 4096, 64 << 20
+"""The limits for the statements about one release that a copy of the repository takes."""
+
+
+class Store:
+    """The rebuilder statements in a repository."""
+
+    def __init__(self, repository: Path) -> None:
+        self.directory = repository / REPRODUCTIONS.name
+        self._repository = repositories.Store(repository)
+
+    def add(self, version: Version, bundle: bytes) -> Path:
+        """Store a statement durably and return its path. Adding it again has no effect."""
+        path = REPRODUCTIONS.add(self._repository, version, bundle)
+        key, finished = statements.claimed_key_id(bundle), _finished(bundle, version)
+        if key is not None and finished is not None:
+            copy = self._repository.directory / statements.path_by_key(version, key)
+
+            def newer(old: bytes | None) -> bytes:
+                before = _finished(old, version) if old else None
+                return old if old and before and before > finished else bundle
+
+            self._repository.update(copy, newer)
+        return path
+
+    def tally(self, manifest: Manifest, rebuilders: Verifier) -> Tally:
+        """Count the statements about this exact release that trusted keys have signed."""
+        return tally(manifest, REPRODUCTIONS.read(self._repository, manifest.version), rebuilders)
+
+
+def fetch_statements(version: Version, fetch: Fetch) -> Iterator[tuple[str, bytes]]:
+    """Yield the file name and content of each statement that a repository has for a version."""
+    return REPRODUCTIONS.fetch(version, fetch)
+
+
+def copy_statements(version: Version, fetch: Fetch) -> bool:
+    """Fetch every file that a copy of the repository needs. Return False if there are too many."""
+    keys, size, count = set(), 0, 0
+    for _, bundle in replace(REPRODUCTIONS, max_statements=_MAX_COPIED).fetch(version, fetch):
+        size, count = size + len(bundle), count + 1
+        if (key := statements.claimed_key_id(bundle)) and key not in keys:
+            keys.add(key)
+            size += len(fetch(statements.path_by_key(version, key), statements.MAX_BYTES) or b"")
+        if size > _MAX_COPIED_BYTES or count == _MAX_COPIED:
+            return False
+    return True
+
+
+def _finished(bundle: bytes, version: Version) -> datetime.datetime | None:
+    """Return when a rebuild ended, if the key that the bundle names has signed a report of it."""
+    try:
+        report = parse_report(self_verified(parse_bundle(bundle, ""), ""), "")
+    except ReleaseError:
+        return None
+    return report.finished.astimezone(datetime.UTC) if report.version == version else None

@@ -1,0 +1,84 @@
+"""Verify and count the rebuilder statements about a release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from release.assurance.rebuilds.statement import Report, parse_report
+from release.manifest import Manifest
+from release.signing.sigstore import UnknownSignerError, Verifier, parse_bundle
+from services.lib.errors import StrakeError
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """The counted rebuilder statements about a release. Keys are given by their sigstore hint.
+
+    Attributes:
+        signers: for each artifact, the trusted keys that reproduced it.
+        mismatched: for each artifact, the trusted keys that did not reproduce it. Even one is worth
+            reporting.
+        untrusted: the number of statements by untrusted keys. Anyone can submit such a statement.
+        rejected: an error message for each statement that is invalid or about another release.
+    """
+
+    signers: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    mismatched: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    untrusted: int = 0
+    rejected: tuple[str, ...] = ()
+
+    def count(self, name: str) -> int:
+        """Return the number of trusted rebuilders that reproduced an artifact."""
+        return len(self.signers.get(name, ()))
+
+    def min_count(self, manifest: Manifest) -> int:
+        """Return the lowest rebuilder count among all artifacts of a release."""
+        return min((self.count(each.name) for each in manifest.artifacts), default=0)
+
+
+def tally(manifest: Manifest, bundles: Iterable[tuple[str, bytes]], rebuilders: Verifier) -> Tally:
+    """Count the statements about this exact release that trusted keys have signed.
+
+    `bundles` yields the file name and content of each statement.
+    """
+    signers: dict[str, set[str]] = {}
+    different: dict[str, set[str]] = {}
+    passed_over = []
+    strangers = 0
+    published = {each.name: each.sha256 for each in manifest.artifacts}
+    for name, data in bundles:
+        try:
+            signer, report = read(data, name, rebuilders)
+        except UnknownSignerError:
+            strangers += 1
+            continue
+        except StrakeError as error:
+            passed_over.append(error.message)
+            continue
+        if report.release != manifest.digest or report.published != published:
+            passed_over.append(
+                f"{name}: is about a different release with version {manifest.version}"
+            )
+            continue
+        for artifact in report.reproduced:
+            signers.setdefault(artifact, set()).add(signer)
+        for artifact in report.different:
+            different.setdefault(artifact, set()).add(signer)
+    return Tally(_frozen(signers), _frozen(different), strangers, tuple(passed_over))
+
+
+def read(data: bytes, where: str, rebuilders: Verifier) -> tuple[str, Report]:
+    """Verify a statement, and return the hint of the signing key and the report.
+
+    Raises:
+        UnknownSignerError: the signer is not trusted.
+        ReleaseError: the statement is malformed, or its signature is invalid.
+    """
+    bundle = parse_bundle(data, where)
+    verified = rebuilders.check_statement(bundle, where)
+    return bundle.hint or "identity", parse_report(verified, where)
+
+
+def _frozen(sets: Mapping[str, set[str]]) -> dict[str, frozenset[str]]:
+    return {name: frozenset(found) for name, found in sets.items()}

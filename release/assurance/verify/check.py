@@ -1,0 +1,556 @@
+"""Verify the manifest, signatures, statements and file contents of published releases."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from release.assurance.advisories.names import fixed_path
+from release.assurance.qualification.published import Audit, audit
+from release.assurance.rebuilds.statement import PREDICATE, claims_rebuild
+from release.assurance.rebuilds.store import fetch_statements
+from release.assurance.rebuilds.tally import Tally, tally
+from release.assurance.verify.deltas import ApplyDelta, check_deltas
+from release.assurance.verify.metadata import check_published_metadata
+from release.assurance.verify.report import FileReport, Problem, ReleaseReport, Report
+from release.errors import ManifestError
+from release.manifest import Kind, Manifest, belongs_to, parse_manifest
+from release.repository.bucket import is_bucket
+from release.repository.retention import pruned_names
+from release.signing.keys.keyring import QUALIFIERS
+from release.signing.sigstore import (
+    SUFFIX,
+    Identity,
+    Statement,
+    UnknownSignerError,
+    Verifier,
+    keys_by_hint,
+    parse_bundle,
+)
+from release.signing.sigstore.bundle import MAX_BUNDLE_BYTES, Envelope
+from services.lib.errors import StrakeError
+from services.lib.files import sha256
+from services.lib.release.version import Version
+from services.lib.trust import (
+    Channel,
+    Delta,
+    NotFoundError,
+    Offer,
+    RangeNotSupportedError,
+    Session,
+    Target,
+    TrustError,
+)
+from services.lib.trust.fetch import open_file
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import (
+    ADVISORIES,
+    CUSTOM_KEY,
+    KEYS,
+    SIGNED_AT,
+    SUPPLEMENTS,
+    VULNERABILITIES,
+    custom_fields,
+    parse_time,
+    release_role,
+    target_path,
+)
+
+_CHUNK = 1 << 20
+
+OnTotal = Callable[[int], None]
+OnBytes = Callable[[int], None]
+
+
+@dataclass(frozen=True, slots=True)
+class Omission:
+    """What an export has left out of a channel: releases, kinds of artifacts, architectures."""
+
+    versions: frozenset[Version] = frozenset()
+    kinds: frozenset[str] = frozenset()
+    architectures: frozenset[str] = frozenset()
+
+    def omits(self, kind: str) -> bool:
+        """Return whether the artifacts of a kind are left out."""
+        return kind in self.kinds or belongs_to(kind, self.architectures)
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The releases to verify.
+
+    None selects all channels or all versions. `newest` selects only the newest release of each
+    channel. `omitted` says, by channel, what is not expected to be there.
+    """
+
+    channels: tuple[str, ...] | None = None
+    version: Version | None = None
+    newest: bool = False
+    omitted: Mapping[str, Omission] = field(default_factory=dict)
+
+    def omission(self, channel: str) -> Omission:
+        """Return what was left out of a channel."""
+        return self.omitted.get(channel, Omission())
+
+
+@dataclass(frozen=True, slots=True)
+class Rebuilders:
+    """The rebuilder policy of a verification.
+
+    Attributes:
+        keys: PEM public keys to trust in addition to the rebuilder keys in the metadata.
+        threshold: the number of trusted rebuilders that must have reproduced each artifact.
+    """
+
+    keys: tuple[bytes, ...] = ()
+    threshold: int = 0
+
+
+DEFAULT_REBUILDERS = Rebuilders()
+"""The default policy: trust the rebuilders in the metadata, and require no rebuilds."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Signers:
+    """The verifiers for artifact signatures, rebuilder statements and test results."""
+
+    artifacts: Verifier
+    rebuilders: Verifier
+    qualifiers: Verifier
+
+
+@dataclass(slots=True)
+class _Release:
+    """The mutable state of a release during verification."""
+
+    channel: str
+    version: Version
+    manifest: Manifest
+    targets: dict[str, Target]
+    differences: tuple[Delta, ...] = ()
+    pruned: frozenset[str] = frozenset()
+    left_out: frozenset[str] = frozenset()
+    problems: list[Problem] = field(default_factory=list)
+    signed: set[str] = field(default_factory=set)
+    predicate_types: dict[str, set[str]] = field(default_factory=dict)
+    rebuilds: list[tuple[str, bytes]] = field(default_factory=list)
+    tally: Tally = field(default_factory=Tally)
+    audit: Audit = field(default_factory=Audit)
+
+    @property
+    def to_read(self) -> Iterator[Target]:
+        """The targets whose content must be read and hashed."""
+        yield from (
+            self.targets[artifact.name]
+            for artifact in self.manifest.artifacts
+            if artifact.name in self.targets and artifact.name not in self.left_out
+        )
+        yield from (delta.target for delta in self.differences)
+
+    def fail(self, name: str, what: str) -> None:
+        where = target_path(self.channel, self.version, name)
+        self.problems.append(Problem(where, what.removeprefix(f"{where} ")))
+
+
+def verify(
+    session: Session,
+    location: str,
+    selection: Selection,
+    scratch: Path,
+    on_total: OnTotal = lambda _: None,
+    on_bytes: OnBytes = lambda _: None,
+    rebuilders: Rebuilders = DEFAULT_REBUILDERS,
+    apply: ApplyDelta | None = None,
+) -> Report:
+    """Verify the selected releases of a repository.
+
+    Args:
+        session: a TUF client session with the repository's trusted metadata.
+        location: the repository's URL or directory. Files in a directory are read directly.
+        scratch: a directory for temporary files, such as the sigstore trusted root.
+        on_total: receives the total number of bytes that will be read.
+        on_bytes: receives the number of additional bytes read. It is called from several threads.
+        rebuilders: the additional rebuilder keys to trust, and the required number of rebuilds.
+        apply: applies a delta to test it. If None, only the digests of deltas are checked.
+
+    Raises:
+        TrustError: the metadata cannot be trusted. Nothing else was checked.
+        NotFoundError: the channel or version does not exist.
+    """
+    started = time.monotonic()
+    channels = [session.channel(name) for name in selection.channels or session.channel_names()]
+    signers = _signers(session, scratch, rebuilders.keys)
+    releases, left_out = [], []
+    for channel, offer in _offers(channels, selection):
+        omission = selection.omission(channel.name)
+        if offer.version in omission.versions:
+            left_out.append((channel.name, offer.version))
+            continue
+        release = _check_signatures(session, channel.name, offer, signers.artifacts, omission)
+        _count_rebuilds(session, release, signers.rebuilders, rebuilders.threshold)
+        release.audit = audit(session, channel.name, offer, signers.qualifiers)
+        for text in release.audit.problems:
+            release.fail(MANIFEST, text)
+        releases.append(release)
+    if selection.version and not releases:
+        raise NotFoundError(f"the export has left out {selection.version}", "verify its source")
+    directory = None if "://" in location or session.source.is_export else Path(location)
+    work = [(each, target) for each in releases for target in each.to_read]
+    supplements = tuple(_supplements(session, channels, releases, selection))
+    total = sum(target.size for target in (*(each for _, each in work), *supplements))
+    on_total(total)
+    damaged = tuple(_check_supplements(session, directory, supplements, on_bytes))
+    _read_all(session, location, directory, work, on_bytes)
+    if apply is not None:
+        for each in releases:
+            absent = selection.omission(each.channel).versions
+            for failure in check_deltas(
+                session,
+                directory,
+                scratch,
+                apply,
+                each.channel,
+                each.version,
+                absent,
+                each.differences,
+            ):
+                each.fail(*failure)
+    signed_at = session.timestamp.unrecognized_fields.get(SIGNED_AT)
+    return Report(
+        location=location,
+        root=session.root.version,
+        signed=parse_time(signed_at) if signed_at else None,
+        expires=session.timestamp.expires,
+        test_keys=any(session.test_keys_sign(channel.name) for channel in channels),
+        metadata=(*check_published_metadata(session), *damaged),
+        channels=tuple(channels),
+        releases=tuple(_report(each) for each in releases),
+        bytes_read=total,
+        seconds=time.monotonic() - started,
+        supplements=supplements,
+        left_out=tuple(left_out),
+    )
+
+
+def _offers(channels: Sequence[Channel], selection: Selection) -> Iterator[tuple[Channel, Offer]]:
+    found = False
+    for channel in channels:
+        for offer in channel.offers[:1] if selection.newest else channel.offers:
+            if selection.version in (None, offer.version):
+                found = True
+                yield channel, offer
+    if selection.version and not found:
+        names = ", ".join(channel.name for channel in channels)
+        raise NotFoundError(f"version {selection.version} is not in {names}")
+
+
+def _supplements(
+    session: Session,
+    channels: Sequence[Channel],
+    releases: Sequence[_Release],
+    selection: Selection,
+) -> Iterator[Target]:
+    """Yield the signed files beside the selected releases, such as their advisories."""
+    everything = selection.version is None and not selection.newest
+    for channel in channels:
+        versions = {None, *(str(e.version) for e in releases if e.channel == channel.name)}
+        for kind in SUPPLEMENTS:
+            for target in session.supplement(channel.name, kind).values():
+                selected = custom_fields(target.custom).get("version") in versions
+                # An export has only the advisories of the releases that it offers.
+                if selected or (
+                    everything and (kind == VULNERABILITIES or not session.source.is_export)
+                ):
+                    yield target
+
+
+def _check_supplements(
+    session: Session, directory: Path | None, targets: Sequence[Target], on_bytes: OnBytes
+) -> Iterator[Problem]:
+    for target in targets:
+        try:
+            _read_one(session, directory, target, on_bytes)
+        except StrakeError as error:
+            yield Problem(target.path, error.message.removeprefix(f"{target.path} "))
+        else:
+            if directory and (copy := _outdated_copy(directory, target)):
+                yield Problem(target.path, f"differs from its copy {copy}; a refresh renews that")
+
+
+def _outdated_copy(directory: Path, target: Target) -> str | None:
+    """Scanners read an advisory at its fixed URL, which is written after the signed file."""
+    channel, kind, name = target.path.split("/", 2)
+    copy = fixed_path(channel, name)
+    if kind == ADVISORIES and (directory / copy).is_file():
+        return copy if sha256(directory / copy) != target.sha256 else None
+    return None
+
+
+def _signers(session: Session, scratch: Path, others: tuple[bytes, ...]) -> _Signers:
+    """Build the verifiers from the keys in the top-level targets and extra rebuilder keys."""
+    artifacts, rebuilders, qualifiers, identity = [], list(others), [], None
+    for path in session.targets.targets:
+        target = session.find(path)
+        if target is None or not path.startswith(f"{KEYS}/"):
+            continue
+        usage = target.custom.get(CUSTOM_KEY)
+        if isinstance(usage, dict) and usage.get("usage") == "artifacts":
+            artifacts.append(session.read(target))
+        elif isinstance(usage, dict) and usage.get("usage") == "rebuilders":
+            rebuilders.append(session.read(target))
+        elif isinstance(usage, dict) and usage.get("usage") == QUALIFIERS:
+            qualifiers.append(session.read(target))
+        elif isinstance(usage, dict) and usage.get("usage") == "keyless":
+            trusted_root = scratch / "trusted_root.json"
+            session.fetch(target, trusted_root)
+            identity = Identity(str(usage["issuer"]), str(usage["identity"]), trusted_root)
+    return _Signers(
+        Verifier(keys_by_hint(artifacts), identity),
+        Verifier(keys_by_hint([*artifacts, *rebuilders])),
+        Verifier(keys_by_hint(qualifiers)),
+    )
+
+
+def _check_signatures(
+    session: Session, channel: str, offer: Offer, signers: Verifier, omission: Omission
+) -> _Release:
+    """Verify the manifest, signatures and statements of a release, but not its artifacts."""
+    path = target_path(channel, offer.version, MANIFEST)
+    targets = {each.path.rpartition("/")[2]: each for each in session.files(channel, offer.version)}
+    manifest_target = session.find(path)
+    if manifest_target is None:
+        raise NotFoundError(f"{path} is not listed in the trusted metadata")
+    try:
+        manifest = parse_manifest(session.read(manifest_target), path)
+    except (ManifestError, TrustError) as error:
+        release = _Release(channel, offer.version, Manifest(offer.version, ()), targets)
+        release.fail(MANIFEST, error.message)
+        return release
+    differences = tuple(
+        each
+        for each in session.differences(channel, offer.version)
+        if each.variant.architecture.name not in omission.architectures
+    )
+    pruned = pruned_names(session.role(release_role(channel, offer.version)))
+    left_out = frozenset(each.name for each in manifest.artifacts if omission.omits(each.kind))
+    release = _Release(channel, offer.version, manifest, targets, differences, pruned, left_out)
+    _compare(release, offer)
+    digests = {artifact.name: artifact.sha256 for artifact in manifest.artifacts}
+    digests[MANIFEST] = offer.manifest.sha256
+    for name in sorted(targets.keys() - digests.keys()):
+        if name.removesuffix(SUFFIX) in left_out:
+            continue
+        if not name.endswith(SUFFIX):
+            release.fail(name, "is neither in the manifest nor a signature")
+            continue
+        try:
+            _check_bundle(session, release, name, digests, signers)
+        except StrakeError as error:
+            release.fail(name, error.message)
+    for name in sorted(digests.keys() - release.signed - left_out):
+        release.fail(name, "is not signed")
+    return release
+
+
+def _compare(release: _Release, offer: Offer) -> None:
+    """Check that the manifest agrees with the TUF metadata of the channel and the release."""
+    manifest = release.manifest
+    if manifest.version != offer.version:
+        release.fail(MANIFEST, f"is the manifest of {manifest.version}")
+    offered = [
+        (each.variant.kind(kind), blob)
+        for each in offer.all_files
+        for kind, blob in ((Kind.SLOT, each.slot), (Kind.UKI, each.uki))
+    ]
+    for name in sorted(set(manifest.architectures) - set(offer.architecture_names)):
+        release.fail(
+            MANIFEST,
+            f"has {name}, which the channel does not offer: an older tool changed this release;"
+            " withdraw it, or cut a new one",
+        )
+    for kind, blob in offered:
+        same = [each for each in manifest.artifacts if each.kind == kind]
+        if [(each.name, each.sha256, each.size) for each in same] != [
+            (blob.name, blob.sha256, blob.size)
+        ]:
+            release.fail(MANIFEST, f"lists a different {kind} than the channel's metadata")
+    for artifact in manifest.artifacts:
+        target = release.targets.get(artifact.name)
+        if target is None:
+            if artifact.name not in release.pruned:
+                release.fail(artifact.name, "is in the manifest but not in the metadata")
+        elif (target.sha256, target.size) != (artifact.sha256, artifact.size):
+            release.fail(
+                artifact.name, "has a different digest in the manifest than in the metadata"
+            )
+
+
+def _check_bundle(
+    session: Session, release: _Release, name: str, digests: dict[str, str], signers: Verifier
+) -> None:
+    target = release.targets[name]
+    if target.size > MAX_BUNDLE_BYTES:
+        raise TrustError(f"{name} exceeds the size limit for a bundle")
+    data = session.read(target)
+    bundle = parse_bundle(data, name)
+    about = name.removesuffix(SUFFIX)
+    if not isinstance(bundle.content, Envelope):
+        if about not in digests:
+            raise TrustError(f"{name} signs {about}, which is not in the release")
+        signers.check_file(bundle, digests[about], name)
+        release.signed.add(about)
+        return
+    try:
+        statement = signers.check_statement(bundle, name)
+    except UnknownSignerError:
+        if not claims_rebuild(bundle.content.payload):
+            raise
+        release.rebuilds.append((name, data))
+        return
+    if statement.predicate_type == PREDICATE:
+        release.rebuilds.append((name, data))
+    _record_statement(release, name, statement, digests)
+
+
+def _record_statement(
+    release: _Release, name: str, statement: Statement, digests: dict[str, str]
+) -> None:
+    known = statement.subjects.keys() & digests.keys()
+    if not known:
+        raise TrustError(f"{name} has no subject in this release")
+    for subject in sorted(known):
+        if statement.subjects[subject] != digests[subject]:
+            raise TrustError(f"{name} has a different digest for {subject}")
+        release.predicate_types.setdefault(subject, set()).add(statement.predicate_type)
+
+
+def _count_rebuilds(
+    session: Session, release: _Release, rebuilders: Verifier, threshold: int
+) -> None:
+    """Count the rebuilder statements in the release itself and in `reproductions/`."""
+    fetch_errors: tuple[str, ...] = ()
+    try:
+        release.rebuilds.extend(fetch_statements(release.version, session.unsigned))
+    except TrustError as error:
+        fetch_errors = (f"rebuilder statements: {error.message}",)
+    found = tally(release.manifest, release.rebuilds, rebuilders)
+    release.tally = replace(found, rejected=(*found.rejected, *fetch_errors))
+    short = [each for each in release.manifest.artifacts if found.count(each.name) < threshold]
+    if short:
+        fewest = found.min_count(release.manifest)
+        release.fail(
+            MANIFEST,
+            f"lists {len(short)} artifacts reproduced by fewer than {threshold} trusted "
+            f"rebuilders: {short[0].name} … (lowest count: {fewest})",
+        )
+
+
+def _read_all(
+    session: Session,
+    location: str,
+    directory: Path | None,
+    work: Sequence[tuple[_Release, Target]],
+    on_bytes: OnBytes,
+) -> None:
+    """Read and hash all files in parallel. A file that several channels share is read once.
+
+    A bucket has a copy for each channel, so all are read. A web server may be in front of a bucket,
+    so it must at least have the last byte of each copy.
+    """
+    jobs: dict[object, list[tuple[_Release, Target]]] = {}
+    for release, target in work:
+        key = target.path if is_bucket(location) else _dedup_key(directory, target)
+        jobs.setdefault(key, []).append((release, target))
+        if len(jobs[key]) > 1:
+            on_bytes(target.size)
+
+    def read(users: list[tuple[_Release, Target]]) -> None:
+        try:
+            _read_one(session, directory, users[0][1], on_bytes)
+        except StrakeError as error:
+            for release, target in users:
+                release.fail(target.path.rpartition("/")[2], error.message)
+            return
+        for release, target in users[1:] if location.startswith(("http://", "https://")) else ():
+            try:
+                with suppress(RangeNotSupportedError):
+                    list(session.part(target, target.size - 1, 1) if target.size else ())
+            except StrakeError as error:
+                release.fail(target.path.rpartition("/")[2], error.message)
+
+    ordered = sorted(jobs.values(), key=lambda users: -users[0][1].size)
+    with ThreadPoolExecutor(os.cpu_count() or 1) as pool:
+        for _ in pool.map(read, ordered):
+            pass
+
+
+def _dedup_key(directory: Path | None, target: Target) -> object:
+    """Return a key that is equal for two targets if reading one also verifies the other."""
+    if directory is None:
+        return (target.sha256, target.size)
+    try:
+        status = (directory / "targets" / target.location).stat()
+    except OSError:
+        return target.path
+    return (status.st_dev, status.st_ino, target.sha256, target.size)
+
+
+def _read_one(session: Session, directory: Path | None, target: Target, on_bytes: OnBytes) -> None:
+    if directory is None:
+        for chunk in session.stream(target):
+            on_bytes(len(chunk))
+        return
+    path = directory / "targets" / target.location
+    hashers = target.hashers()
+    buffer = bytearray(_CHUNK)
+    view = memoryview(buffer)
+    size = 0
+    try:
+        with open_file(path) as file:
+            while size <= target.size and (count := file.readinto(buffer)):
+                size += count
+                for hasher in hashers.values():
+                    hasher.update(view[:count])
+                on_bytes(count)
+    except OSError as error:
+        raise TrustError(f"cannot be read: {error.strerror}") from error
+    if size > target.size:
+        raise TrustError(f"is larger than the expected {target.size} bytes")
+    if size < target.size:
+        raise TrustError(f"has {size} bytes instead of {target.size}")
+    if any(hasher.hexdigest() != target.digests[name] for name, hasher in hashers.items()):
+        raise TrustError("does not match the signed metadata: wrong digest")
+
+
+def _report(release: _Release) -> ReleaseReport:
+    pruned = release.pruned - release.targets.keys()
+    files = tuple(
+        FileReport(
+            artifact.name,
+            artifact.kind,
+            artifact.size,
+            artifact.sha256,
+            artifact.name in release.signed,
+            tuple(sorted(release.predicate_types.get(artifact.name, ()))),
+        )
+        for artifact in release.manifest.artifacts
+        if artifact.name not in pruned | release.left_out
+    )
+    return ReleaseReport(
+        release.channel,
+        release.version,
+        release.manifest.digest,
+        files,
+        release.tally,
+        tuple((each.version, each.size) for each in release.differences),
+        tuple(sorted(release.problems, key=lambda each: each.path)),
+        release.audit.record,
+        release.audit.notes,
+        tuple(sorted(pruned)),
+        tuple(sorted(release.left_out - pruned)),
+    )

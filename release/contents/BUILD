@@ -1,0 +1,1 @@
+python_sources(overrides={"slot_files.py": {"dependencies": ["os/packages:lock"]}})

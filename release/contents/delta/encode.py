@@ -1,0 +1,145 @@
+"""Encoder for the delta format, which `wire` and `patches` in `services.update.delta` define."""
+
+from __future__ import annotations
+
+import json
+import lzma
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from release.contents.delta.match import Match, find_matches
+from services.update.delta import wire, x86
+from services.update.delta.patches import BIAS, FIELD, MAX_CODE_SIZE, MAX_GAP
+from services.update.delta.wire import CHUNK_SIZE
+
+_NONZERO = re.compile(rb"[^\0]")
+_MIN_CODE_SIZE = 32
+"""Shorter machine code is not filtered, because its address count would cost more than it saves."""
+
+
+class Part:
+    """The encoder for one part of a delta: its plan and its patch streams."""
+
+    def __init__(self) -> None:
+        self.plan: dict[str, Any] = {}
+        self._streams = {name: bytearray() for name in wire.STREAMS}
+
+    def patch(self, old: bytes, new: bytes, offset: int = 0, growth: int = 0) -> None:
+        """Append a patch from `old` to `new`.
+
+        `offset` and `growth` are hints for `find_matches`.
+        """
+        self.patch_of(range(len(new)), old, new, find_matches(old, new, offset, growth))
+
+    def patch_of(
+        self,
+        span: range,
+        old: bytes,
+        new: bytes,
+        matches: Iterable[Match],
+        code: Sequence[range] = (),
+    ) -> None:
+        """Append a patch for the range `span` of `new`, given its matches and code ranges."""
+        first, last = span.start, span.stop
+        approximate = bytearray(new[first:last])
+        done, old_at, seek, add = first, first, 0, 0
+        for match in matches:
+            start, end = max(match.start, first), min(match.end, last)
+            if start < end:
+                self._steps(seek, add, new, range(done, start), code)
+                seek, add = start + match.shift - old_at, end - start
+                done, old_at = end, end + match.shift
+                approximate[start - first : end - first] = old[start + match.shift : old_at]
+        self._steps(seek, add, new, range(done, last), code)
+        for at in range(first, last, CHUNK_SIZE):
+            self._correct(
+                approximate[at - first : at - first + CHUNK_SIZE],
+                new[at : min(at + CHUNK_SIZE, last)],
+            )
+
+    def _steps(self, seek: int, add: int, new: bytes, fresh: range, code: Sequence[range]) -> None:
+        """Emit the steps for a copy followed by literals, one step per range of code or data."""
+        if add and not fresh:
+            self._control(seek, add, 0)
+        for start, end, is_code in _split_code_and_data(fresh, code):
+            if is_code:
+                stripped, addresses = x86.split(new[start:end], start)
+                self._control(seek, add, start - end, len(addresses))
+                self._streams["code"] += stripped
+                for kind, address in addresses:
+                    self._streams[kind] += address
+            else:
+                self._control(seek, add, end - start)
+                self._streams["fresh"] += new[start:end]
+            seek = add = 0
+
+    def _control(self, *values: int) -> None:
+        self._streams["control"] += b"".join(map(_varint, values))
+
+    def _correct(self, approximate: bytearray, new: bytes) -> None:
+        """Emit the corrections that turn an approximate chunk into the new chunk."""
+        size, end, carry = len(new), 0, 0
+        both = int.from_bytes(approximate, "little") ^ int.from_bytes(new, "little")
+        xor = both.to_bytes(size, "little")
+        gaps = bytearray()
+        while end < size:
+            found = _NONZERO.search(xor, end)
+            if carry:
+                start = end
+            elif found:
+                start = found.start()
+            else:
+                break
+            start = min(start, end + MAX_GAP)
+            gaps.append(start - end)
+            end = start + FIELD
+            was = int.from_bytes(approximate[start:end], "little") + carry
+            change = (int.from_bytes(new[start:end], "little") - was + BIAS) & 0xFFFFFFFF
+            self._streams["changes"] += change.to_bytes(FIELD, "little")
+            carry = (was + change - BIAS) >> 32
+        self._streams["counts"] += _varint(len(gaps))
+        self._streams["gaps"] += gaps
+
+    def streams(self) -> list[bytes]:
+        """Return the compressed streams, in file order."""
+        streams = {**self._streams, "plan": json.dumps(self.plan, separators=(",", ":")).encode()}
+        return [_compress_stream(name, bytes(streams[name])) for name in wire.STREAMS]
+
+
+def encode_delta(header: Mapping[str, Any], parts: Mapping[str, Part]) -> bytes:
+    """Serialize a complete delta file."""
+    streams = [stream for name in wire.PARTS for stream in parts[name].streams()]
+    full_header = {**header, "streams": [len(stream) for stream in streams]}
+    text = json.dumps(full_header, separators=(",", ":")).encode()
+    return wire.PREAMBLE.pack(wire.MAGIC, wire.VERSION, len(text)) + text + b"".join(streams)
+
+
+def _split_code_and_data(fresh: range, code: Sequence[range]) -> Iterator[tuple[int, int, bool]]:
+    """Split a range of literals into (start, end, is machine code) ranges."""
+    at = fresh.start
+    for span in code:
+        start, end = max(span.start, at), min(span.stop, fresh.stop)
+        if end - start >= _MIN_CODE_SIZE:
+            if at < start:
+                yield at, start, False
+            for at in range(start, end, MAX_CODE_SIZE):
+                yield at, min(at + MAX_CODE_SIZE, end), True
+            at = end
+    if at < fresh.stop:
+        yield at, fresh.stop, False
+
+
+def _varint(value: int) -> bytes:
+    """Encode a signed integer as a zigzag varint."""
+    value = value * 2 if value >= 0 else -value * 2 - 1
+    encoded = bytearray()
+    while value > 127:
+        encoded.append(value & 127 | 128)
+        value >>= 7
+    encoded.append(value)
+    return bytes(encoded)
+
+
+def _compress_stream(name: str, data: bytes) -> bytes:
+    return lzma.compress(data, lzma.FORMAT_RAW, filters=wire.filters(name)) if data else b""

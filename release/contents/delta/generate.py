@@ -1,0 +1,183 @@
+"""Generate the delta between two releases, and verify it before it is published."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import struct
+from dataclasses import dataclass
+from pathlib import Path
+
+from release.contents.delta import changes, slot_parts
+from release.contents.delta.encode import Part, encode_delta
+from release.contents.delta.erofs import ClusterOptions
+from services.lib.disk.verity import BLOCK
+from services.update.delta.apply import KERNEL_BLOCK_SIZE, read_header, rebuild_slot, rebuild_uki
+from services.update.delta.hashtree import VerityParams
+from services.update.delta.lz4 import Lz4
+from services.update.delta.source import ReleaseFiles
+from services.update.delta.uki import command_line
+from services.update.errors import IntegrityError, UpdateError
+
+_KERNEL_LEVEL = 9
+_LZ4_LEGACY_MAGIC = struct.pack("<I", 0x184C2102)
+"""Magic number of the legacy LZ4 format (`lz4 -l`), in which kernels are compressed."""
+
+
+class GenerateError(UpdateError):
+    """A working delta cannot be generated between two releases."""
+
+
+def generate_delta(
+    old: ReleaseFiles,
+    new: ReleaseFiles,
+    target: Path,
+    lz4: Lz4,
+    clusters: ClusterOptions | None = None,
+) -> None:
+    """Generate the delta from `old` to `new`, verify it by applying it, and write it to `target`.
+
+    `lz4` must be the old release's liblz4, because machines apply the delta with that library.
+
+    Raises:
+        GenerateError: a release is incomplete, or the delta does not reproduce the new release.
+    """
+    clusters = clusters or ClusterOptions()
+    before, after = _verity(old.uki), _verity(new.uki)
+    uki = new.uki.read_bytes()
+    slots = _without_tree(old.slot, before), _without_tree(new.slot, after)
+    all_files = list(changes.pair_files(changes.contents(old.root), changes.contents(new.root)))
+    prepared, sources = changes.prepare(all_files, old.root, target.parent)
+    changed = (prepared.get(file.path, file) for file in all_files if file.old != file.new)
+    files, rest = slot_parts.parts(*slots, changed, lz4, clusters)
+    kernel = _uki(old.uki.read_bytes(), uki, lz4)
+    parts = {"uki": kernel, "sources": sources, "files": files, "rest": rest}
+    header = {
+        "old": {"root_hash": before.root_hash},
+        "new": {
+            "root_hash": after.root_hash,
+            "salt": after.salt.hex(),
+            "blocks": after.blocks,
+            "start": after.start,
+        },
+        "uki": {"bytes": len(uki), "sha256": hashlib.sha256(uki).hexdigest()},
+        "clusters": {"level": clusters.level},
+        "kernel": {"level": _KERNEL_LEVEL},
+    }
+    draft = target.with_name(f".{target.name}.part")
+    draft.write_bytes(encode_delta(header, parts))
+    try:
+        verify_delta(draft, old, new, lz4)
+        os.replace(draft, target)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
+def verify_delta(delta_path: Path, old: ReleaseFiles, new: ReleaseFiles, lz4: Lz4) -> None:
+    """Apply a delta, and compare the result with `new` byte by byte.
+
+    Raises:
+        GenerateError: the delta does not reproduce `new`.
+    """
+    with new.slot.open("rb") as slot:
+        try:
+            uki = rebuild_uki(delta_path, old, lz4)
+            rebuild_slot(delta_path, old, _ComparingTarget(slot.fileno()), lz4)
+        except UpdateError as error:
+            raise GenerateError(f"the delta cannot be applied: {error.message}") from error
+    if new.slot.stat().st_size != read_header(delta_path).slot_bytes or uki != new.uki.read_bytes():
+        raise GenerateError("the delta does not reproduce the new release")
+
+
+@dataclass(frozen=True, slots=True)
+class _ComparingTarget:
+    """A slot target that compares each write with an open file instead of writing."""
+
+    file: int
+
+    def write(self, at: int, data: bytes) -> None:
+        if os.pread(self.file, len(data), at) != data:
+            raise IntegrityError("the rebuilt root slot differs from the new release")
+
+    def sync(self) -> None:
+        """Do nothing, since nothing is written."""
+
+
+def _verity(uki: Path) -> VerityParams:
+    with uki.open("rb") as image:
+        return VerityParams.from_command_line(command_line(image))
+
+
+def _without_tree(slot: Path, verity: VerityParams) -> bytes:
+    with slot.open("rb") as file:
+        data = file.read(verity.start * BLOCK)
+    if len(data) != verity.start * BLOCK:
+        raise GenerateError(f"the root slot {slot} is shorter than its UKI declares")
+    return data
+
+
+@dataclass(frozen=True, slots=True)
+class _Kernel:
+    """The compressed kernel in a UKI: each LZ4 block's (offset, size) and decompressed data."""
+
+    start: int
+    end: int
+    table: tuple[tuple[int, int], ...]
+    pieces: tuple[bytes, ...]
+
+
+def _uki(old: bytes, new: bytes, lz4: Lz4) -> Part:
+    part = Part()
+    before, after = _kernel(old, lz4), _kernel(new, lz4)
+    if (
+        before
+        and after
+        and before.pieces != after.pieces
+        and _recompresses_identically(new, after, lz4)
+    ):
+        part.plan = {
+            "before": after.start,
+            "after": len(new) - after.end,
+            "old": [list(one) for one in before.table],
+            "pieces": [len(one) for one in after.pieces],
+        }
+        part.patch(old[: before.start], new[: after.start])
+        plain = b"".join(before.pieces)
+        growth = sum(map(len, after.pieces)) - len(plain)  # kernel sections move in steps of 2 MiB
+        for index, piece in enumerate(after.pieces):
+            part.patch(plain, piece, index * KERNEL_BLOCK_SIZE, growth)
+        part.patch(old[before.end :], new[after.end :])
+    else:
+        part.plan = {"before": len(new), "after": 0, "old": [], "pieces": []}
+        part.patch(old, new)
+    return part
+
+
+def _recompresses_identically(image: bytes, kernel: _Kernel, lz4: Lz4) -> bool:
+    """Return whether recompressing the kernel with liblz4 reproduces the original bytes."""
+    buffer = bytearray(len(image))
+    for (at, compressed), piece in zip(kernel.table, kernel.pieces, strict=True):
+        written = lz4.compress(bytearray(piece), len(piece), buffer, 0, _KERNEL_LEVEL)
+        if buffer[:written] != image[at : at + compressed]:
+            return False
+    return True
+
+
+def _kernel(image: bytes, lz4: Lz4) -> _Kernel | None:
+    start = image.find(_LZ4_LEGACY_MAGIC) + len(_LZ4_LEGACY_MAGIC)
+    if start < len(_LZ4_LEGACY_MAGIC):
+        return None
+    table: list[tuple[int, int]] = []
+    pieces: list[bytes] = []
+    at, buffer = start, bytearray(KERNEL_BLOCK_SIZE)
+    while at + 4 < len(image) and (not pieces or len(pieces[-1]) == KERNEL_BLOCK_SIZE):
+        (size,) = struct.unpack_from("<I", image, at)
+        if not 0 < size <= len(image) - at - 4:
+            break
+        written = lz4.decompress(image[at + 4 : at + 4 + size], buffer, 0, KERNEL_BLOCK_SIZE)
+        if not written:
+            break
+        table.append((at + 4, size))
+        pieces.append(bytes(buffer[:written]))
+        at += 4 + size
+    return _Kernel(start, at, tuple(table), tuple(pieces)) if pieces else None

@@ -1,0 +1,63 @@
+"""The program that `sandboxed` runs in the sandbox, with the two releases mounted in /in.
+
+The argument is `make` to generate a delta, or `try` to verify one. The program prints the root hash
+of the old slot as JSON, or null if the old release has no liblz4 that can be used here.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+from release.contents.delta.generate import generate_delta, verify_delta
+from services.lib.errors import StrakeError
+from services.lib.proc import run
+from services.lib.release import architectures
+from services.update.delta.apply import read_header
+from services.update.delta.lz4 import LIBRARY, Lz4, library
+from services.update.delta.source import ReleaseFiles
+
+_IN, _WORK = Path("/in"), Path("/build")
+_FOREIGN_LIBRARY = f"usr/lib/{architectures.ARM64.triplet}/{LIBRARY}.*"
+
+
+def main(mode: str) -> str | None:
+    """Generate or verify the delta at /build/difference."""
+    old = _release("old")
+    lz4 = _old_library(old.root)
+    if lz4 is None:
+        return None
+    delta_path = _WORK / "difference"
+    if mode == "make":
+        generate_delta(old, _release("new"), delta_path, lz4)
+    else:
+        verify_delta(delta_path, old, ReleaseFiles(_IN / "new.slot", _WORK, _IN / "new.uki"), lz4)
+    return read_header(delta_path).old_root_hash
+
+
+def _old_library(root: Path) -> Lz4 | None:
+    """Load the old release's liblz4. For another architecture, use ours if it is that version.
+
+    One version of the library compresses alike on all 64-bit little-endian CPUs.
+    """
+    theirs = [path.name for path in root.glob(_FOREIGN_LIBRARY)]
+    if not theirs:
+        return library(root)
+    ours = [path.name for path in Path("/usr/lib").glob(f"*/{LIBRARY}.*")]
+    return Lz4() if ours == theirs else None
+
+
+def _release(name: str) -> ReleaseFiles:
+    """Extract a release's root file system, and return the release's paths."""
+    slot, root = _IN / f"{name}.slot", _WORK / name
+    root.mkdir()
+    run(["fsck.erofs", f"--extract={root}", "--overwrite", "--no-preserve", slot])
+    return ReleaseFiles(slot, root, _IN / f"{name}.uki")
+
+
+if __name__ == "__main__":
+    try:
+        print(json.dumps(main(sys.argv[1])))
+    except StrakeError as error:
+        sys.exit(f"error: {error.message}")

@@ -1,0 +1,124 @@
+"""Miniature releases for tests: a root slot laid out much like EROFS, and a UKI."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import random
+import struct
+from collections.abc import Mapping
+from pathlib import Path
+from uuid import UUID
+
+from release.contents.delta.erofs import ClusterOptions, split_clusters
+from services.lib.disk.verity import BLOCK
+from services.update.delta import ReleaseFiles
+from services.update.delta.hashtree import VerityParams
+from services.update.delta.lz4 import LIBRARY, Lz4
+from tests.harness.programs import package_tree
+
+SALT = bytes(range(32))
+
+
+class MemoryTarget:
+    """An in-memory slot target that checks that each byte is written exactly once."""
+
+    def __init__(self) -> None:
+        self._writes: list[tuple[int, bytes]] = []
+
+    def write(self, at: int, data: bytes) -> None:
+        """Record a write."""
+        self._writes.append((at, data))
+
+    def sync(self) -> None:
+        """Do nothing, since there is no disk."""
+
+    def contents(self) -> bytes:
+        """Return the written data, asserting that it has no holes and no overlaps."""
+        found = bytearray()
+        for at, data in sorted(self._writes):
+            assert at == len(found)
+            found += data
+        return bytes(found)
+
+
+def lz4() -> Lz4:
+    """Load the liblz4 that the image build uses."""
+    (found,) = (package_tree("mkimage") / "usr/lib").glob(f"*/{LIBRARY}")
+    return Lz4(os.fspath(found))
+
+
+def text(seed: int, size: int) -> bytes:
+    """Return pseudo-random data that compresses to about half its size."""
+    words = [random.Random(index).randbytes(6) for index in range(200)]
+    rng = random.Random(seed)
+    return b"".join(rng.choices(words, k=size // 6 + 1))[:size]
+
+
+def program(seed: int, size: int) -> bytes:
+    """Return an x86-64 ELF file whose code calls a few functions from many places."""
+    rng, start = random.Random(seed), 64 + 56
+    code, functions = bytearray(), [rng.randrange(size) for _ in range(16)]
+    while len(code) < size:
+        code += rng.choice([b"\x48\x89\xc7\xe8", b"\x31\xc0\xe9", b"\x48\x8d\x3d"])
+        code += struct.pack("<i", rng.choice(functions) - len(code))
+    header = b"\x7fELF\2\1\1".ljust(16, b"\0")
+    header += struct.pack("<HHIQQQIHHHHHH", 3, 62, 1, 0, 64, 0, 0, 64, 56, 1, 64, 0, 0)
+    return header + struct.pack("<IIQQQQQQ", 1, 5, start, start, start, size, size, 1) + code[:size]
+
+
+def release(
+    directory: Path, files: Mapping[str, bytes], kernel: bytes, clusters: ClusterOptions
+) -> ReleaseFiles:
+    """Build a release with the given files and kernel in a new directory."""
+    root = directory / "root"
+    library, data, inodes = lz4(), bytearray(), bytearray()
+    for path, content in sorted(files.items()):
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / path).write_bytes(content)
+        start, tail = len(data) // BLOCK, b""
+        for cluster in split_clusters(content, library, clusters):
+            if cluster.tail:
+                tail = cluster.stored
+            else:
+                data += cluster.stored + bytes(-len(cluster.stored) % BLOCK)
+        inodes += struct.pack("<IQH", start, len(content), len(tail)) + path.encode() + tail
+    data[:0] = inodes + bytes(-len(inodes) % BLOCK)
+    return write_release(directory, bytes(data), kernel)
+
+
+def write_release(directory: Path, data: bytes, kernel: bytes) -> ReleaseFiles:
+    """Append a hash tree to a file system image, and write the release's slot and UKI."""
+    root, library, blocks = directory / "root", lz4(), len(data) // BLOCK
+    data += b"verity\0\0" + bytes(BLOCK - 8)
+    plain = VerityParams(UUID(int=0), blocks, blocks + 1, "00" * 32, SALT)
+    levels = plain.levels(b"".join(plain.digests(data[: blocks * BLOCK])))
+    root_hash = next(plain.digests(levels[-1])).hex()
+    (directory / "slot").write_bytes(data + b"".join(reversed(levels)))
+    partition = UUID(root_hash[:32])
+    line = (
+        f"dm-mod.create=root,,,ro,0 {blocks * 8} verity 1 PARTUUID={partition} PARTUUID={partition}"
+        f" 4096 4096 {blocks} {blocks + 1} sha256 {root_hash} {SALT.hex()}"
+    )
+    (directory / "uki").write_bytes(image(library, line, kernel))
+    return ReleaseFiles(directory / "slot", root, directory / "uki")
+
+
+def image(library: Lz4, line: str, kernel: bytes, level: int = 9) -> bytes:
+    """Return a UKI with a command line, a kernel in the legacy LZ4 format and a fake signature."""
+    pieces = [kernel[at : at + (8 << 20)] for at in range(0, len(kernel), 8 << 20)]
+    linux, buffer = b"setup" * 100 + b"\x02\x21\x4c\x18", bytearray(9 << 20)
+    for piece in pieces:
+        compressed = library.compress(bytearray(piece), len(piece), buffer, 0, level)
+        linux += struct.pack("<I", compressed) + buffer[:compressed]
+    linux += struct.pack("<I", len(kernel)) + b"code" * 100
+    start = 64 + 24 + 80
+    table = struct.pack("<8sIIIIIIHHI", b".cmdline", len(line), 0, len(line), start, 0, 0, 0, 0, 0)
+    table += struct.pack(
+        "<8sIIIIIIHHI", b".linux", len(linux), 0, len(linux), start + len(line), 0, 0, 0, 0, 0
+    )
+    header = b"MZ".ljust(60, b"\0") + struct.pack("<I", 64)
+    header += struct.pack("<4sHHIIIHH", b"PE\0\0", 0x8664, 2, 0, 0, 0, 0, 0)
+    return (
+        header + table + line.encode() + linux + hashlib.sha512(linux + line.encode()).digest() * 9
+    )

@@ -1,0 +1,106 @@
+"""Keep a brand's BUILD file and directories in line with its `[[kernel_module]]` tables."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from release.contents.drivers import lock
+from release.source_tree.git import GitError, WorkTree
+from tools import module_settings
+from tools.brand import Brand
+from tools.modules import sources
+
+_PLACEHOLDER = ".gitkeep"
+
+
+def arguments(brand: Brand) -> list[str]:
+    """Return the arguments that `brand_image` needs for the brand's modules."""
+    return [f"{name}=True" for name, is_needed in _flags(brand).items() if is_needed]
+
+
+def update_extensions(brand: Brand) -> None:
+    """Give each extension that only a `[[kernel_module]]` table names an empty overlay.
+
+    Remove such an overlay when brand.toml no longer names its extension.
+    """
+    for name in module_settings.extensions(brand.kernel_modules):
+        overlay = brand.directory / "extensions" / name / "overlay"
+        if not overlay.exists():
+            overlay.mkdir(parents=True)
+            (overlay / _PLACEHOLDER).touch()
+    for placeholder in sorted(brand.directory.glob(f"extensions/*/overlay/{_PLACEHOLDER}")):
+        folder = placeholder.parents[1]
+        is_empty = {*folder.rglob("*")} == {placeholder.parent, placeholder}
+        if is_empty and folder.name not in brand.extensions:
+            shutil.rmtree(folder)
+
+
+def inconsistencies(brand: Brand, given: Mapping[str, object]) -> Iterator[str]:
+    """Yield a message for each module that the build would omit, or could not find.
+
+    `given` holds the arguments of `brand_image` in the brand's BUILD file.
+    """
+    remedy = f"./strake brand lock {brand.directory.name}"
+    if any(bool(given.get(name)) != is_needed for name, is_needed in _flags(brand).items()):
+        yield f"brand.toml and BUILD disagree about kernel modules: {remedy}"
+    elif lock.is_needed(brand) and lock.is_stale(brand):
+        yield f"{lock.FILE} does not match brand.toml: {remedy}"
+    listed = {driver.path: driver.name for driver in brand.kernel_modules if driver.path}
+    for path, name in listed.items():
+        if not (brand.directory / path).exists():
+            yield f"the kernel module {name} is listed, but there is no {path}"
+        else:
+            yield from _outside_of_git(brand.directory, path)
+    # A brand without modules may use this directory for something else, such as its Containerfile.
+    patterns = (
+        "*.deb",
+        "*/dkms.conf",
+        "*/Kbuild",
+        *(["*/Makefile"] if brand.kernel_modules else []),
+    )
+    folder = brand.directory / module_settings.DIRECTORY
+    found = (path.relative_to(folder).parts[0] for each in patterns for path in folder.glob(each))
+    for path in sorted({module_settings.DIRECTORY / name for name in found} - listed.keys()):
+        yield f"{path} exists, but brand.toml has no [[{module_settings.TABLE}]] for it"
+
+
+def _outside_of_git(top: Path, driver: Path) -> Iterator[str]:
+    """Report sources that the build reads but a commit lacks, so nobody else could build them."""
+    try:
+        known = {top / name for name in WorkTree(top).files()}
+    except GitError:
+        return  # There are no commits to compare with.
+    if top / "brand.toml" not in known or (top / driver).resolve() != top.resolve() / driver:
+        return  # The brand is in no commit, or a symlink leads out of its directory.
+    paths = sorted([top / driver, *(top / driver).rglob("*")])
+    folders = [path for path in paths if path.is_dir() and not path.is_symlink()]
+    if nested := [path.relative_to(top) for path in folders if path in known]:
+        yield (
+            f"{nested[0]} is a git repository of its own, so a release would lack its sources: "
+            "run git rm --cached on it, remove its .git, and add its files"
+        )
+    elif ignored := [
+        path.relative_to(top)
+        for path in paths
+        if path.is_file() and path not in known and _is_input(path.relative_to(top), top)
+    ]:
+        more = f" and {len(ignored) - 1} more" if len(ignored) > 1 else ""
+        yield (
+            f"git ignores {ignored[0]}{more}, which the build reads: "
+            "run git add --force on each such file, or remove it"
+        )
+
+
+def _is_input(path: Path, top: Path) -> bool:
+    """Return False for hidden files, and for what a build by hand or an editor leaves behind."""
+    return not (
+        any(part.startswith(".") or part == "__pycache__" for part in path.parts)
+        or any(map(path.match, (*sources.LEFTOVERS, "Module.symvers")))
+        or (top / path).with_name(f".{path.name}.cmd").exists()  # Kbuild made it.
+    )
+
+
+def _flags(brand: Brand) -> dict[str, bool]:
+    return {"modules": bool(brand.kernel_modules), "module_packages": lock.is_needed(brand)}

@@ -1,0 +1,209 @@
+"""The steps of an export."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Protocol
+
+from tuf.api.exceptions import RepositoryError
+from tuf.api.metadata import Metadata, Root, Timestamp
+
+from release.publishing.export.oci.contents import Contents, ExportError, Selection, collect
+from release.publishing.export.oci.filters import Filter, recorded
+from services.lib.oci import artifact
+from services.lib.oci.artifact import Catalog, File, Head
+from services.lib.oci.reference import OciError
+from services.lib.release.version import Version
+from services.lib.trust import LIMITS, Session
+
+Chunks = Callable[[], Iterator[bytes]]
+
+_REPLACE = "choose another destination, or pass --replace to overwrite it"
+
+
+class Destination(Protocol):
+    """A registry or a directory. Its string form names it. Methods raise StrakeError."""
+
+    def current(self) -> bytes | None:
+        """Return the tagged index or manifest, or None if there is none."""
+
+    def has(self, file: File) -> bool:
+        """Return whether the blob is there already."""
+
+    def read(self, sha256: str) -> bytes:
+        """Return a small blob, or nothing if it is missing."""
+
+    def put(self, file: File, chunks: Chunks) -> None:
+        """Store a blob."""
+
+    def publish(self, manifests: Sequence[bytes], index: bytes) -> None:
+        """Store the manifests and the index, and then move the tag."""
+
+
+class Progress(Protocol):
+    """A counter of copied bytes."""
+
+    def set_total(self, total: int) -> None: ...
+    def advance(self, count: int) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """The result of an export.
+
+    Attributes:
+        releases, filters: see `Contents`.
+        blobs: all blobs, of which those in `copied` were missing.
+        digest: the digest of the index.
+    """
+
+    releases: dict[str, tuple[Version, ...]]
+    filters: dict[str, Filter]
+    blobs: tuple[File, ...]
+    copied: tuple[File, ...]
+    digest: str
+
+
+def export(
+    session: Session,
+    destination: Destination,
+    selection: Selection,
+    progress: Progress | None = None,
+    *,
+    overwrite: bool = False,
+) -> Summary:
+    """Copy what the destination lacks, and then move its tag.
+
+    Channels that the destination already has are updated too, because machines may follow them.
+    Those that the selection does not name keep the filters that they have there.
+
+    Args:
+        overwrite: ignore what the tag points to now.
+
+    Raises:
+        StrakeError: the export failed. The tag is where it was.
+    """
+    before = None if overwrite else _earlier_export(session, destination)
+    earlier = _catalog_in(destination, before) if before else None
+    shared = set(before.channels if before else ()) & set(session.channel_names())
+    held = {name: recorded(earlier, name) for name in sorted(shared)}
+    others = {name: replace(each, even_current=False) for name, each in held.items()}
+    contents = collect(session, selection, others)
+    if lost := set(before.channels if before else ()) - set(contents.releases):
+        raise ExportError(
+            f"{destination} has channels that the source lacks: {', '.join(sorted(lost))}", _REPLACE
+        )
+    for name, each in held.items():
+        if not contents.releases[name] and each.offers(session.channel(name).offers):
+            raise ExportError(
+                f"the source was exported without any release of {name}, which {destination} has",
+                "export the source again, or pass --replace",
+            )
+
+    files: dict[File, Chunks] = {
+        File(f"targets/{target.location}", target.sha256, target.size): partial(
+            session.stream, target
+        )
+        for target in contents.targets
+    }
+    documents = {File.of(path, data): data for path, data in sorted(contents.documents.items())}
+    catalog = _catalog_of(contents, documents).encode()
+    config = File.of("the catalog", catalog)
+    head = Head(contents.timestamp, contents.root, config.sha256, tuple(sorted(contents.releases)))
+    if (count := len(files) + len(documents)) > artifact.MAX_FILES:
+        raise ExportError(
+            f"{count} files are too many for one export, which holds {artifact.MAX_FILES}",
+            "leave out old releases with --since",
+        )
+    manifests = artifact.manifests(head, config, [*files, *documents])
+    configs = {config: catalog}
+    if len(manifests) > 1:
+        configs[File.of("the empty catalog", artifact.filler())] = artifact.filler()
+    for file, data in (documents | configs).items():
+        files[file] = partial(_at_once, data)
+
+    blobs = tuple({file.sha256: file for file in files}.values())
+    missing = tuple(file for file in blobs if not destination.has(file))
+    if progress:
+        progress.set_total(sum(file.size for file in missing))
+    for file in missing:
+        destination.put(file, partial(_counted, files[file], progress))
+    index = artifact.index(head, manifests)
+    if not overwrite:
+        _earlier_export(session, destination)  # another export may have finished meanwhile
+    destination.publish(manifests, index)
+    digest = f"sha256:{File.of('', index).sha256}"
+    return Summary(contents.releases, contents.filters, blobs, missing, digest)
+
+
+def _catalog_of(contents: Contents, documents: Iterable[File]) -> Catalog:
+    filters = sorted(contents.filters.items())
+    texts = {str(each) for _, each in filters}
+    by_channel = ", ".join(f"{each} for {name}" for name, each in filters if str(each))
+    return Catalog(
+        {file.path: file.sha256 for file in documents},
+        texts.pop() if len(texts) == 1 else by_channel,
+        {name: each.record() for name, each in filters},
+    )
+
+
+def _catalog_in(destination: Destination, head: Head) -> Catalog | None:
+    """Return the catalog of the earlier export. Without it, nothing is left out of its channels."""
+    data = destination.read(head.catalog)
+    with suppress(OciError):
+        if File.of("", data).sha256 == head.catalog:
+            return artifact.parse_catalog(data, str(destination))
+    return None
+
+
+def _earlier_export(session: Session, destination: Destination) -> Head | None:
+    """Return the export that is about to be replaced. Raises ExportError if it must stay."""
+    top = destination.current()
+    if top is None:
+        return None
+    try:
+        head = artifact.parse_head(top, str(destination))
+        timestamp = Metadata[Timestamp].from_bytes(head.timestamp)
+    except artifact.PartError as error:
+        raise ExportError(error.message, _REPLACE) from error
+    except (OciError, RepositoryError) as error:
+        raise ExportError(f"{destination} holds something else than releases", _REPLACE) from error
+
+    def is_signed_under(root: Root) -> bool:
+        payload, signatures = timestamp.signed_bytes, timestamp.signatures
+        return root.get_verification_result(Timestamp.type, payload, signatures).verified
+
+    its_root = session.unsigned(f"metadata/{head.root}.root.json", LIMITS.root_max_length)
+    if its_root and not is_signed_under(_parse_root(its_root)):
+        raise ExportError(f"{destination} holds releases that other keys have signed", _REPLACE)
+    # After a rotation of the timestamp key, versions may start again.
+    is_newer = timestamp.signed.version > session.timestamp.version
+    if not its_root or (is_newer and is_signed_under(session.root)):
+        raise ExportError(
+            f"{destination} has newer metadata than the source, and machines refuse older metadata",
+            "export from the current repository, or pass --replace",
+        )
+    return head
+
+
+def _parse_root(data: bytes) -> Root:
+    try:
+        return Metadata[Root].from_bytes(data).signed
+    except RepositoryError as error:
+        raise ExportError(
+            "the source has a damaged root", "check the repository", command="./strake verify"
+        ) from error
+
+
+def _at_once(data: bytes) -> Iterator[bytes]:
+    yield data
+
+
+def _counted(chunks: Chunks, progress: Progress | None) -> Iterator[bytes]:
+    for chunk in chunks():
+        yield chunk
+        if progress:
+            progress.advance(len(chunk))

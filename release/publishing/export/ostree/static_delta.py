@@ -1,0 +1,125 @@
+"""OSTree's static deltas, as `ostree-repo-static-delta-private.h` defines them.
+
+A delta holds the objects that a commit adds to its parent. Small objects are compressed together in
+parts. Large files are only listed, as fallbacks, and the client fetches their ordinary objects.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import lzma
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from release.publishing.export.ostree.gvariant import decode, encode, swapped
+from release.publishing.export.ostree.objects import COMMIT, XATTRS, Commit, File, Kind, ObjectName
+from release.publishing.export.ostree.store import Store
+from services.lib import files
+
+PART_SIZE = 16 << 20
+FALLBACK_SIZE = 4 << 20
+
+_SUPERBLOCK = f"(a{{sv}}tayay{COMMIT}aya(uayttay)a(yaytt))"
+_PART = f"(a(uuu)a{XATTRS}ayay)"
+_XZ = b"x"
+_OPEN_SPLICE_AND_CLOSE = b"S"
+
+_Object = tuple[ObjectName, File | bytes]
+
+
+def name(commit: Commit) -> str:
+    """Return the name under which the summary lists the delta to a commit."""
+    return f"{commit.parent.hex()}-{commit.checksum().hex()}"
+
+
+def ensure(store: Store, parent: Commit, commit: Commit, report: Callable[[str], None]) -> bytes:
+    """Write the delta to a commit unless it is intact. Return the SHA-256 of its superblock."""
+    source, target = _base64(commit.parent), _base64(commit.checksum())
+    directory = f"deltas/{source[:2]}/{source[2:]}-{target}"
+    superblock = store.directory / directory / "superblock"
+    if not _is_intact(store, superblock):
+        report(f"writing the static delta to {commit.version} in {commit.ref}")
+        added = sorted(set(store.reachable(commit.root)) - set(store.reachable(parent.root)))
+        _write(store, directory, commit, added)
+    return hashlib.sha256(superblock.read_bytes()).digest()
+
+
+def _is_intact(store: Store, superblock: Path) -> bool:
+    """Return whether the summary lists a delta as it is, and its parts have their checksums."""
+    try:
+        data = superblock.read_bytes()
+        if hashlib.sha256(data).digest() not in (store.directory / "summary").read_bytes():
+            return False
+        *_, parts, _ = decode(_SUPERBLOCK, data)
+        return all(
+            files.sha256(superblock.with_name(str(number))) == checksum.hex()
+            for number, (_, checksum, *_) in enumerate(parts)
+        )
+    except FileNotFoundError:
+        return False
+
+
+def _write(store: Store, directory: str, commit: Commit, added: Sequence[ObjectName]) -> None:
+    small: list[_Object] = []
+    fallbacks = []
+    for each in added:
+        value: File | bytes
+        value = store.read_file(each) if each.kind is Kind.FILEZ else store.read_metadata(each)
+        if isinstance(value, File) and len(value.content) > FALLBACK_SIZE:
+            fallbacks.append((*each, store.path(each).stat().st_size, len(value.content)))
+        else:
+            small.append((each, value))
+    parts = []
+    for number, group in enumerate(_groups(small)):
+        part = _XZ + lzma.compress(_payload(group))
+        store.write(f"{directory}/{number}", part)
+        names = b"".join(bytes([each.kind]) + each.checksum for each, _ in group)
+        size = sum(len(_content(value)) for _, value in group)
+        parts.append((0, hashlib.sha256(part).digest(), len(part), size, names))
+    metadata = [("ostree.endianness", ("y", ord("l")))]
+    head = (metadata, swapped(commit.timestamp, 8), commit.parent, commit.checksum())
+    superblock = encode(_SUPERBLOCK, (*head, commit.fields(), b"", parts, fallbacks))
+    store.write(f"{directory}/superblock", superblock)
+
+
+def _groups(objects: Sequence[_Object]) -> Iterator[list[_Object]]:
+    """Split objects into parts of at most `PART_SIZE` bytes."""
+    group: list[_Object] = []
+    size = 0
+    for each in objects:
+        if group and size + len(_content(each[1])) > PART_SIZE:
+            yield group
+            group, size = [], 0
+        group.append(each)
+        size += len(_content(each[1]))
+    if group:
+        yield group
+
+
+def _payload(group: Sequence[_Object]) -> bytes:
+    modes: dict[object, int] = {}
+    xattrs: dict[object, int] = {}
+    data, operations = bytearray(), bytearray()
+    for _, value in group:
+        operands = [len(_content(value)), len(data)]
+        if isinstance(value, File):
+            mode = modes.setdefault(value.attributes.numbers, len(modes))
+            operands[:0] = mode, xattrs.setdefault(value.attributes.xattrs, len(xattrs))
+        operations += _OPEN_SPLICE_AND_CLOSE + b"".join(map(_varint, operands))
+        data += _content(value)
+    return encode(_PART, (list(modes), list(xattrs), data, operations))
+
+
+def _content(value: File | bytes) -> bytes:
+    return value.content if isinstance(value, File) else value
+
+
+def _varint(number: int) -> bytes:
+    return (
+        bytes([number]) if number < 0x80 else bytes([number & 0x7F | 0x80]) + _varint(number >> 7)
+    )
+
+
+def _base64(checksum: bytes) -> str:
+    return base64.b64encode(checksum, b"+_").decode().rstrip("=")

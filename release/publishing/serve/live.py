@@ -1,0 +1,162 @@
+"""Render a repository's web pages on each request, including the verification results."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from html import escape
+from pathlib import Path
+
+from release.assurance.rebuilds.tally import Tally
+from release.assurance.verify import ReleaseReport, Report
+from release.publishing import diff
+from release.publishing.serve.watch import Verification
+from release.publishing.site import page
+from release.publishing.site.catalogue import (
+    Entry,
+    Supplement,
+    Supplements,
+    compare_releases,
+    entries,
+    feeds,
+)
+from release.publishing.site.page import SignatureStatus, Site, changes_path, release_path
+from release.publishing.theme import Theme
+from services.lib.text.plural import counted
+from services.lib.trust.layout import Channel, custom_fields, recommended_first
+from tools.formats.table import Format
+
+_AUTO_REFRESH = '<meta http-equiv="refresh" content="2">'
+_compare = functools.lru_cache(maxsize=32)(compare_releases)
+
+
+@dataclass(frozen=True, slots=True)
+class PageSettings:
+    """Settings for rendering pages: the theme, the image formats, and a reader for text diffs."""
+
+    theme: Theme
+    formats: Mapping[str, Format] = field(default_factory=dict)
+    read: diff.SlotReader | None = None
+
+
+def is_page(path: str) -> bool:
+    """Return whether a URL path is a generated page. Static files at such a path are ignored."""
+    return path in ("/", "/index.html") or path.startswith(("/releases/", "/changes/"))
+
+
+def render_page(
+    directory: Path, verification: Verification, settings: PageSettings, url: str, path: str
+) -> str | None:
+    """Render the page at a URL path. Return None if it does not exist or cannot be built."""
+    site = _site(directory, verification, settings, url)
+    targets = directory / "targets"
+    if path in ("/", "/index.html"):
+        newest = site.newest
+        old = site.before(newest) if newest else None
+        changes = _compare(targets, old, newest, settings.read) if old and newest else None
+        return page.front_page(site, changes, _AUTO_REFRESH if verification.running else "")
+    for entry in (entry for releases in site.entries.values() for entry in releases):
+        if path == f"/{release_path(entry.channel, entry.version)}":
+            return page.release(site, entry)
+    for before, after in _pairs(site, path):
+        found = _compare(targets, before, after, settings.read)
+        return page.comparison(settings.theme, before, after, found) if found else None
+    return None
+
+
+def _pairs(site: Site, path: str) -> Iterator[tuple[Entry, Entry]]:
+    """Yield the pair of releases that a URL path compares. They need not be consecutive."""
+    for releases in site.entries.values():
+        for after in releases:
+            for before in releases:
+                if path == f"/{changes_path(after.channel, before.version, after.version)}":
+                    yield before, after
+
+
+def _site(directory: Path, verification: Verification, settings: PageSettings, url: str) -> Site:
+    report = verification.report
+    channels = report.channels if report else verification.channels
+    by_name = {channel.name: channel for channel in channels}
+    ordered = tuple(by_name[name] for name in recommended_first(by_name))
+    listed = {
+        each.path: Supplement(each.location, custom_fields(each.custom))
+        for each in (report.supplements if report else ())
+    }
+    releases = {each.name: tuple(_entries(directory, each, report, listed)) for each in ordered}
+    site = Site(
+        settings.theme, settings.formats, ordered, releases, _signature_status(verification), url
+    )
+    intact = (entry for each in releases.values() for entry in each if not entry.problems)
+    return replace(site, compared=frozenset(_compared(site, intact)), feeds=feeds(listed))
+
+
+def _compared(site: Site, intact: Iterator[Entry]) -> Iterator[str]:
+    for entry in intact:
+        old = site.before(entry)
+        if old and not old.problems:
+            yield changes_path(entry.channel, old.version, entry.version)
+
+
+def _entries(
+    directory: Path, channel: Channel, report: Report | None, listed: Supplements
+) -> Iterator[Entry]:
+    found = {
+        each.version: each
+        for each in (report.releases if report else ())
+        if each.channel == channel.name
+    }
+    for entry in entries(directory / "targets", channel, listed):
+        yield _with_report(entry, found[entry.version]) if entry.version in found else entry
+
+
+def _with_report(entry: Entry, release: ReleaseReport) -> Entry:
+    problems = tuple((each.path.rpartition("/")[2], each.message) for each in release.problems)
+    return replace(
+        entry,
+        problems=problems,
+        deltas=release.deltas,
+        rebuilds=_rebuilds(release, release.rebuilds),
+        qualification=release.qualification,
+    )
+
+
+def _rebuilds(release: ReleaseReport, found: Tally) -> str:
+    if not (found.signers or found.mismatched or found.untrusted):
+        return ""
+    least = min((found.count(file.name) for file in release.files), default=0)
+    sentence = f"Every file was reproduced by {counted(least, 'known rebuilder')}"
+    if found.mismatched:
+        sentence += f", but a rebuilder got different digests for {len(found.mismatched)} of them"
+    if found.untrusted:
+        sentence += f"; attestations signed by unknown keys: {found.untrusted}"
+    return f"{sentence}."
+
+
+def _signature_status(verification: Verification) -> SignatureStatus:
+    report = verification.report
+    if verification.error:
+        return SignatureStatus(f"Verification failed: {escape(verification.error)}", "bad")
+    if report is None:
+        total = verification.total
+        percent = 100 * verification.done // total if total else 0
+        return SignatureStatus(
+            f"Verification is in progress: {percent} % read. The files are not verified yet."
+        )
+    problems = tuple(f"{each.path} {each.message}" for each in report.problems)
+    test_keys_note = "signed with test keys, which are public"
+    if problems:
+        count = counted(len(problems), "problem")
+        return SignatureStatus(
+            f"{count}{f'; {test_keys_note}' if report.test_keys else ''}", "bad", problems
+        )
+    if report.test_keys:
+        return SignatureStatus(
+            f"For testing only: the repository is intact, but is {test_keys_note}.", "bad"
+        )
+    until = f"{report.expires.day} {report.expires:%B, %H:%M} UTC"
+    is_whole = len(report.releases) == sum(len(each.offers) for each in report.channels)
+    files = "all files" if is_whole else "the files of each channel's newest release"
+    return SignatureStatus(
+        f"Verified: {files} match their signatures. Valid until {until}.", "good"
+    )

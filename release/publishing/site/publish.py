@@ -1,0 +1,192 @@
+"""Write the static web pages into a repository. This runs after each change to the repository."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from itertools import pairwise
+from pathlib import Path
+
+from release.assurance.advisories import names
+from release.assurance.qualification.published import in_directory
+from release.publishing import diff
+from release.publishing.frame import GENERATOR
+from release.publishing.site import security_txt
+from release.publishing.site.catalogue import (
+    Entry,
+    Supplement,
+    Supplements,
+    compare_releases,
+    entries,
+    feeds,
+)
+from release.publishing.site.page import (
+    SignatureStatus,
+    Site,
+    changes_path,
+    comparison,
+    front_page,
+    release,
+    release_path,
+)
+from release.publishing.theme import Theme
+from release.repository import supplements
+from release.repository.documents import location
+from release.repository.retention import pruned_names
+from release.repository.state import State
+from release.repository.store import Store
+from release.signing.keys import is_test_key
+from services.lib.release import flavors
+from services.lib.trust.layout import (
+    ADVISORIES,
+    MAX_RECENT_RELEASES,
+    custom_fields,
+    delta_flavor,
+    labelled_keys,
+    parse_delta,
+    recommended_first,
+    release_role,
+    target_path,
+)
+from tools.formats.table import Format
+
+FRONT = "index.html"
+_FOLDERS = ("releases", "changes")
+_DOCUMENT = re.compile(r".+-[0-9]+[._][0-2][._][0-9]+-[a-z]+(\.openvex)?\.json")
+
+
+def write(
+    store: Store,
+    state: State,
+    theme: Theme,
+    formats: Mapping[str, Format],
+    read: diff.SlotReader | None = None,
+) -> None:
+    """Write new and changed pages, and remove the pages of releases that no longer exist.
+
+    A page that was not generated here, such as a custom front page, is left alone. Each comparison
+    page is generated only once. `read` supplies file contents for its line diffs.
+
+    Raises:
+        OSError: a page cannot be written, for example because the disk is full.
+    """
+    channels = tuple(filter(None, map(state.channel, recommended_first(state.channel_names()))))
+    listed = _supplements(state)
+    releases = {each.name: tuple(_entries(store, state, each.name, listed)) for each in channels}
+    pairs = dict(_pairs(releases))
+    existing = {path for path in pairs if (store.directory / path).exists()}
+    pages = {}
+    for path, (before, after) in pairs.items():
+        if path not in existing and after in releases[after.channel][:MAX_RECENT_RELEASES]:
+            found = compare_releases(store.targets, before, after, read)
+            if found is not None:
+                pages[path] = comparison(theme, before, after, found)
+    comparison_paths = frozenset(existing | pages.keys())
+    status = _signature_status(state)
+    site = Site(theme, formats, channels, releases, status, "", comparison_paths, feeds(listed))
+    _link_advisories(store, state, listed)
+    _write_security_txt(store, site, state.timestamp.signed.expires)
+    for entry in (entry for each in releases.values() for entry in each):
+        pages[release_path(entry.channel, entry.version)] = release(site, entry)
+    newest = site.newest
+    old = site.before(newest) if newest else None
+    changes = compare_releases(store.targets, old, newest) if old and newest else None
+    pages[FRONT] = front_page(site, changes)
+    for path, text in pages.items():
+        _write_page(store, store.directory / path, text)
+    for file in _generated_pages(store.directory):
+        if file.relative_to(store.directory).as_posix() not in pages.keys() | comparison_paths:
+            file.unlink()
+
+
+def _supplements(state: State) -> Supplements:
+    return {
+        file.path: Supplement(location(file), custom_fields(file.custom))
+        for channel in state.channel_names()
+        for kind in state.supplements(channel)
+        for file in supplements.listed(state, channel, kind).values()
+    }
+
+
+def _link_advisories(store: Store, state: State, listed: Supplements) -> None:
+    """Give each advisory a URL without its digest, for feed readers and scripts."""
+    for channel in state.channel_names():
+        prefix = target_path(channel, ADVISORIES, "")
+        wanted = {
+            store.directory / names.fixed_path(channel, path.removeprefix(prefix)): each.location
+            for path, each in listed.items()
+            if path.startswith(prefix)
+        }
+        for copy, signed in wanted.items():
+            if (store.targets / signed).is_file():
+                store.mirror(store.targets / signed, copy)
+        for file in (store.directory / names.fixed_path(channel, "")).glob("*.json"):
+            if file not in wanted and _DOCUMENT.fullmatch(file.name):
+                file.unlink()
+
+
+def _write_security_txt(store: Store, site: Site, now: datetime.datetime) -> None:
+    path, theme = store.directory / security_txt.PATH, site.theme
+    known = path.read_bytes() if path.exists() else None
+    if known is not None and not known.startswith(security_txt.MARK.encode()):
+        return
+    if not theme.security.contact:
+        path.unlink(missing_ok=True)
+        return
+    csaf = [
+        names.fixed_url(theme.servers[channel], channel, names.CSAF_PROVIDER)
+        for channel in (each.name for each in site.channels)
+        if channel in site.feeds and channel in theme.servers
+    ]
+    if (data := security_txt.render(theme.security, now, csaf, theme.lines).encode()) != known:
+        store.replace(path, data)
+
+
+def _entries(store: Store, state: State, name: str, listed: Supplements) -> Iterator[Entry]:
+    channel = state.channel(name)
+    assert channel is not None
+    for entry in entries(store.targets, channel, listed):
+        role = state.roles[release_role(name, entry.version)].signed
+        found = tuple(
+            (origin[0], file.length)
+            for path, file in role.targets.items()
+            if delta_flavor(path) == flavors.DEFAULT and (origin := parse_delta(path, file.custom))
+        )
+        record = in_directory(store, state, name, entry.offer)
+        yield replace(entry.without(pruned_names(role)), deltas=found, qualification=record)
+
+
+def _pairs(releases: Mapping[str, tuple[Entry, ...]]) -> Iterator[tuple[str, tuple[Entry, Entry]]]:
+    """Yield the comparison page's path and the two releases for each consecutive pair."""
+    for name, found in releases.items():
+        for after, before in pairwise(found):
+            yield changes_path(name, before.version, after.version), (before, after)
+
+
+def _signature_status(state: State) -> SignatureStatus:
+    keys = labelled_keys(state.targets.signed).values()
+    if any(is_test_key(key) for key in keys):
+        return SignatureStatus("For testing only: signed with test keys, which are public.", "bad")
+    expires = state.timestamp.signed.expires.replace(tzinfo=datetime.UTC)
+    return SignatureStatus(
+        f"Signed. The signature is due for renewal by {expires.day} {expires:%B, %H:%M} UTC. "
+        '<a href="#check">How to verify it</a>'
+    )
+
+
+def _write_page(store: Store, path: Path, text: str) -> None:
+    data = text.encode()
+    if path.exists():
+        known = path.read_bytes()
+        if known == data or GENERATOR.encode() not in known:
+            return
+    store.replace(path, data)
+
+
+def _generated_pages(directory: Path) -> Iterator[Path]:
+    for folder in _FOLDERS:
+        for path in sorted((directory / folder).glob("*/*.html")):
+            if GENERATOR.encode() in path.read_bytes():
+                yield path

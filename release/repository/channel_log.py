@@ -1,0 +1,81 @@
+"""The history of a channel: its releases with their notes, read from verified metadata."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from release.errors import ReleaseError
+from release.manifest import Kind, Manifest, parse_manifest
+from release.repository.retention import pruned_names
+from services.lib.release.version import Version
+from services.lib.trust import Offer, Session, Target
+from services.lib.trust.file_names import MANIFEST
+from services.lib.trust.layout import release_role, target_path
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A release in a channel.
+
+    Attributes:
+        since: the time at which the release entered the channel.
+        notes: the release notes in Markdown, without their heading.
+    """
+
+    channel: str
+    since: datetime.datetime
+    manifest: Manifest
+    notes: str
+
+    @property
+    def version(self) -> Version:
+        """The version of the release."""
+        return self.manifest.version
+
+    @property
+    def title(self) -> str:
+        """The brand's name and the version."""
+        return f"{self.manifest.fields.get('name', 'Release')} {self.version}"
+
+
+def entries(session: Session, channel: str) -> Iterator[Entry]:
+    """Yield the releases of a channel, newest first. Raises TrustError, ReleaseError."""
+    return (_entry(session, channel, offer) for offer in session.channel(channel).offers)
+
+
+def artifact(session: Session, entry: Entry, kind: str) -> Target:
+    """Return the target of a release's artifact. Raises TrustError, ReleaseError."""
+    return listed_target(session, entry.channel, entry.version, entry.manifest.by_kind(kind).name)
+
+
+def is_pruned(session: Session, entry: Entry, kind: str) -> bool:
+    """Return whether retention has removed an artifact of a release."""
+    names = pruned_names(session.role(release_role(entry.channel, entry.version)))
+    return entry.manifest.by_kind(kind).name in names
+
+
+def _entry(session: Session, channel: str, offer: Offer) -> Entry:
+    target = listed_target(session, channel, offer.version, MANIFEST)
+    manifest = parse_manifest(session.read(target), target.path)
+    notes = ""
+    if any(each.kind == Kind.NOTES for each in manifest.artifacts):
+        target = listed_target(session, channel, offer.version, manifest.by_kind(Kind.NOTES).name)
+        notes = session.read(target).decode("utf-8", "replace")
+    if notes.startswith("# "):
+        notes = notes.partition("\n")[2]
+    return Entry(channel, offer.since, manifest, notes.strip())
+
+
+def listed_target(session: Session, channel: str, version: Version, name: str) -> Target:
+    """Return the target of a file of a release. Raises TrustError, ReleaseError."""
+    path = target_path(channel, version, name)
+    target = session.find(path)
+    if target is None and name in pruned_names(session.role(release_role(channel, version))):
+        raise ReleaseError(f"retention has removed {path}", "choose a newer release")
+    if target is None:
+        raise ReleaseError(
+            f"the metadata does not list {path}", "check the repository", command="./strake verify"
+        )
+    return target

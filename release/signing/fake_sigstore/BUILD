@@ -1,3 +1,0 @@
-python_sources()
-
-python_tests(name="tests", extra_env_vars=["HOME", "XDG_CACHE_HOME"])

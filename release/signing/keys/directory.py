@@ -1,0 +1,415 @@
+"""The key ceremony directory, which holds the keyring and all versions of root and targets.
+
+    keyring.toml      assigns keys to roles (see `keyring`)
+    1.root.json …     root metadata; the newest version may be a draft that lacks signatures
+    1.targets.json …  top-level targets metadata; the newest version may also be a draft
+    keys/             public artifact keys and the sigstore trusted root, listed in the targets
+
+The directory contains no secrets unless private keys were generated into it. It can therefore be
+passed from one key holder to the next, and each holder runs `keys sign`.
+
+Once a key appears in the metadata, its public key is looked up there by name, and the private key
+is needed only for signing. A replacement key must therefore have a new name.
+"""
+
+from __future__ import annotations
+
+import datetime
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from securesystemslib.exceptions import UnverifiedSignatureError
+from securesystemslib.signer import Key, Signer
+from tuf.api.exceptions import RepositoryError
+from tuf.api.metadata import Metadata, Role, Root, Targets
+from tuf.api.serialization.json import JSONSerializer
+
+from release.signing.keys.ceremony import (
+    RoleKeys,
+    SignatureStatus,
+    key_files,
+    make_root,
+    make_targets,
+    require_channels,
+    same_content,
+    sign,
+    signatures,
+)
+from release.signing.keys.errors import KeysError, ThresholdError, WrongKeyError
+from release.signing.keys.keyring import KeyEntry, Keyring, load_keyring
+from release.signing.keys.service import ServiceError
+from release.signing.keys.source import Prompt, check_access, load_public_key, open_signer
+from services.lib import files
+from services.lib.trust.layout import KEY_NAME, KEYS, key_usage, labelled_keys
+
+_VERSIONED = re.compile(r"([1-9]\d{0,8})\.(root|targets)\.json")
+_Document = TypeVar("_Document", Root, Targets)
+
+
+@dataclass(frozen=True, slots=True)
+class MetadataDraft:
+    """A version of the root or targets metadata, with its signature status."""
+
+    role: str
+    version: int
+    expires: datetime.datetime
+    signatures: tuple[SignatureStatus, ...]
+
+    @property
+    def complete(self) -> bool:
+        """Whether all thresholds are met, so that the document can be published."""
+        return all(each.complete for each in self.signatures)
+
+
+class KeyDirectory:
+    """The key ceremony stored in `path`. `prompt` asks the user for a passphrase or PIN.
+
+    Raises:
+        KeysError: the directory has no valid keyring.
+    """
+
+    def __init__(self, path: Path, prompt: Prompt) -> None:
+        self.path = path
+        self.keyring: Keyring = load_keyring(path)
+        self._prompt = prompt
+        self._opened: dict[str, Signer] = {}
+
+    def signer(self, entry: KeyEntry) -> Signer:
+        """Return the signer for a key, opening the key on first use.
+
+        Raises:
+            WrongKeyError: the private key is not available here.
+        """
+        if not entry.uri:
+            raise WrongKeyError(
+                f"key {entry.name} has only a public key here", "ask its holder to sign"
+            )
+        if entry.name not in self._opened:
+            signer = open_signer(entry.uri, self.path, self._prompt)
+            _named(signer.public_key, entry.name)
+            self._opened[entry.name] = signer
+        return self._opened[entry.name]
+
+    def signers(self, role: str) -> list[Signer]:
+        """Return the signers for all keys of a role that are available here.
+
+        Raises:
+            ThresholdError: fewer keys are available than the role's threshold.
+        """
+        found, reasons = [], []
+        for entry in self.keyring.keys_for(role):
+            try:
+                signer = self.signer(entry)
+                check_access(signer)
+                found.append(signer)
+            except ServiceError as error:
+                reasons.append("; ".join(filter(None, (error.message, error.hint))))
+            except WrongKeyError as error:
+                reasons.append(error.message)
+        threshold = self.keyring.threshold(role)
+        if len(found) < threshold:
+            raise ThresholdError(
+                f"{role} requires {threshold} signatures, but only {len(found)} keys are available",
+                "; ".join(reasons),
+            )
+        return found
+
+    def require_threshold(self, role: str) -> None:
+        """Check that the available keys meet the role's threshold in the signed metadata.
+
+        Raises:
+            ThresholdError: too few keys match the metadata, for example after the keyring was
+                edited.
+        """
+        roles: dict[str, Role] = dict(self.complete_roots()[-1].signed.roles)
+        if delegations := self.complete_targets().signed.delegations:
+            roles |= delegations.roles or {}
+        found = {signer.public_key.keyid for signer in self.signers(role)}
+        signed_role = roles.get(role)
+        if signed_role is None or len(found & set(signed_role.keyids)) < signed_role.threshold:
+            raise ThresholdError(
+                f"the keys in the keyring do not meet the threshold of {role}",
+                "if you changed the keys, rotate them",
+                command="./strake keys rotate",
+            )
+
+    def roots(self) -> list[Metadata[Root]]:
+        """Return all roots, oldest first, including a draft. Raises KeysError if one is damaged."""
+        return [self._load(path, Root) for path in self._paths("root")]
+
+    def complete_roots(self) -> list[Metadata[Root]]:
+        """Return the roots that meet their own threshold and the threshold of their predecessor.
+
+        Raises:
+            ThresholdError: not even the first root is fully signed.
+        """
+        roots = _complete(self.roots())
+        if not roots:
+            raise ThresholdError(
+                f"no root in {self.path} is fully signed",
+                "have the key holders sign it",
+                command="./strake keys sign --all",
+            )
+        return roots
+
+    def complete_targets(self) -> Metadata[Targets]:
+        """Return the newest targets metadata that is valid under the newest fully signed root.
+
+        Raises:
+            ThresholdError: no version of the targets metadata is fully signed.
+        """
+        root = self.complete_roots()[-1].signed
+        for targets in reversed(self._targets()):
+            if _accepts(root, targets):
+                return targets
+        raise ThresholdError(
+            f"no targets metadata in {self.path} is fully signed",
+            command="./strake keys sign --all",
+        )
+
+    def key_files(self) -> dict[str, bytes]:
+        """Read the files below `keys/` that the newest fully signed targets metadata lists.
+
+        Raises:
+            KeysError: a file is missing or damaged.
+        """
+        found = {}
+        for path, target in self.complete_targets().signed.targets.items():
+            file = self.path / path
+            try:
+                data = file.read_bytes()
+                target.verify_length_and_hashes(data)
+            except (OSError, RepositoryError) as error:
+                raise KeysError(f"{file} is missing or damaged", "restore it") from error
+            found[file.name] = data
+        return found
+
+    def public_keys(self, *roles: str) -> list[bytes]:
+        """Return the PEM files that the signed targets metadata lists for these roles.
+
+        Raises:
+            KeysError: a file is missing or damaged.
+        """
+        targets = self.complete_targets().signed.targets
+        return [
+            data
+            for name, data in self.key_files().items()
+            if key_usage(targets[f"{KEYS}/{name}"]).get("usage") in roles
+        ]
+
+    def draft(self, now: datetime.datetime, renew: Iterable[str] = ()) -> tuple[MetadataDraft, ...]:
+        """Write new unsigned versions of root and targets if the keyring has changed.
+
+        An existing draft that lacks signatures is replaced. `renew` lists the roles, `root` or
+        `targets`, that get a new version with a later expiry even if nothing changed.
+
+        Return the documents that now need signatures.
+        """
+        roots, all_targets = self.roots(), self._targets()
+        keys = self._public_keys(self._known(roots, all_targets))
+        files = key_files(self.keyring, keys, self._trusted_root())
+        complete = _complete(roots)
+        accepted = [
+            each for each in all_targets if complete and _accepts(complete[-1].signed, each)
+        ]
+        for each in accepted[-1:]:
+            require_channels(self.keyring.channels, each.signed)
+        versions = len(complete) + 1, max((each.signed.version for each in accepted), default=0) + 1
+        root = make_root(self.keyring, keys, versions[0], now)
+        targets = make_targets(self.keyring, keys, versions[1], now, files)
+        if "root" in renew or not (roots and same_content(root, roots[-1])):
+            roots.append(root)
+            self._save(root)
+        # If the new root does not accept the current targets, they need a new version even though
+        # their content is unchanged.
+        orphaned = (
+            bool(accepted)
+            and accepted[-1] is all_targets[-1]
+            and not _accepts(roots[-1].signed, all_targets[-1])
+        )
+        if (
+            "targets" in renew
+            or orphaned
+            or not (all_targets and same_content(targets, all_targets[-1]))
+        ):
+            self._save(targets)
+        for name, data in files.items():
+            self._write(self.path / KEYS / name, data)
+        return tuple(each for each in self.drafts() if not each.complete)
+
+    def drafts(self) -> tuple[MetadataDraft, ...]:
+        """Return the signature status of the newest root and the newest targets metadata."""
+        found = []
+        roots = self.roots()
+        if roots:
+            verifying_roots = [root.signed for root in roots[-2:]]
+            found.append(
+                _draft(
+                    roots[-1], signatures(roots[-1], verifying_roots, self._names(verifying_roots))
+                )
+            )
+        all_targets = self._targets()
+        if all_targets and roots:
+            verifying_roots = [roots[-1].signed]
+            found.append(
+                _draft(
+                    all_targets[-1],
+                    signatures(all_targets[-1], verifying_roots, self._names(verifying_roots)),
+                )
+            )
+        return tuple(found)
+
+    def sign(self, entries: Iterable[KeyEntry]) -> tuple[MetadataDraft, ...]:
+        """Sign the newest root and targets metadata, each with the given keys of its role.
+
+        Raises:
+            WrongKeyError: a key belongs to neither role, or signing failed.
+        """
+        roots = self.roots()
+        if not roots:
+            raise KeysError(
+                f"nothing to sign in {self.path}", command="./strake keys init --generate"
+            )
+        verifying_roots = [root.signed for root in roots[-2:]]
+        targets = next(iter(self._targets()[-1:]), None)
+        for entry in entries:
+            signer, used = self.signer(entry), False
+            keyid = signer.public_key.keyid
+            if any(keyid in root.roles["root"].keyids for root in verifying_roots):
+                # Images pin a root byte for byte, so a valid signature is not replaced.
+                if not _has_signed(roots[-1], signer.public_key):
+                    sign(roots[-1], [signer])
+                used = True
+            if targets is not None and keyid in verifying_roots[-1].roles["targets"].keyids:
+                sign(targets, [signer])
+                used = True
+            if not used:
+                raise WrongKeyError(
+                    f"key {entry.name} is neither a root key nor a targets key",
+                    "it belongs to other roles",
+                )
+        self._save(roots[-1])
+        if targets is not None:
+            self._save(targets)
+        return self.drafts()
+
+    def ceremony_keys(self) -> list[KeyEntry]:
+        """Return the root and targets keys for which the keyring has a private key URI."""
+        return [
+            key
+            for key in self.keyring.keys
+            if key.uri and not {"root", "targets"}.isdisjoint(key.roles)
+        ]
+
+    def known_keys(self) -> dict[str, Key]:
+        """Return the public keys that any version of the metadata lists, by key name."""
+        return self._known(self.roots(), self._targets())
+
+    def _public_keys(self, known: Mapping[str, Key]) -> RoleKeys:
+        return {
+            role: [
+                known.get(key.name) or self._public_key(key) for key in self.keyring.keys_for(role)
+            ]
+            for role in self.keyring.all_roles
+        }
+
+    def _public_key(self, entry: KeyEntry) -> Key:
+        if not entry.public:
+            return self.signer(entry).public_key
+        return _named(load_public_key(self.path / entry.public), entry.name)
+
+    def _known(
+        self, roots: Sequence[Metadata[Root]], all_targets: Sequence[Metadata[Targets]]
+    ) -> dict[str, Key]:
+        """Return the public keys in all versions of the metadata, by key name."""
+        keys = [key for root in roots for key in labelled_keys(root.signed).values()]
+        for targets in all_targets:
+            keys += labelled_keys(targets.signed).values()
+            for path, file in targets.signed.targets.items():
+                name = key_usage(file).get("name")
+                if name and (self.path / path).is_file():
+                    keys.append(_named(load_public_key(self.path / path), name))
+        return {str(key.unrecognized_fields.get(KEY_NAME)): key for key in keys}
+
+    def _names(self, roots: Sequence[Root]) -> dict[str, str]:
+        return {
+            keyid: str(key.unrecognized_fields.get(KEY_NAME, keyid[:12]))
+            for root in roots
+            for keyid, key in labelled_keys(root).items()
+        }
+
+    def _trusted_root(self) -> bytes | None:
+        keyless = self.keyring.keyless
+        return (self.path / keyless.trusted_root).read_bytes() if keyless else None
+
+    def _targets(self) -> list[Metadata[Targets]]:
+        return [self._load(path, Targets) for path in self._paths("targets")]
+
+    def _paths(self, role: str) -> list[Path]:
+        found = {}
+        for path in self.path.iterdir():
+            match = _VERSIONED.fullmatch(path.name)
+            if match and match[2] == role:
+                found[int(match[1])] = path
+        if sorted(found) != list(range(1, len(found) + 1)):
+            raise KeysError(f"{self.path}: a version of {role} is missing", "restore it")
+        return [found[number] for number in sorted(found)]
+
+    def _load(self, path: Path, kind: type[_Document]) -> Metadata[_Document]:
+        try:
+            document: Metadata[_Document] = Metadata.from_bytes(path.read_bytes())
+        except (RepositoryError, ValueError) as error:
+            raise KeysError(f"{path} is damaged: {error}", "restore it") from error
+        if not isinstance(document.signed, kind) or not path.name.startswith(
+            f"{document.signed.version}."
+        ):
+            raise KeysError(
+                f"{path} does not contain the role and version in its file name", "restore it"
+            )
+        return document
+
+    def _save(self, document: Metadata[Root] | Metadata[Targets]) -> None:
+        path = self.path / f"{document.signed.version}.{document.signed.type}.json"
+        self._write(path, document.to_bytes(JSONSerializer(compact=False)))
+
+    def _write(self, path: Path, data: bytes) -> None:
+        path.parent.mkdir(exist_ok=True)
+        files.write(path, data)
+
+
+def _has_signed(root: Metadata[Root], key: Key) -> bool:
+    try:
+        key.verify_signature(root.signatures[key.keyid], root.signed_bytes)
+    except (KeyError, UnverifiedSignatureError):
+        return False
+    return True
+
+
+def _named(key: Key, name: str) -> Key:
+    key.unrecognized_fields[KEY_NAME] = name
+    return key
+
+
+def _draft(
+    document: Metadata[Root] | Metadata[Targets], found: tuple[SignatureStatus, ...]
+) -> MetadataDraft:
+    signed = document.signed
+    return MetadataDraft(signed.type, signed.version, signed.expires, found)
+
+
+def _complete(roots: Sequence[Metadata[Root]]) -> list[Metadata[Root]]:
+    """Return the roots before the first root that misses its own or its predecessor's threshold."""
+    found: list[Metadata[Root]] = []
+    for root in roots:
+        verifying_roots = [each.signed for each in (*found[-1:], root)]
+        if not all(each.complete for each in signatures(root, verifying_roots, {})):
+            break
+        found.append(root)
+    return found
+
+
+def _accepts(root: Root, targets: Metadata[Targets]) -> bool:
+    return all(each.complete for each in signatures(targets, [root], {}))

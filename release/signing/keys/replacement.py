@@ -1,0 +1,174 @@
+"""Put the online keys of a keyring into a key service, or replace a key with another one.
+
+The root and targets keys are not online keys. They stay where they are unless they are named.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+import tomllib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from securesystemslib.signer import Key
+
+from release.signing.keys.directory import KeyDirectory
+from release.signing.keys.errors import KeysError
+from release.signing.keys.keyring import (
+    ARTIFACTS,
+    FILE,
+    QUALIFIERS,
+    REBUILDERS,
+    KeyEntry,
+    Keyring,
+    parse_keyring,
+)
+from release.signing.keys.service import KeyType, ServiceUri, is_service_uri, provide_key
+from release.signing.keys.setup import next_name, roles_of
+from release.signing.keys.signers import ServiceSigner
+from release.source_tree.settings import rewrite
+from services.lib.text import textfile
+from services.lib.trust.layout import KEYS, labelled_keys
+
+_NOT_ONLINE = frozenset({"root", "targets", REBUILDERS})
+_OUTLIVE = (ARTIFACTS, QUALIFIERS, REBUILDERS)
+"""The roles whose old signatures stay in the repository, and must remain verifiable."""
+_HEADER = re.compile(r"(?m)^(?=[ \t]*\[)")
+_KEY_HEADER = re.compile(r"[ \t]*\[\[[ \t]*key[ \t]*\]\]")
+_FIELD = re.compile(r"(?m)^[ \t]*(name|uri|public)[ \t]*=.*\n")
+
+
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """A replaced key. `retired` is its public key, if that stays listed for old signatures."""
+
+    old: KeyEntry
+    new: KeyEntry
+    retired: KeyEntry | None = None
+
+
+def provide_online_keys(
+    prefix: ServiceUri, directory: Path, names: Sequence[str], log: Callable[[str], None]
+) -> dict[str, str]:
+    """Create or adopt the online keys among the names of a new keyring. Return their URIs.
+
+    Raises:
+        KeysError: the service does not provide a key.
+    """
+    online = (name for name in names if _NOT_ONLINE.isdisjoint(roles_of(name)))
+    return {name: str(_provide(prefix.named(name), directory, log).key.uri) for name in online}
+
+
+def online_keys(keyring: Keyring, prefix: ServiceUri) -> list[KeyEntry]:
+    """Return the online keys that are not in the kind of service that `prefix` names."""
+    return [
+        entry
+        for entry in keyring.keys
+        if entry.uri
+        and _NOT_ONLINE.isdisjoint(entry.roles)
+        and not (is_service_uri(entry.uri) and ServiceUri.parse(entry.uri).scheme == prefix.scheme)
+    ]
+
+
+def replace_keys(
+    keys: KeyDirectory,
+    entries: Sequence[KeyEntry],
+    uri: ServiceUri,
+    log: Callable[[str], None],
+    *,
+    is_prefix: bool,
+) -> list[Replacement]:
+    """Replace keys in the keyring's file, and leave the rest of the file as it is.
+
+    With `is_prefix`, each new key is created, or adopted if it exists. Otherwise `uri` is the one
+    new key, which must exist. The file changes only after every new key has signed.
+
+    Raises:
+        KeysError: a key cannot be provided or replaced.
+    """
+    _require_root_threshold(keys, entries)
+    known = keys.known_keys()
+    taken = {*known, *(entry.name for entry in keys.keyring.keys)}
+    used = {key.keyval["public"].strip(): name for name, key in known.items()}
+    done = []
+    for old in entries:
+        name = next_name(old.name, taken)
+        taken.add(name)
+        signer = _provide(uri.named(name) if is_prefix else uri, keys.path, log, create=is_prefix)
+        if other := used.get(signer.public_key.keyval["public"].strip()):
+            raise KeysError(
+                f"{signer.key.uri} is the same key as {other}",
+                f"choose a new key; if you imported {other} there, change only its uri in {FILE}",
+            )
+        new = KeyEntry(name, old.roles, str(signer.key.uri))
+        done.append(Replacement(old, new, _retired(old, known.get(old.name))))
+    path = keys.path / FILE
+    rewrite(path, with_replacements(textfile.read(path, KeysError), done, str(path)))
+    return done
+
+
+def with_replacements(text: str, replacements: Sequence[Replacement], where: str) -> str:
+    """Return a keyring's text with replaced keys. Comments and all other settings are kept.
+
+    Raises:
+        KeysError: the text is laid out in a way that cannot be edited.
+    """
+    by_name = {each.old.name: each for each in replacements}
+    before = parse_keyring(text, where)
+    keys = [new for old in before.keys for new in _successors(old, by_name)]
+    edited = "".join(_edited(table, by_name) for table in _HEADER.split(f"{text.rstrip()}\n"))
+    if parse_keyring(edited, where) != dataclasses.replace(before, keys=tuple(keys)):
+        raise KeysError(
+            f"{where}: cannot edit the keys automatically",
+            "write each key as a [[key]] table, with one setting on each line",
+        )
+    return edited
+
+
+def _successors(old: KeyEntry, by_name: Mapping[str, Replacement]) -> list[KeyEntry]:
+    found = by_name.get(old.name)
+    return [old] if found is None else [each for each in (found.retired, found.new) if each]
+
+
+def _edited(table: str, by_name: Mapping[str, Replacement]) -> str:
+    if not _KEY_HEADER.match(table):
+        return table
+    found = by_name.get(tomllib.loads(table)["key"][0]["name"])
+    if found is None:
+        return table
+    _, name, _, uri, _ = found.new.render()
+    table = _FIELD.sub(lambda line: f"{name if line[1] == 'name' else uri}\n", table)
+    return "\n".join([*(found.retired.render() if found.retired else ()), table])
+
+
+def _provide(
+    uri: ServiceUri, base: Path, log: Callable[[str], None], *, create: bool = True
+) -> ServiceSigner:
+    key, is_new = provide_key(uri, base, KeyType.P256, create=create)
+    log(f"created the key {key.uri}" if is_new else f"adopted the existing key {key.uri}")
+    return ServiceSigner(key)
+
+
+def _retired(old: KeyEntry, public: Key | None) -> KeyEntry | None:
+    roles = tuple(role for role in old.roles if role in _OUTLIVE)
+    if public is None or not roles:
+        return None
+    return KeyEntry(old.name, roles, public=f"{KEYS}/{public.keyid}.pem")
+
+
+def _require_root_threshold(keys: KeyDirectory, entries: Sequence[KeyEntry]) -> None:
+    """Refuse to remove the root keys that must sign the next root."""
+    if not any("root" in entry.roles for entry in entries):
+        return
+    root, known = keys.complete_roots()[-1].signed, keys.known_keys()
+    role = root.roles["root"]
+    current = {key.keyid for key in labelled_keys(root).values()} & set(role.keyids)
+    kept = (entry.name for entry in keys.keyring.keys if entry not in entries)
+    if sum(name in known and known[name].keyid in current for name in kept) < role.threshold:
+        raise KeysError(
+            f"the next root needs {role.threshold} signatures of the current root keys, "
+            "and fewer would remain in the keyring",
+            "replace one root key at a time, and sign each time; or first add a root key",
+        )

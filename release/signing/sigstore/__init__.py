@@ -1,0 +1,45 @@
+"""Sign and verify release artifacts and in-toto attestations as Sigstore bundles.
+
+bundle         the bundle format and DSSE envelopes
+statement      in-toto statements
+signers        signs with a key whose public key is listed in the TUF metadata
+keyless        signs with an OIDC identity that is listed in the TUF metadata
+verify         verifies both kinds of bundle offline
+errors         the error types
+fake_sigstore  a local Sigstore instance for tests
+nodejs         interoperability tests with sigstore-js
+
+Other tools can verify the bundles too: `cosign verify-blob --key … --bundle …`, or `sigstore
+verify` for keyless bundles.
+"""
+
+from release.signing.sigstore.bundle import SUFFIX, parse_bundle
+from release.signing.sigstore.errors import (
+    BadSignatureError,
+    BundleError,
+    SigningError,
+    UnknownSignerError,
+)
+from release.signing.sigstore.keyless import Identity, find_token, keyless_signer
+from release.signing.sigstore.signers import ArtifactSigner, KeySigner, sign_release
+from release.signing.sigstore.statement import Statement, parse_statement
+from release.signing.sigstore.verify import Verifier, keys_by_hint
+
+__all__ = [
+    "SUFFIX",
+    "ArtifactSigner",
+    "BadSignatureError",
+    "BundleError",
+    "Identity",
+    "KeySigner",
+    "SigningError",
+    "Statement",
+    "UnknownSignerError",
+    "Verifier",
+    "find_token",
+    "keyless_signer",
+    "keys_by_hint",
+    "parse_bundle",
+    "parse_statement",
+    "sign_release",
+]

@@ -1,0 +1,1 @@
+"""The git repository from which releases are cut."""

@@ -1,0 +1,1 @@
+"""The release engineer's jobs, each from its first step to its last."""

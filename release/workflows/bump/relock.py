@@ -1,0 +1,287 @@
+"""Resolve the base's and the brands' packages again, either all of them or only the named ones."""
+
+from __future__ import annotations
+
+import functools
+import tempfile
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+from pathlib import Path
+
+from release.contents.drivers import lock as module_lock
+from release.vendor.brand import packages as brand_packages
+from release.workflows.bump.errors import BumpError
+from release.workflows.sources import archive
+from services.lib import files
+from services.lib.release.debian_version import Version
+from services.lib.text import textfile
+from tools.brand import Brand
+from tools.debian import commands, hold, origins, package_list, source_lock, sources
+from tools.debian import lock as locks
+from tools.debian.catalogue import Catalogue
+from tools.debian.deb822 import Stanza
+from tools.debian.lock import NATIVE, Lock, LockedPackage
+
+_BASE_HINT = "these packages belong to the base, so update the base"
+_OPTIONAL_SETS = archive.TEST_SETS | {"crossbuild", "dkms"}
+"""The sets that the archive may lack, because only tests or some brands use them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Relocked:
+    """A lock before and after the update.
+
+    Attributes:
+        path: its file.
+        is_used: whether a brand is built from it. If not, its packages are not downloaded.
+    """
+
+    path: Path
+    before: Lock
+    after: Lock
+    architecture: str = NATIVE
+    is_used: bool = True
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether packages changed. A newer date of the indices alone does not count."""
+        old, new = (
+            ({(each.sha256, each.sets) for each in lock.packages}, lock.wanted)
+            for lock in (self.before, self.after)
+        )
+        return old != new
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The locks that change, and why packages that were not named had to be updated too."""
+
+    locks: tuple[Relocked, ...]
+    required: Mapping[str, str]
+
+
+def plan(
+    root: Path,
+    brands: Sequence[Brand],
+    only: Collection[str],
+    catalogue: Catalogue,
+    *,
+    built: Brand,
+    frozen_base: bool = False,
+) -> Plan:
+    """Resolve the new locks, without writing them.
+
+    Args:
+        brands: the brands whose locks and architectures count.
+        only: the source or binary names to update. If there are none, everything is updated.
+        built: the brand that is to be released. Its archive lacks what only other brands use.
+        frozen_base: whether only the brands' packages may change, as in a product.
+
+    Raises:
+        BumpError: a name is unknown, or the mirror is older than the lock.
+        DebianError: the packages cannot be resolved, or one that is to be kept is unavailable.
+    """
+    scopes = [
+        scope
+        for name in commands.architectures_of(commands.package_list_path(root))
+        if (scope := _Scope.of(root, brands, name, catalogue)).is_used or not frozen_base
+    ]
+    names = _with_sources(only, scopes)
+    changed: list[Relocked] = []
+    required: dict[str, str] = {}
+    for scope in scopes:
+        named, more = _select(names, scope, built, frozen_base=frozen_base)
+        required = (more if scope.is_used else {}) | required
+        # What had to move on this architecture moves on the next too.
+        shipped = {each.name for each in scope.base.packages if sources.shipped_sets(each)}
+        names |= _with_sources(shipped.intersection(more), [scope])
+        changed += _relock(root, scope, {*named, *more} if only else None, frozen_base=frozen_base)
+    for each in changed:
+        _refuse_downgrades(each)
+    return Plan(tuple(changed), required)
+
+
+@dataclass(frozen=True)
+class _Scope:
+    """The locks of one architecture: that of the base, and those of the brands with packages."""
+
+    architecture: str
+    is_used: bool
+    base: Lock
+    own: Sequence[tuple[Brand, Lock]]
+    origin: Catalogue
+    with_modules: Sequence[Brand] = ()
+
+    @classmethod
+    def of(cls, root: Path, brands: Sequence[Brand], name: str, catalogue: Catalogue) -> _Scope:
+        users = [each for each in brands if name in brand_packages.debian_architectures(each)]
+        own = [(e, brand_packages.load_brand_lock(e, name)) for e in users if e.packages]
+        base = locks.load(commands.lock_path(root, name))
+        with_modules = [each for each in users if name == NATIVE and module_lock.is_needed(each)]
+        return cls(name, name == NATIVE or bool(users), base, own, catalogue, with_modules)
+
+    @property
+    def catalogue(self) -> Catalogue:
+        return self.origin.for_architecture(self.architecture)
+
+    @property
+    def module_tools(self) -> Sequence[LockedPackage]:
+        """The base's packages that the locks of kernel modules extend."""
+        return self.base.subset(module_lock.BASE_SET) if self.with_modules else ()
+
+    @functools.cached_property
+    def states(self) -> list[dict[str, Stanza]]:
+        """The control fields of the base's packages, and then of each brand's image and modules."""
+        images = ((*self.base.subset("image"), *lock.packages) for _, lock in self.own)
+        modules = ((*self.module_tools, *module_lock.load(e).packages) for e in self.with_modules)
+        return [_controls(each, self.catalogue) for each in (self.base.packages, *images, *modules)]
+
+
+def _relock(
+    root: Path, scope: _Scope, free: Collection[str] | None, *, frozen_base: bool
+) -> list[Relocked]:
+    """Return the locks that change if the packages in `free`, or else all, are updated."""
+    base, catalogue, architecture = scope.base, scope.catalogue, scope.architecture
+
+    def held(packages: Iterable[LockedPackage]) -> list[LockedPackage]:
+        return [p for p in packages if free is not None and p.name not in free]
+
+    new = base
+    if not frozen_base:
+        listed = package_list.load(commands.package_list_path(root), architecture)
+        new = commands.resolve_lock(listed, catalogue, held(base.packages)).with_set_dates(base)
+    found = [
+        Relocked(commands.lock_path(root, architecture), base, new, architecture, scope.is_used)
+    ]
+    new = new if found[0].is_changed else base
+    for brand, before in scope.own:
+        kept = {each.name: each for each in (*held(before.packages), *new.subset("image"))}
+        listed = _package_list(root, brand, architecture)
+        resolved = commands.resolve_lock(listed, catalogue, kept.values())
+        after = brand_packages.brand_lock(new, resolved)
+        path = brand_packages.lock_path(brand, architecture)
+        found.append(Relocked(path, before, after, architecture))
+    for brand in scope.with_modules:
+        before = module_lock.load(brand)
+        after = module_lock.resolve(root, brand, new, catalogue, held(before.packages))
+        found.append(Relocked(brand.directory / module_lock.FILE, before, after))
+    return [each for each in found if each.is_changed]
+
+
+def write(relocked: Relocked, catalogue: Catalogue) -> source_lock.Gaps:
+    """Write a lock, with its source lock and notices. Raises DebianError and OSError."""
+    catalogue = catalogue.for_architecture(relocked.architecture)
+    if relocked.path.match(str(module_lock.FILE)):
+        catalogue = module_lock.offering(catalogue, (each.name for each in relocked.after.packages))
+    relocked.path.parent.mkdir(exist_ok=True)
+    files.write(relocked.path, locks.dump(relocked.after).encode())
+    return source_lock.update(relocked.path.parent, relocked.after.packages, catalogue)
+
+
+def _with_sources(names: Collection[str], scopes: Sequence[_Scope]) -> set[str]:
+    """Add the source of each binary package, which has the same name on all architectures.
+
+    Raises:
+        BumpError: no architecture has a package or source of one of the names.
+    """
+    states = [state for scope in scopes for state in scope.states] if names else []
+    for name in names:
+        if all(hold.selected(name, state, lambda _: None) is None for state in states):
+            raise _unknown(name, states)
+    return {*names, *(origins.source(s[name]).name for s in states for name in names if name in s)}
+
+
+def _select(
+    only: Collection[str], scope: _Scope, built: Brand, *, frozen_base: bool
+) -> tuple[set[str], dict[str, str]]:
+    """Return the binary packages that the names mean, and the others that must move with them."""
+    if not only:
+        return set(), {}
+    base, newest = scope.base, functools.cache(scope.catalogue.newest)
+    states = scope.states[1:] if frozen_base else scope.states
+    matches = (hold.selected(name, state, newest) for name in only for state in scope.states)
+    named = {name for found in matches for name in found or ()}
+    required = {} if frozen_base else _lost_extras(scope, named, built)
+    while more := {
+        name: reason
+        for state in states
+        for name, reason in hold.with_required({*named, *required}, state, newest).items()
+    }:
+        required |= more
+    if frozen_base:
+        of_base = {each.name for each in (*base.subset("image"), *scope.module_tools)}
+        added = {name for state in states for name in state} - of_base
+        if fixed := sorted(of_base & {*named, *required} if named & added else named):
+            raise BumpError(
+                f"a product cannot update {', '.join(fixed)}",
+                _BASE_HINT,
+                command="./strake base update",
+            )
+    return named, required
+
+
+def _lost_extras(scope: _Scope, named: Collection[str], built: Brand) -> dict[str, str]:
+    """Return the packages that cannot be kept, and that no release of `built` is made from.
+
+    They should not stand in the way of a fix.
+    """
+    is_used = scope.architecture in brand_packages.debian_architectures(built)
+    optional = set(_OPTIONAL_SETS)
+    if scope.architecture == NATIVE:
+        optional |= archive.unused_sets(built)
+    extras = [each for each in scope.base.packages if not is_used or optional.issuperset(each.sets)]
+    for brand, lock in (*scope.own, *((e, module_lock.load(e)) for e in scope.with_modules)):
+        extras += lock.packages if brand.directory != built.directory else ()
+    lost = set(extras) - scope.catalogue.available_controls(extras).keys()
+    return {each.name: "the locked version is gone" for each in lost if each.name not in named}
+
+
+def _controls(packages: Sequence[LockedPackage], catalogue: Catalogue) -> dict[str, Stanza]:
+    """Return the fields of locked packages. One that is gone is assumed to have kept its source."""
+    found = catalogue.available_controls(packages)
+
+    def assumed(package: LockedPackage) -> Stanza:
+        newest = catalogue.newest(package.name)
+        source = origins.source(newest).name if newest else package.name
+        return {"package": package.name, "version": package.version, "source": source}
+
+    return {each.name: found.get(each) or assumed(each) for each in packages}
+
+
+def _unknown(name: str, states: Iterable[Mapping[str, Stanza]]) -> BumpError:
+    known = {"kernel"}
+    for state in states:
+        known |= {*state, *(origins.source(fields).name for fields in state.values())}
+    close = get_close_matches(name, known, 3)
+    return BumpError(
+        f"no locked package or source package is named {name!r}",
+        f"did you mean {' or '.join(close)}?"
+        if close
+        else f"the names are in os/packages/packages.lock and {sources.FILE}",
+    )
+
+
+def _package_list(root: Path, brand: Brand, architecture: str) -> package_list.PackageList:
+    """Return the brand's set, and the image that it extends."""
+    with tempfile.TemporaryDirectory(prefix="strake-brand-") as name:
+        path = Path(name, "packages.toml")
+        text = textfile.read(commands.package_list_path(root))
+        path.write_text(text + brand_packages.package_set_toml(brand), "utf-8")
+        listed = package_list.load(path, architecture)
+    names = ("image", brand_packages.SET)
+    return replace(listed, sets=tuple(each for each in listed.sets if each.name in names))
+
+
+def _refuse_downgrades(relocked: Relocked) -> None:
+    older = [
+        f"{change.name} {change.before} -> {change.after}"
+        for change in locks.changes(relocked.before, relocked.after)
+        if change.before and change.after and Version(change.after) < Version(change.before)
+    ]
+    if older:
+        raise BumpError(
+            f"the mirror has older versions than the lock: {', '.join(older)}",
+            "use a mirror that is up to date; to go back on purpose, lock its versions",
+            command="./strake lock",
+        )

@@ -1,0 +1,271 @@
+"""What an update changes, for the terminal, the commit message and JSON."""
+
+from __future__ import annotations
+
+import difflib
+import textwrap
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from release.sbom import debs
+from release.workflows.bump.relock import Plan
+from services.lib.cli.table import printable
+from services.lib.release.debian_changelog import fixed_between
+from services.lib.text.plural import counted
+from tools.debian import closure, origins, sources
+from tools.debian.catalogue import Catalogue
+from tools.debian.deb import Deb
+from tools.debian.errors import PackageError
+from tools.debian.lock import NATIVE, LockedPackage
+from tools.debian.store import blob_path
+
+_KERNEL_SETS = frozenset({"kbuild", "source"})
+_WIDTH = 72
+
+
+@dataclass(frozen=True, slots=True)
+class PackageChange:
+    """A package that was updated, added or removed. The field names are JSON keys.
+
+    Attributes:
+        name: it ends in `:arm64` if x86-64 does not have the same change.
+        before, after: its versions, or "" where it is absent.
+        shipped: whether releases contain it. Other packages only build or test them.
+        new_in: the sets that did not have it before.
+        needed_by: the packages that depend on it, if it is new in a set.
+        required: why it had to be updated, if it was not named.
+        sources: the name, old and new version of each source that changed in a shipped package,
+            including the code that is linked in.
+        fixes: the CVEs that the update fixes.
+        scripts: the unified diff of each changed maintainer script, if it is shipped. It is None
+            if the old package is no longer available.
+    """
+
+    name: str
+    source: str
+    before: str
+    after: str
+    sets: tuple[str, ...]
+    shipped: bool
+    new_in: tuple[str, ...] = ()
+    needed_by: tuple[str, ...] = ()
+    required: str = ""
+    sources: tuple[tuple[str, str, str], ...] = ()
+    fixes: tuple[str, ...] = ()
+    scripts: Mapping[str, str] | None = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The changes of all locks, and warnings about them."""
+
+    changes: tuple[PackageChange, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def compiles_kernel(self) -> bool:
+        """Whether the kernel's source or the tools that compile it have changed."""
+        return any(
+            _KERNEL_SETS.intersection(each.new_in if each.before == each.after else each.sets)
+            for each in self.changes
+        )
+
+    def with_fixes(self, fixed: Callable[[str, str, str], Iterable[str]]) -> Report:
+        """Add the CVEs that `fixed` returns for each entry of the changes' `sources`."""
+        known = {one: tuple(fixed(*one)) for one in {s for c in self.changes for s in c.sources}}
+
+        def fixes(change: PackageChange) -> tuple[str, ...]:
+            return tuple(sorted(set(change.fixes).union(*(known[one] for one in change.sources))))
+
+        return replace(self, changes=tuple(replace(c, fixes=fixes(c)) for c in self.changes))
+
+    def subject(self) -> str:
+        """Return the subject of the commit."""
+        updated = [each for each in self.changes if _is_update(each)]
+        names = sorted({each.source for each in updated})
+        if names and len(text := f"Update {', '.join(names)}") <= _WIDTH:
+            return text
+        return f"Update {counted(len(self.changes), 'Debian package')}"
+
+    def text(self, *, diffs: bool = False) -> str:
+        """Return the report. With `diffs`, it ends with the changes of the maintainer scripts."""
+        updated = [each for each in self.changes if _is_update(each)]
+        sections = {
+            "Updated": [_update_line(each) for each in updated if each.shipped],
+            "Updated build and test tools": [_update_line(e) for e in updated if not e.shipped],
+            "New dependencies": [_new_line(each) for each in self.changes if each.new_in],
+            "Removed": [f"{each.name} {each.before}" for each in self.changes if not each.after],
+            "Fixed vulnerabilities": list(_fix_lines(self.changes)),
+            "Changed maintainer scripts, which the build does not run": [
+                f"{each.name}: {', '.join(each.scripts or ['the old package is gone'])}"
+                for each in self.changes
+                if each.scripts != {}
+            ],
+            "Warnings": list(self.warnings),
+        }
+        parts = [
+            "\n".join([f"{title}:", *map(_wrapped, lines)])
+            for title, lines in sections.items()
+            if lines
+        ]
+        for each in self.changes if diffs else ():
+            for diff in (each.scripts or {}).values():
+                parts.append("\n".join(map(printable, diff.expandtabs().split("\n"))))
+        return "\n\n".join(parts)
+
+
+def changes(plan: Plan, catalogue: Catalogue) -> tuple[PackageChange, ...]:
+    """Download the changed packages and compare them with the old ones. Raises DebianError."""
+    found: dict[tuple[str, str, str], PackageChange] = {}
+    for relocked in (each for each in plan.locks if each.is_used):
+        own = catalogue.for_architecture(relocked.architecture)
+        old = {each.name: each for each in relocked.before.packages}
+        new = {each.name: each for each in relocked.after.packages}
+        pairs = [(old.get(name), new.get(name)) for name in sorted(old.keys() | new.keys())]
+        pairs = [(was, now) for was, now in pairs if _differ(was, now)]
+        paths = _download(pairs, own)
+        controls = own.controls(new.values())
+        for was, now in pairs:
+            if now is None:
+                assert was is not None
+                shipped = bool(sources.shipped_sets(was))
+                change = PackageChange(was.name, "", was.version, "", was.sets, shipped)
+            else:
+                change = _compare(was, now, paths, controls, plan.required.get(now.name, ""))
+            key = change.name, change.before, change.after
+            if relocked.architecture != NATIVE and key not in found:
+                change = replace(change, name=f"{change.name}:{relocked.architecture}")
+                key = change.name, change.before, change.after
+            found.setdefault(key, change)
+    return tuple(found[key] for key in sorted(found))
+
+
+def _differ(was: LockedPackage | None, now: LockedPackage | None) -> bool:
+    return not (was and now and was.sha256 == now.sha256 and set(now.sets) <= set(was.sets))
+
+
+def _download(
+    pairs: Iterable[tuple[LockedPackage | None, LockedPackage | None]], catalogue: Catalogue
+) -> dict[str, Path]:
+    """Return the files of the new packages, and of the old shipped ones that exist, by hash."""
+    new = [now for _, now in pairs if now]
+    old = [was for was, now in pairs if was and now and sources.shipped_sets(now)]
+    catalogue.note(f"getting {counted(len(new), 'changed package')}")
+    absent = catalogue.fetch_available([*new, *old])
+    for each in new:
+        if each.sha256 in absent:
+            raise PackageError(
+                f"the index lists {each.name} {each.version}, but {absent[each.sha256]}",
+                "the mirror is being updated or broken; try again, or use another mirror",
+            )
+    present = (each.sha256 for each in (*new, *old) if each.sha256 not in absent)
+    return {sha256: blob_path(catalogue.store, sha256) for sha256 in present}
+
+
+def _compare(
+    was: LockedPackage | None,
+    now: LockedPackage,
+    paths: Mapping[str, Path],
+    controls: Mapping[LockedPackage, Mapping[str, str]],
+    required: str,
+) -> PackageChange:
+    source, shipped = origins.source(controls[now]), bool(sources.shipped_sets(now))
+    new_in = tuple(name for name in now.sets if was is None or name not in was.sets)
+    names = {now.name, *closure.names(controls[now].get("provides", ""))}
+    needed_by = tuple(
+        package.name
+        for package, fields in controls.items()
+        if set(new_in).intersection(package.sets)
+        and names.intersection(
+            closure.names(f"{fields.get('pre-depends', '')}, {fields.get('depends', '')}")
+        )
+    )
+    scripts: dict[str, str] | None = {}
+    fixes: tuple[str, ...] = ()
+    moved: list[tuple[str, str, str]] = []
+    if shipped:
+        old = Deb(paths[was.sha256]) if was and was.sha256 in paths else None
+        own = Deb(paths[now.sha256]).scripts()
+        if was and not old:
+            scripts = None if own else {}
+        else:
+            is_known = was and sources.shipped_sets(was)
+            scripts = _diffs(now.name, old.scripts() if old and is_known else {}, own)
+        if was and was.version != now.version:
+            control = old.control() if old else {"package": source.name, "version": was.version}
+            since = origins.source(control).version
+            before = {each.name: each.version for each in origins.embedded(control)}
+            moved = [
+                (each.name, version, each.version)
+                for each in (source, *origins.embedded(controls[now]))
+                for version in [since if each is source else before.get(each.name, each.version)]
+                if version != each.version
+            ]
+            entries = debs.describe({now.name: paths[now.sha256]}, 1)[now.name].changes
+            fixes = fixed_between(entries, since, source.version)
+    return PackageChange(
+        name=now.name,
+        source=source.name,
+        before=was.version if was else "",
+        after=now.version,
+        sets=now.sets,
+        shipped=shipped,
+        new_in=new_in,
+        needed_by=needed_by,
+        required=required,
+        sources=tuple(moved),
+        fixes=fixes,
+        scripts=scripts,
+    )
+
+
+def _diffs(package: str, old: Mapping[str, str], new: Mapping[str, str]) -> dict[str, str]:
+    return {
+        name: "\n".join(
+            difflib.unified_diff(
+                old.get(name, "").splitlines(),
+                new.get(name, "").splitlines(),
+                f"old/{package}/{name}",
+                f"new/{package}/{name}",
+                lineterm="",
+            )
+        )
+        for name in sorted(old.keys() | new.keys())
+        if old.get(name) != new.get(name)
+    }
+
+
+def _is_update(change: PackageChange) -> bool:
+    return bool(change.before and change.after) and (
+        change.before != change.after or not change.new_in
+    )
+
+
+def _update_line(change: PackageChange) -> str:
+    reason = f" ({change.required})" if change.required else ""
+    return f"{change.name} {change.before} -> {change.after}{reason}"
+
+
+def _new_line(change: PackageChange) -> str:
+    users = f", for {', '.join(change.needed_by)}" if change.needed_by else ""
+    return f"{change.name} {change.after} in {', '.join(change.new_in)}{users}"
+
+
+def _fix_lines(found: Iterable[PackageChange]) -> Iterator[str]:
+    fixes: dict[str, dict[str, None]] = {}
+    for each in found:
+        fixes.setdefault(each.source, {}).update(dict.fromkeys(each.fixes))
+    for source in sorted(filter(fixes.get, fixes)):
+        yield f"{source}: {', '.join(fixes[source])}"
+
+
+def _wrapped(line: str) -> str:
+    return textwrap.fill(
+        printable(line),
+        _WIDTH,
+        initial_indent="  ",
+        subsequent_indent="    ",
+        break_long_words=False,
+        break_on_hyphens=False,
+    )

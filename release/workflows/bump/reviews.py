@@ -1,0 +1,79 @@
+"""Keep os/rootfs/maintainer-scripts.toml in step with the lock, as far as that needs no person.
+
+The file says for each package what takes the place of its scripts. Packages without scripts are
+added, and those that are gone are removed. A script that nobody has read yet stops the update.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+import tomllib
+from collections.abc import Callable, Collection, Sequence
+from pathlib import Path
+
+from release.workflows.bump.errors import BumpError
+from tools.debian.lock import Lock, LockedPackage
+
+FILE = Path("os/rootfs/maintainer-scripts.toml")
+
+_SETS = frozenset({"docker", "image", "kubernetes", "metal"})
+_KERNEL = re.compile(r"linux-image-(\d.*|arm64)")
+"""The kernel's packages, whose names vary. Their entry is `linux-image-amd64`."""
+
+
+def updated(
+    text: str,
+    locks: Sequence[Lock],
+    changed: Collection[str],
+    has_scripts: Callable[[LockedPackage], bool],
+) -> str:
+    """Return the file's text for `locks`, in which the packages named in `changed` differ.
+
+    Of a package that several architectures have, the one in the first lock is looked at.
+
+    Raises:
+        BumpError: the file is invalid, or a package has scripts and no entry that covers them.
+    """
+    try:
+        groups = tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        raise BumpError(f"{FILE}: {error}", "correct the file") from error
+    packages = {
+        each.name: each
+        for lock in reversed(locks)
+        for each in lock.packages
+        if _SETS.intersection(each.sets) and not _KERNEL.fullmatch(each.name)
+    }
+    reviewed = {*groups.get("routine", ()), *groups.get("replaced", ())}
+    plain = set(groups.get("no_script", ()))
+    unread = [
+        name
+        for name, each in packages.items()
+        if name not in reviewed and (name in changed or name not in plain) and has_scripts(each)
+    ]
+    if unread:
+        raise BumpError(
+            f"nobody has reviewed the new maintainer scripts of {', '.join(unread)}",
+            f"read them above, list each package under routine or [replaced] in {FILE}, and run "
+            "this command again; it commits that file too",
+        )
+    lists = {
+        "no_script": packages.keys() - reviewed,
+        "routine": packages.keys() & set(groups.get("routine", ())),
+    }
+    for key, names in lists.items():
+        if names != set(groups.get(key, ())):
+            text = _with_list(text, key, names)
+    for name in set(groups.get("replaced", ())) - packages.keys():
+        text = re.sub(rf'(?m)^"?{re.escape(name)}"? *= *".*"\n?', "", text)
+    return text
+
+
+def _with_list(text: str, key: str, names: Collection[str]) -> str:
+    words = " ".join(f'"{name}",' for name in sorted(names))
+    body = textwrap.indent(textwrap.fill(words, 98, break_on_hyphens=False), "  ")
+    new, count = re.subn(rf"(?m)^{key} *= *\[[^\]]*\]", f"{key} = [\n{body}\n]", text)
+    if count != 1:
+        raise BumpError(f"{FILE} has no list {key}", "restore the file from version control")
+    return new

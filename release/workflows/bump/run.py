@@ -1,0 +1,210 @@
+"""The sequence of steps that updates the packages."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from release.contents.artifacts import BRANDS
+from release.source_tree import settings
+from release.source_tree.git import GitError, WorkTree
+from release.workflows.bump import relock, report, reviews
+from release.workflows.bump.errors import BumpError
+from release.workflows.bump.report import Report
+from release.workflows.sources import archive
+from services.lib import files
+from services.lib.errors import StrakeError
+from services.lib.proc import run
+from services.lib.runtime import locks
+from services.lib.text import textfile
+from tools.brand import Brand, load_brand
+from tools.debian import commands, fetch, lock
+from tools.debian.catalogue import Catalogue
+from tools.debian.deb import Deb
+from tools.debian.lock import LockedPackage
+
+_MESSAGE_BYTES = 100_000
+"""The limit for the commit message, which is one argument of a command."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The parameters of an update.
+
+    Attributes:
+        brand: the name of the brand to build and check. The locks of all brands are updated.
+        repository: the release repository. Its archive has packages that Debian has deleted.
+        scratch: the directory for the clone. It is replaced.
+        only: the source or binary packages to update. If there are none, all are updated.
+        frozen_base: whether only the brand's own packages may change, as in a product.
+    """
+
+    root: Path
+    brand: str
+    repository: Path
+    store: Path
+    scratch: Path
+    only: Sequence[str] = ()
+    frozen_base: bool = False
+    dry_run: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SideEffects:
+    """Callbacks for the side effects of an update, so that tests can replace them.
+
+    Attributes:
+        catalogue: opens the mirror's indices for a source tree.
+        check: builds and checks a brand in a source tree, and raises StrakeError if that fails. The
+            files that it regenerates there are committed too.
+        complete: adds to the report.
+        show: receives the report, before the build starts.
+    """
+
+    catalogue: Callable[[Path], Catalogue]
+    check: Callable[[Path, Brand], None]
+    log: Callable[[str], None]
+    complete: Callable[[Report], Report] = lambda found: found
+    show: Callable[[Report], None] = lambda _: None
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The report, and the new commit. `commit` is empty if nothing was committed."""
+
+    report: Report
+    commit: str = ""
+
+
+def bump(request: Request, effects: SideEffects) -> Result:
+    """Update the packages. If this fails or is interrupted, the work tree is unchanged.
+
+    Raises:
+        BumpError: the tree has uncommitted changes, or the update was refused.
+        StrakeError: resolving, building, checking or committing failed.
+    """
+    tree, scratch = WorkTree(request.root), request.scratch
+    scratch.parent.mkdir(parents=True, exist_ok=True)
+    busy = BumpError("another update is in progress in this tree", "wait for it to finish")
+    with locks.held(scratch.with_name(f"{scratch.name}.lock"), create=0o666, busy=busy):
+        head = tree.head()
+        if changed := [path for path in tree.uncommitted() if path != str(reviews.FILE)]:
+            more = f" and {len(changed) - 1} more" if len(changed) > 1 else ""
+            raise BumpError(
+                f"the work tree has uncommitted changes: {changed[0]}{more}",
+                "commit or remove them; the update is built and checked on top of a commit",
+            )
+        shutil.rmtree(scratch, ignore_errors=True)
+        keep = False
+        try:
+            clone = _check_out(tree, head, scratch)
+            if (reviewed := _read(tree.root / reviews.FILE)) is not None:
+                files.write(clone.root / reviews.FILE, reviewed)
+            found = _relock(request, effects, clone, head)
+            if not found.changes or request.dry_run:
+                return Result(found)
+            try:
+                effects.check(clone.root, load_brand(clone.root / BRANDS / request.brand))
+            except StrakeError:
+                keep = True
+                effects.log(f"your tree is unchanged; the update that failed is in {scratch}")
+                raise
+            _commit(tree, clone, head, reviewed, found)
+            return Result(found, tree.head())
+        finally:
+            if not keep:
+                shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _check_out(tree: WorkTree, commit: str, target: Path) -> WorkTree:
+    """Create a clone that borrows the tree's git objects instead of copying its history."""
+    argv = ("git", "-c", "safe.directory=*", "rev-parse", "--git-path", "objects")
+    objects = tree.root / run(argv, cwd=tree.root).text.removesuffix("\n")
+    clone = WorkTree(target)
+    clone.init()
+    (target / ".git/objects/info/alternates").write_bytes(os.fsencode(objects.resolve()) + b"\n")
+    clone.check_out(commit)
+    return clone
+
+
+def _relock(request: Request, effects: SideEffects, clone: WorkTree, head: str) -> Report:
+    """Write the new locks in the clone, and return the report."""
+    everyone = sorted(path.parent.name for path in (clone.root / BRANDS).glob("*/brand.toml"))
+    names = [request.brand] if request.frozen_base else everyone
+    brands = [load_brand(clone.root / BRANDS / name) for name in names]
+    locked = (each for name in names for each in archive.locked_at(clone, head, name))
+    archive.restore(locked, request.repository, request.store)
+    catalogue = effects.catalogue(clone.root)
+    plan = relock.plan(
+        clone.root,
+        brands,
+        request.only,
+        catalogue,
+        built=load_brand(clone.root / BRANDS / request.brand),
+        frozen_base=request.frozen_base,
+    )
+    if not plan.locks:
+        return Report()
+    changes = report.changes(plan, catalogue)
+    gaps = [(each.is_used, relock.write(each, catalogue)) for each in plan.locks]
+    warnings = dict.fromkeys(line for is_used, each in gaps if is_used for line in each.lines())
+    found = effects.complete(Report(changes, tuple(warnings)))
+    effects.show(found)
+    is_base_changed = any(
+        e.path == commands.lock_path(clone.root, e.architecture) for e in plan.locks
+    )
+    if is_base_changed and (clone.root / reviews.FILE).exists():
+        _update_reviews(clone.root, found, catalogue)
+    return found
+
+
+def _update_reviews(root: Path, found: Report, catalogue: Catalogue) -> None:
+    def has_scripts(package: LockedPackage) -> bool:
+        paths = fetch.ensure([package], catalogue.store, choice=catalogue.downloads)
+        return bool(Deb(paths[package.name]).scripts())
+
+    path, names = root / reviews.FILE, commands.architectures_of(commands.package_list_path(root))
+    locked = [lock.load(commands.lock_path(root, name)) for name in names]
+    before, changed = textfile.read(path), {each.name.partition(":")[0] for each in found.changes}
+    if (after := reviews.updated(before, locked, changed, has_scripts)) != before:
+        settings.rewrite(path, after)
+
+
+def _commit(
+    tree: WorkTree, clone: WorkTree, head: str, reviewed: bytes | None, found: Report
+) -> None:
+    """Copy the clone's changes into the tree and commit them, or else undo that."""
+    paths = [Path(name) for name in clone.uncommitted()]
+    edited = {Path(name) for name in tree.uncommitted()} - {reviews.FILE}
+    if _read(tree.root / reviews.FILE) != reviewed:
+        edited.add(reviews.FILE)
+    if tree.head() != head or edited.intersection(paths):
+        raise BumpError(
+            "the work tree changed during the update, so nothing was committed",
+            "run the command again; it reuses the results of the build",
+        )
+    body = found.text()
+    if len(body.encode()) > _MESSAGE_BYTES:
+        short = tuple(replace(each, fixes=each.fixes[:100]) for each in found.changes)
+        body = replace(found, changes=short).text()[:_MESSAGE_BYTES] + "\n\nThis list is shortened."
+    try:
+        for path in paths:
+            (tree.root / path).parent.mkdir(parents=True, exist_ok=True)
+            files.write(tree.root / path, (clone.root / path).read_bytes())
+        tree.commit(f"{found.subject()}\n\n{body}", *paths)
+    except BaseException:
+        with suppress(GitError):
+            if tree.head() == head:
+                for path in paths:
+                    tree.restore(path)
+                if reviewed is not None and reviews.FILE in paths:
+                    files.write(tree.root / reviews.FILE, reviewed)
+        raise
+
+
+def _read(path: Path) -> bytes | None:
+    return path.read_bytes() if path.exists() else None

@@ -1,0 +1,35 @@
+"""Cut a release: everything from a git commit to a published release.
+
+    choose version → commit version → build → stage → check → qualify → sign → publish
+
+Clients see nothing until the last step, which is a single atomic rename (`release.repository`). If
+an earlier step fails, the repository is unchanged and the staging directory is removed. Build
+results stay cached, so a retry is fast. A lock makes a second, concurrent cut fail.
+
+- `cut`: runs the steps in order.
+- `stage`: manages the staging directory.
+- `checks`: the checks that run before signing. `modules` implements the unused-module check.
+- `promotion`: asks the gate and runs the checks that a cut skipped, before a promotion.
+- `architectures`: refuses a release that lacks an architecture which its channel has.
+- `secureboot`: signs EFI binaries with a Secure Boot key that is not committed.
+"""
+
+from release.workflows.cut.checks import CHECKS
+from release.workflows.cut.cut import (
+    CutError,
+    Request,
+    Result,
+    SideEffects,
+    cut,
+    published_versions,
+)
+
+__all__ = [
+    "CHECKS",
+    "CutError",
+    "Request",
+    "Result",
+    "SideEffects",
+    "cut",
+    "published_versions",
+]

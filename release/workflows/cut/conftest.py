@@ -1,0 +1,14 @@
+"""Provides the fake source tree from which the tests of this package cut releases."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from release.workflows.cut.testkit import FakeTree, make_tree
+
+
+@pytest.fixture
+def tree(tmp_path: Path) -> FakeTree:
+    return make_tree(tmp_path / "tree")

@@ -1,0 +1,498 @@
+"""The sequence of steps that cuts a release, and the preconditions that are checked first."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from release.assurance.qualification.gate import Gate, NotQualifiedError
+from release.assurance.qualification.record import Record
+from release.canonical import Json
+from release.contents import notes as release_notes
+from release.contents import provenance
+from release.contents.artifacts import BRANDS, ArtifactSet, artifact_set
+from release.contents.drivers import signatures as modules
+from release.errors import ReleaseError
+from release.manifest import Manifest, Policy, Release
+from release.repository import DeltaGenerator, GenerateDelta, Repository, State, add
+from release.signing.keys import RsaSigner, is_test_key
+from release.signing.sigstore import ArtifactSigner, sign_release
+from release.source_tree import versions
+from release.source_tree.git import WorkTree
+from release.vendor.brand.consistency import find_inconsistencies
+from release.workflows.cut import architectures, secureboot
+from release.workflows.cut.checks import BOOT, CHECKS, Candidate, CheckResult, run_checks
+from release.workflows.cut.stage import (
+    Stage,
+    check_free_space,
+    collect,
+    finish,
+    report_full_disk,
+    staging,
+)
+from release.workflows.hotfix import contents
+from release.workflows.hotfix.carry import require_current_keys
+from release.workflows.hotfix.guard import Guard
+from services.lib.release.version import Version
+from services.lib.runtime import locks
+from services.lib.trust.layout import TEST_KEY_CHANNEL
+from tools.brand import Brand
+from tools.image.boot import signatures
+
+PROVENANCE = "provenance"
+_LOCK = ".cut.lock"
+
+Log = Callable[[str], None]
+OpenArtifactSigner = Callable[[], AbstractContextManager[ArtifactSigner]]
+"""Opens the artifact signer just before use, since keyless certificates expire in minutes."""
+OpenSecureBootSigner = Callable[[], RsaSigner]
+"""Opens the brand's Secure Boot key. It is called only if that key is not committed."""
+
+
+class CutError(ReleaseError):
+    """The cut was refused or aborted. Nothing was published."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The parameters of a cut. If `version` is None, the next version as of `now` is used.
+
+    `gate` is required if the keyring has a policy for the channel. `guard` refuses a release that
+    would take something away from the channel.
+    """
+
+    root: Path
+    brand: Brand
+    channel: str
+    repository: Repository
+    signing: OpenArtifactSigner
+    boot_signing: OpenSecureBootSigner
+    now: datetime.datetime
+    version: Version | None = None
+    policy: Policy = field(default_factory=Policy)
+    gate: Gate | None = None
+    guard: Guard | None = None
+    dropped_architectures: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The published release and the results of its checks."""
+
+    version: Version
+    manifest: Manifest
+    check_results: tuple[CheckResult, ...]
+    commit: str
+    qualification: Record | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class SideEffects:
+    """Callbacks for the side effects of a cut, so that tests can replace them.
+
+    Attributes:
+        build: builds the given Pants targets.
+        package: builds the Python packages.
+        boot_test: boots the disk image in a directory and returns the problems found.
+        log: prints a progress message.
+        clock: returns the current time.
+        progress: receives the number of additional bytes that were published.
+        on_total: receives the total number of bytes to publish.
+        generate_delta: generates the delta between two releases. If None, no deltas are published.
+        qualify: runs the gate's checks on the staged files, and returns the signed results.
+        archive: saves the Debian packages that the build used.
+    """
+
+    build: Callable[[Sequence[str]], None]
+    package: Callable[[], object]
+    boot_test: Callable[[Path], tuple[str, ...]]
+    log: Log
+    clock: Callable[[], datetime.datetime]
+    progress: Callable[[int], None] = lambda _: None
+    on_total: Callable[[int], None] = lambda _: None
+    generate_delta: GenerateDelta | None = None
+    qualify: Callable[[Path, Manifest], Sequence[bytes]] = lambda *_: ()
+    archive: Callable[[], None] = lambda: None
+
+
+def cut(request: Request, effects: SideEffects) -> Result:
+    """Build, check, sign and publish a release. If this fails, nothing is published.
+
+    Raises:
+        CutError: the work tree has uncommitted changes, the brand's targets omit part of the brand,
+            another cut is in progress, or a check failed.
+        VersionTakenError: the version is already published.
+        ReleaseError, BuildError: another step failed.
+    """
+    with _cut_lock(request.root):
+        tree = WorkTree(request.root)
+        tree.require_full_history()
+        _require_clean_tree(tree)
+        _require_complete_brand(request.root, request.brand)
+        _check_keys(request, tree)
+        _check_gate(request)
+        state = request.repository.state()
+        require_current_keys(request.repository.keys, state)
+        version = _choose_version(request, state)
+        if request.guard:  # Missing commits show before the build, and packages after it.
+            early = contents.Contents(version, tree.head())
+            request.guard.check(state, request.channel, early)
+        line = versions.line_of(request.channel)
+        new_version = _commit_version(tree, version, line, effects.log)
+        if not new_version and not any(release_notes.cuts(tree, request.brand)):
+            tree.commit(release_notes.first_cut_subject(request.brand))
+        try:
+            if request.brand.keys.key_uri:
+                _sign_for_secure_boot(request, effects, tree, version, new_version)
+            return _build_and_publish(request, effects, tree, version)
+        except BaseException:
+            if new_version:
+                effects.log(f"keeping the commit for {version}: the next cut will reuse it")
+            raise
+
+
+def _build_and_publish(
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version
+) -> Result:
+    started, commit = effects.clock(), tree.head()
+    built = artifact_set(request.root, request.brand, version)
+    effects.log(f"build {len(built.targets)} targets of {request.brand.pretty_name(version)}")
+    effects.build(built.targets)
+    if built.packages:
+        effects.log(f"build {len(built.packages)} Python packages")
+        effects.package()
+    _require_clean_tree(
+        tree
+    )  # The build reads the work tree, but the release must match the commit.
+    _require_same_head(tree, commit)
+    finished = effects.clock()
+    directory = request.repository.store.local_directory
+    check_free_space(built.specs, request.root, directory)
+    with staging(directory, version) as stage:
+        with report_full_disk(stage.files):
+            manifest = _stage(request, effects, tree, built, stage, version)
+            staged = contents.of_staged(stage.files, manifest, commit)
+            if request.guard:
+                request.guard.check(request.repository.state(), request.channel, staged)
+            verdicts = _check(request, effects, built, stage, manifest)
+            record, results = _qualify(request, effects, stage, manifest)
+            effects.log(f"sign {len(manifest.artifacts)} artifacts and their provenance")
+            statement = _provenance(request, tree, built, manifest, started, finished)
+            _require_same_head(tree, commit)  # The manifest and provenance were derived from HEAD.
+            with request.signing() as signer:
+                sign_release(manifest, {PROVENANCE: statement}, signer, stage.statements)
+            effects.archive()
+        effects.log(f"publish in {request.channel}")
+        release = Release(version, stage.files, stage.statements, True, manifest.digest)
+        moment = effects.clock()
+        effects.on_total(sum(artifact.size for artifact in manifest.artifacts))
+        delta_generator = (
+            DeltaGenerator(effects.generate_delta, effects.log) if effects.generate_delta else None
+        )
+        admit = request.gate.admission(manifest, moment, results) if request.gate else None
+        add(
+            request.repository,
+            release,
+            request.channel,
+            request.policy,
+            moment,
+            effects.progress,
+            delta_generator,
+            request.guard.before(admit, request.channel, staged) if request.guard else admit,
+        )
+    return Result(version, manifest, _with_boot(verdicts, record), commit, record)
+
+
+def _stage(
+    request: Request,
+    effects: SideEffects,
+    tree: WorkTree,
+    built: ArtifactSet,
+    stage: Stage,
+    version: Version,
+) -> Manifest:
+    effects.log(f"stage {len(built.specs)} artifacts")
+    artifacts = collect(built.specs, request.root, stage)
+    text = release_notes.notes(tree, request.brand, version)
+    named = (f"{request.brand.id}_{version}.md", text)
+    return finish(stage, version, artifacts, named, _fields(request, tree))
+
+
+def _check(
+    request: Request, effects: SideEffects, built: ArtifactSet, stage: Stage, manifest: Manifest
+) -> tuple[CheckResult, ...]:
+    """Run the release checks. Raises CutError if any of them fails."""
+    candidate = Candidate(
+        root=request.root,
+        directory=stage.files,
+        manifest=manifest,
+        brand=request.brand,
+        version=manifest.version,
+        channel=request.channel,
+        tree=built.output("tree", "root.tar", request.root),
+        roots=request.repository.keys.complete_roots(),
+        boot_test=effects.boot_test,
+        log=effects.log,
+        archives=built.extension_archives(request.root),
+    )
+    # A gate that requires `boot` runs it itself, and signs the result.
+    is_deferred = request.gate and any(e.name == BOOT.name for e in request.gate.requirements)
+    checks = [check for check in CHECKS if not (is_deferred and check is BOOT)]
+    verdicts = run_checks(candidate, effects.log, checks)
+    _require_checks_passed(verdicts)
+    for variant in request.brand.variants[1:]:
+        tree = built.output(variant.role("tree"), "root.tar", request.root)
+        own = replace(candidate, tree=tree, archives={}, variant=variant)
+        found = run_checks(own, _prefixed(effects.log, variant.name), checks)
+        _require_checks_passed(found, f" ({variant})")
+    return verdicts
+
+
+def _check_gate(request: Request) -> None:
+    if request.gate:
+        request.gate.check_direct_cut()
+    elif request.repository.keys.keyring.gates(request.channel):
+        raise CutError(
+            f"{request.channel} takes only qualified releases", "give the request a gate"
+        )
+
+
+def _qualify(
+    request: Request, effects: SideEffects, stage: Stage, manifest: Manifest
+) -> tuple[Record | None, Sequence[bytes]]:
+    """Qualify the staged files. Return the record and the signed results, or raise CutError."""
+    if request.gate is None:
+        return None, ()
+    effects.log(f"qualify the staged files for {request.channel}")
+    results = effects.qualify(stage.files, manifest)
+    state = request.repository.state()
+    try:
+        return request.gate.require(state, manifest, effects.clock(), results), results
+    except NotQualifiedError as error:
+        raise CutError(
+            error.message,
+            "nothing was published; cut again to retry these checks, or pass --waive NAME --why "
+            "REASON for an urgent fix",
+        ) from error
+
+
+def _with_boot(verdicts: tuple[CheckResult, ...], record: Record | None) -> tuple[CheckResult, ...]:
+    """Add the result of `boot`, if the gate ran it. A waived boot counts as skipped."""
+    boots = [each for each in (record.findings if record else ()) if each.name == BOOT.name]
+    return (*verdicts, *(CheckResult(BOOT, (), skipped=bool(each.waiver)) for each in boots))
+
+
+def _prefixed(log: Log, prefix: str) -> Log:
+    return lambda text: log(f"{prefix}: {text}")
+
+
+def _commit_version(tree: WorkTree, version: Version, line: str, log: Log) -> bool:
+    """Commit the version file if the version changed, and return whether it did.
+
+    On any failure, the file is restored, so that the work tree stays clean.
+    """
+    try:
+        if changed := versions.record(tree.root, version, line):
+            log(f"commit {versions.FILE} with version {version}")
+            tree.commit(f"Cut {version}", versions.FILE)
+            log(f"the tree is now at {version}, in commit {tree.head()[:12]} by {tree.author()}")
+    except BaseException:
+        tree.restore(versions.FILE)
+        raise
+    return changed
+
+
+def _sign_for_secure_boot(
+    request: Request, effects: SideEffects, tree: WorkTree, version: Version, new_version: bool
+) -> None:
+    """Sign what the UKI's build lacks a signature for, and commit the signatures.
+
+    That takes two rounds: the signed TPM policy is a part of the UKI, which is signed after it.
+    A brand's kernel modules come before both, because the UKI has the hash of the root slot.
+    """
+    brand = request.brand
+    # A new version always needs a signature, so open the key before building to fail early.
+    signer = request.boot_signing() if new_version else None
+    built = artifact_set(request.root, brand, version)
+    effects.log(f"build the UKI of {brand.pretty_name(version)} to find what needs signing")
+    roles = [variant.role(each) for variant in brand.variants for each in ("uki", "live")]
+
+    def build_unsigned() -> tuple[bytes, ...]:
+        effects.build(tuple(built.addresses[role] for role in roles))
+        facts = (built.output(role, "uki.json", request.root) for role in roles)
+        return tuple(dict.fromkeys(x for each in facts for x in secureboot.unsigned_payloads(each)))
+
+    digests = tuple(modules.unsigned(request.root, brand, effects.build).values())
+    payloads = () if digests else build_unsigned()
+    _require_clean_tree(tree)
+    if not payloads and not digests:
+        return
+    file = BRANDS / brand.directory.name / signatures.SIGNATURES_FILE
+    try:
+        signer = signer or request.boot_signing()
+        if digests:
+            effects.log(f"sign the kernel modules with {brand.keys.key_uri}")
+            secureboot.sign_digests(brand, digests, signer)
+            modules.require_signed(request.root, brand, effects.build)
+            payloads = build_unsigned()
+        effects.log(f"sign the UKI and its TPM policy with {brand.keys.key_uri}")
+        secureboot.sign(brand, payloads, signer)
+        secureboot.sign(brand, build_unsigned(), signer)
+        tree.commit(f"Sign the UKI of {version}", file)
+    except BaseException:
+        tree.restore(file)
+        raise
+
+
+def published_versions(repository: Repository) -> frozenset[Version]:
+    """Return all versions that are published in, or were withdrawn from, any channel."""
+    return contents.published_versions(repository.state())
+
+
+def _choose_version(request: Request, state: State | None) -> Version:
+    taken = contents.published_versions(state)
+    tree = versions.load(request.root)
+    if request.version is not None:
+        versions.check_requested(request.version, tree, request.channel, request.now.date(), taken)
+        version = request.version
+    else:
+        version = versions.next_version(tree, request.channel, request.now.date(), taken)
+        _require_same_build(state, request.channel, version)
+    request.policy.check(version)
+    architectures.require_kept(
+        state,
+        request.channel,
+        version,
+        [each.architecture.name for each in request.brand.variants],
+        request.dropped_architectures,
+    )
+    return version
+
+
+def _require_same_build(state: State | None, name: str, version: Version) -> None:
+    """A cut from the wrong branch would move all machines of a long-term line to another one."""
+    channel = state.channel(name) if state and versions.line_of(name) else None
+    if channel and channel.current and channel.current.version.build != version.build:
+        raise CutError(
+            f"{channel.name} is at {channel.current.version}, and this tree is another line: it "
+            f"would be cut as {version}",
+            f"to move the channel on purpose, pass --version {version}; otherwise, run",
+            command=f"./strake hotfix {channel.name}",
+        )
+
+
+def _fields(request: Request, tree: WorkTree) -> dict[str, Json]:
+    """Return the additional manifest fields. They are identical in every clone."""
+    line = versions.line_of(request.channel)
+    own: dict[str, Json] = {contents.LINE: line} if line else {}
+    return {
+        **own,
+        "architecture": "x86-64",
+        **architectures.manifest_fields(request.brand),
+        "brand": request.brand.id,
+        "name": request.brand.name,
+        "tree": tree.tree_id(),
+    }
+
+
+def _provenance(
+    request: Request,
+    tree: WorkTree,
+    built: ArtifactSet,
+    manifest: Manifest,
+    started: datetime.datetime,
+    finished: datetime.datetime,
+) -> bytes:
+    parameters: dict[str, Json] = {
+        "brand": request.brand.directory.name,
+        "version": str(manifest.version),
+    }
+    info = provenance.gather(tree, request.brand, parameters, built.targets, started, finished)
+    return provenance.statement(manifest.artifacts, info)
+
+
+def _require_clean_tree(tree: WorkTree) -> None:
+    changed = tree.uncommitted()
+    if not changed:
+        return
+    more = f" and {len(changed) - 1} more" if len(changed) > 1 else ""
+    path, hint = changed[0], "commit or remove the changes; a release is built from a commit"
+    if hidden := tree.hints_for_hidden(changed):
+        # Report these first, because `git status` does not show them.
+        path, hint = next(iter(hidden.items()))
+    raise CutError(f"the work tree has uncommitted changes: {path}{more}", hint)
+
+
+def _require_same_head(tree: WorkTree, commit: str) -> None:
+    if tree.head() != commit:
+        raise CutError(
+            f"another commit was checked out during the cut of {commit[:12]}",
+            "do not commit or check out until the cut has finished",
+        )
+
+
+def _require_complete_brand(root: Path, brand: Brand) -> None:
+    if wrong := find_inconsistencies(root, brand):
+        problems = "\n  ".join(wrong)
+        raise CutError(
+            f"the build targets of {brand.name} omit part of the brand:\n  {problems}",
+            "correct this, commit, and cut again",
+        )
+
+
+def _check_keys(request: Request, tree: WorkTree) -> None:
+    """Check the signing keys now, so that a key problem does not surface after a long build."""
+    keys = request.repository.keys
+    keys.complete_targets()
+    keys.key_files()
+    for role in (request.channel, "snapshot", "timestamp"):
+        keys.require_threshold(role)
+    signers = keys.signers(request.channel)
+    if request.channel == TEST_KEY_CHANNEL:
+        return
+    brand = request.brand
+    name = brand.directory.name
+    if any(is_test_key(signer.public_key) for signer in signers):
+        raise CutError(
+            f"the keys in {keys.path} are publicly known test keys and must not sign "
+            f"{request.channel}",
+            "generate new keys, which need a new repository and reinstalled machines",
+            command="./strake keys init --generate",
+        )
+    if brand.keys.test:
+        raise CutError(
+            f"{brand.keys.secure_boot_certificate} belongs to a publicly known test key, which "
+            f"must not sign kernels for {request.channel}",
+            "generate your own key",
+            command=f"./strake brand secure-boot {name}",
+        )
+    refuse_committed_key(brand, tree)
+
+
+def refuse_committed_key(brand: Brand, tree: WorkTree) -> None:
+    """Raise CutError if the brand's private Secure Boot key is committed."""
+    private = brand.keys.secure_boot_key or brand.directory / brand.keys.key_uri[len("file:") :]
+    if brand.keys.key_uri[:5] in ("", "file:") and tree.is_tracked(private):
+        raise CutError(
+            f"{private} is committed: anyone with the sources could sign as {brand.name}",
+            "generate a key that is not committed",
+            command=f"./strake brand secure-boot {brand.directory.name}",
+        )
+
+
+def _require_checks_passed(verdicts: tuple[CheckResult, ...], where: str = "") -> None:
+    errors = [f"{each.check.name}: {error}{where}" for each in verdicts for error in each.errors]
+    if errors:
+        lines = "".join(f"\n  {error}" for error in errors)
+        raise CutError(f"release checks failed, nothing was published:{lines}")
+
+
+def _cut_lock(root: Path) -> AbstractContextManager[int]:
+    """Hold the source tree's cut lock, because two cuts would pick the same version."""
+    path = root / "dist" / _LOCK
+    path.parent.mkdir(exist_ok=True)
+    busy = CutError("another cut is in progress in this tree", "wait for it to finish")
+    return locks.held(path, create=0o666, busy=busy)

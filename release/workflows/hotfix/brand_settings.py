@@ -1,0 +1,55 @@
+"""The values of brand.toml that say how to sign and where to publish, for an old commit."""
+
+from __future__ import annotations
+
+import datetime
+import re
+import tomllib
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from release.workflows.hotfix.errors import HotfixError
+from services.lib.text import toml
+
+Value = str | datetime.date | None
+
+
+def parse(text: str) -> dict[str, Any]:
+    """Parse the brand.toml of any commit. Raises HotfixError."""
+    try:
+        return tomllib.loads(text.lstrip("\ufeff"))
+    except tomllib.TOMLDecodeError as error:
+        raise HotfixError(f"brand.toml is not valid TOML: {error}") from error
+
+
+def with_values(text: str, table: str, values: Mapping[str, Value]) -> str:
+    """Return the text of a brand.toml with these values in a table. None removes a key.
+
+    Raises:
+        HotfixError: the file's formatting prevents that.
+    """
+    document = parse(text)
+    before = document.get(table, {})
+    changed = {name: value for name, value in values.items() if before.get(name) != value}
+    if not changed:
+        return text
+    text = text.removesuffix("\n") + "\n"
+    if table not in document:
+        text += f"\n[{table}]\n"
+    if found := re.search(rf"(?m)^[ \t]*\[[ \t]*{table}[ \t]*\].*\n((?:(?![ \t]*\[).*\n)*)", text):
+        body = found[1]
+        for name, value in changed.items():
+            literal = toml.quote(value) if isinstance(value, str) else value
+            line = "" if value is None else f"{name} = {literal}\n"
+            old = re.search(rf"(?m)^[ \t]*{name}[ \t]*=.*\n", body)
+            body = body[: old.start()] + line + body[old.end() :] if old else line + body
+        text = text[: found.start(1)] + body + text[found.end(1) :]
+    after = {name: value for name, value in (before | changed).items() if value is not None}
+    with suppress(HotfixError):
+        if parse(text) == document | {table: after}:
+            return text
+    raise HotfixError(
+        f"[{table}] in the release's brand.toml cannot be edited automatically",
+        f"set {', '.join(changed)} as that release does, and make the change on the hotfix branch",
+    )

@@ -1,0 +1,206 @@
+"""Take the current keys and channels to an old commit.
+
+The key directory is in git, but describes the repository rather than a commit. With the keys of an
+old commit, nothing could be published after a rotation. The same holds for the place of the Secure
+Boot key, for the programs that sign, and for the URLs and contacts that a cut publishes.
+
+The Secure Boot certificate stays: machines that run the release are known to accept only that one.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from release.repository import RepositoryError, State
+from release.signing.keys import KeyDirectory, Keyring, load_keyring
+from release.signing.keys import keyring as keyrings
+from release.signing.keys.service.uri import COMMAND, ServiceUri, is_service_uri
+from release.source_tree import settings
+from release.source_tree.git import WorkTree
+from release.vendor.brand.secureboot_service import certified_key
+from release.workflows.hotfix import brand_settings
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.commits import CARRY_SUBJECT
+from release.workflows.hotfix.errors import HotfixError
+from services.lib.errors import StrakeError
+from services.lib.release.version import BRANCHES
+from services.lib.text import textfile, toml
+from tools.brand import Line, Security, read_lines
+
+TRUST = "trust"
+_KEY, _CERTIFICATE = "secure_boot_key", "secure_boot_certificate"
+
+
+@dataclass(frozen=True, slots=True)
+class Tools:
+    """What the release commands of a commit can do. They are the ones that run on its branch."""
+
+    has_lines: bool = True
+    has_gate: bool = True
+    has_bump: bool = True
+    has_services: bool = True
+
+    @classmethod
+    def at(cls, tree: WorkTree, commit: str) -> Tools:
+        """Examine a commit.
+
+        Only a tree with `release/cut` can lack a feature. Those that have the cut in
+        `release/workflows` are later than all four features.
+        """
+        if not tree.has_path(commit, Path("release/cut")):
+            return cls()
+        packages = ("hotfix", "qualification", "bump", "keys/service")
+        return cls(*(tree.has_path(commit, Path("release", name)) for name in packages))
+
+
+def require_current_keys(keys: KeyDirectory, state: State | None) -> None:
+    """Raise RepositoryError if the repository has newer targets metadata than the key directory."""
+    published = state.targets.signed.version if state else 0
+    if published > keys.complete_targets().signed.version:
+        raise RepositoryError(
+            f"the repository has targets version {published}, newer than the ceremony's",
+            f"{keys.path} is out of date: pull, or on a hotfix branch, switch to your main branch "
+            "and start the hotfix again, which brings the current keys",
+        )
+
+
+def carry(
+    checkout: Checkout,
+    source: str,
+    lines: Mapping[str, Line],
+    tools: Tools,
+    log: Callable[[str], None],
+) -> bool:
+    """Commit the key directory of the commit `source`, and its signing and publishing settings.
+
+    Return whether anything had changed. Raises StrakeError.
+    """
+    tree, trust = checkout.own, checkout.brand_path / TRUST
+    brand_file = checkout.brand_path / "brand.toml"
+    before = textfile.read(tree.root / brand_file, HotfixError)
+    current = brand_settings.parse(tree.read(source, brand_file))
+    released = brand_settings.parse(before)["keys"]
+    key = _secure_boot_key(checkout, source, released, current["keys"], tools, log)
+    after = brand_settings.with_values(before, "keys", {_KEY: key})
+    urls = {name: current["channels"][name] for name in BRANCHES}
+    after = brand_settings.with_values(after, "channels", urls)
+    if tools.has_lines:
+        security = {n: current.get("security", {}).get(n) for n in Security.__dataclass_fields__}
+        after = with_lines(brand_settings.with_values(after, "security", security), lines)
+    if after != before:
+        settings.rewrite(tree.root / brand_file, after)
+    programs = _programs(checkout.brand_path, [key] if key == current["keys"][_KEY] else [])
+    if tree.has_path(source, trust):
+        tree.take(source, trust)
+    if tree.has_path(source, trust / keyrings.FILE):
+        keyring = load_keyring(tree.root / trust)
+        programs += _programs(trust, (each.uri for each in keyring.keys))
+        if not tools.has_lines and (readable := for_older_tools(keyring, tools)) != keyring:
+            settings.rewrite(tree.root / trust / keyrings.FILE, readable.render())
+    programs = [path for path in programs if tree.has_path(source, path)]
+    for path in programs:
+        tree.take(source, path)
+    paths = map(Path, tree.uncommitted())
+    changed = [p for p in paths if p in (brand_file, *programs) or _is_carried(tree, p, trust)]
+    if changed:
+        tree.commit(CARRY_SUBJECT, *changed)
+    return bool(changed)
+
+
+def _secure_boot_key(
+    checkout: Checkout,
+    source: str,
+    released: Mapping[str, str],
+    current: Mapping[str, str],
+    tools: Tools,
+    log: Callable[[str], None],
+) -> str:
+    """Return where the key of the branch's certificate is now, given both `[keys]` tables."""
+    tree, old, new = checkout.own, released[_KEY], current[_KEY]
+
+    def public_key(commit: str, keys: Mapping[str, str]) -> object:
+        path = checkout.brand_path / keys[_CERTIFICATE]
+        return certified_key(tree.read_object("blob", f"{commit}:{path.as_posix()}"), path)
+
+    if public_key("HEAD", released) != public_key(source, current):
+        log(
+            f"warning: this branch keeps the release's Secure Boot key, {old}, because machines "
+            f"may not have enrolled the one that replaced it, {new}. If the old key is lost or "
+            "must not sign any more, enroll the new certificate on every machine, and cherry-pick "
+            "the commit that replaced the key."
+        )
+        return old
+    if is_service_uri(new) and not tools.has_services:
+        log(
+            f"warning: this branch's commands cannot sign with {new}. The cut needs that Secure "
+            f"Boot key at {old}, or at a file:, env: or pkcs11: URI that you set in brand.toml."
+        )
+        return old
+    return old if tree.has_path(source, checkout.brand_path / new) else new  # a committed key
+
+
+def _programs(base: Path, uris: Iterable[str]) -> list[Path]:
+    """Return the programs that `command:` URIs name by a path, as opposed to those in PATH."""
+    names = (ServiceUri.parse(uri).path for uri in uris if uri.startswith(f"{COMMAND}:"))
+    return [Path(os.path.normpath(base / name)) for name in names if "/" in name]
+
+
+def for_older_tools(keyring: Keyring, tools: Tools) -> Keyring:
+    """Return the keyring without the parts that older tools would refuse to read."""
+    unknown = {*keyring.lines, *(() if tools.has_gate else (keyrings.QUALIFIERS,))}
+    keys = (replace(k, roles=tuple(r for r in k.roles if r not in unknown)) for k in keyring.keys)
+    policy = keyring.qualification if tools.has_gate else None
+    if policy:
+        policy = replace(
+            policy,
+            channels={
+                name: rules for name, rules in policy.channels.items() if name not in unknown
+            },
+            own=tuple(check for check in policy.own if check.channel not in unknown),
+        )
+    return replace(
+        keyring,
+        keys=tuple(key for key in keys if key.roles),
+        thresholds={role: n for role, n in keyring.thresholds.items() if role not in unknown},
+        days={role: n for role, n in keyring.days.items() if role not in unknown},
+        qualification=policy,
+        lines=(),
+    )
+
+
+def with_lines(text: str, lines: Mapping[str, Line]) -> str:
+    """Return the text of a brand.toml with these channels added or replaced.
+
+    Raises:
+        HotfixError: the file's formatting prevents that.
+    """
+    before = _lines_in(text)
+    changed = {name: line for name, line in lines.items() if before.get(name) != line}
+    for name, line in changed.items():
+        table = rf"^[ \t]*\[channels\.{name}\].*\n?(?:(?![ \t]*\[).*\n|(?![ \t]*\[).+\Z)*"
+        end = f"support_end = {line.support_end}\n" if line.support_end else ""
+        kept = re.sub(table, "", text, flags=re.MULTILINE).rstrip()
+        text = f"{kept}\n\n[channels.{name}]\nurl = {toml.quote(line.url)}\n{end}"
+    try:
+        if _lines_in(text) == before | changed:
+            return text
+    except StrakeError:
+        pass
+    raise HotfixError(
+        f"the release's brand.toml has another definition of {', '.join(changed)}, which cannot be "
+        "replaced automatically",
+        "define the channel as that release does, and change it on the hotfix branch",
+    )
+
+
+def _lines_in(text: str) -> dict[str, Line]:
+    return read_lines(toml.parse(text, "brand.toml", HotfixError).table("channels"))
+
+
+def _is_carried(tree: WorkTree, path: Path, trust: Path) -> bool:
+    """Only files that git tracks: an old commit may not ignore a private key that is there now."""
+    return path.is_relative_to(trust) and tree.is_tracked(tree.root / path)

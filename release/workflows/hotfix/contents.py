@@ -1,0 +1,159 @@
+"""Read what a published or staged release is made of: its commit and its packages."""
+
+from __future__ import annotations
+
+import json
+import lzma
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from release.assurance.rebuilds.published import PROVENANCE
+from release.assurance.rebuilds.statement import commit_of
+from release.manifest import Artifact, Manifest, parse_manifest
+from release.repository import State, Store, supplements
+from release.repository.publish import published_file
+from release.signing.sigstore import BundleError, parse_bundle, parse_statement
+from release.signing.sigstore.bundle import Envelope
+from services.lib.release.version import Version
+from services.lib.trust import MetadataError, vulnerabilities
+from services.lib.trust.layout import (
+    VULNERABILITIES,
+    Blob,
+    Offer,
+    custom_fields,
+    release_role,
+    target_path,
+)
+from services.lib.trust.vulnerabilities import Assessment
+
+LINE = "line"
+"""The manifest's field that names the brand's own channel which the images follow, if any."""
+
+Package = Mapping[str, Any]
+"""A package as packages.json describes it. It has at least `version` and `source`."""
+
+_COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
+_IMAGE_LIST = re.compile(r"packages|[a-z]+-packages-packed|packages(-packed)?-(?!packed)[a-z0-9]+")
+_PART_LIST = re.compile(r"(sysext|toolbox)-cyclonedx.*")
+
+
+@dataclass(frozen=True, slots=True)
+class Contents:
+    """A release, as far as a comparison needs it.
+
+    Attributes:
+        commit: its source commit, or "" if no cut has published it.
+        packages: the packages by name, for each image, extension and toolbox.
+        assessments: what its advisories say, by flavor.
+    """
+
+    version: Version
+    commit: str
+    packages: Mapping[str, Mapping[str, Package]] = field(default_factory=dict)
+    assessments: Mapping[str, Assessment] = field(default_factory=dict)
+
+
+def published_versions(state: State | None) -> frozenset[Version]:
+    """Return all versions that are published in, or were withdrawn from, any channel."""
+    found: set[Version] = set()
+    for channel in filter(None, map(state.channel, state.channel_names())) if state else ():
+        found |= {offer.version for offer in channel.offers}
+        found |= {withdrawal.version for withdrawal in channel.withdrawn}
+    return frozenset(found)
+
+
+def manifest_of(store: Store, channel: str, offer: Offer) -> Manifest:
+    """Return the manifest of a published release. Raises DamagedError, ManifestError."""
+    path = published_file(store, channel, offer.version, offer.manifest)
+    return parse_manifest(path.read_bytes(), str(path))
+
+
+def of_published(store: Store, state: State, channel: str, offer: Offer) -> Contents:
+    """Read a published release, comparing each file with its signed digest. Raises DamagedError."""
+
+    def locate(artifact: Artifact) -> Path:
+        blob = Blob(artifact.name, artifact.sha256, artifact.size)
+        return published_file(store, channel, offer.version, blob)
+
+    return Contents(
+        offer.version,
+        published_commit(store, state, channel, offer.version),
+        _packages(manifest_of(store, channel, offer), locate),
+        assessments(store, state, channel, offer.version),
+    )
+
+
+def of_staged(directory: Path, manifest: Manifest, commit: str) -> Contents:
+    """Read the staged files of a cut."""
+    return Contents(manifest.version, commit, _packages(manifest, lambda a: directory / a.name))
+
+
+def published_commit(store: Store, state: State, channel: str, version: Version) -> str:
+    """Return the commit in a release's provenance, or "". The release may be withdrawn.
+
+    Raises:
+        DamagedError: the file is missing or damaged.
+    """
+    role = state.roles.get(release_role(channel, version))
+    file = role.signed.targets.get(target_path(channel, version, PROVENANCE)) if role else None
+    if role is None or file is None:
+        return ""
+    # Nothing delegates to the role of a withdrawn release, so `load_state` has not verified it.
+    if not state.targets.signed.get_verification_result(
+        channel, role.signed_bytes, role.signatures
+    ) and release_role(channel, version) not in state.channel_roles(channel):
+        return ""
+    blob = Blob(PROVENANCE, file.hashes["sha256"], file.length)
+    data = published_file(store, channel, version, blob).read_bytes()
+    with suppress(BundleError):
+        if isinstance(content := parse_bundle(data, PROVENANCE).content, Envelope):
+            commit = commit_of(parse_statement(content.payload, PROVENANCE))
+            return commit if _COMMIT.fullmatch(commit) else ""
+    return ""
+
+
+def assessments(
+    store: Store, state: State, channel: str, version: Version
+) -> dict[str, Assessment]:
+    """Return the intact lists of vulnerabilities that a channel has for a release, by flavor."""
+    found = {}
+    for file in supplements.listed(state, channel, VULNERABILITIES).values():
+        fields = custom_fields(file.custom)
+        if fields.get("version") == str(version):
+            with suppress(MetadataError):
+                data = supplements.read(store, file) or b""
+                found[str(fields.get("flavor"))] = vulnerabilities.decode(data, file.path)
+    return found
+
+
+def _packages(
+    manifest: Manifest, locate: Callable[[Artifact], Path]
+) -> dict[str, dict[str, Package]]:
+    found = {}
+    for artifact in manifest.artifacts:
+        # A file in another format is what the release has signed. It lists no packages.
+        with suppress(ValueError, LookupError, TypeError, lzma.LZMAError):
+            if _IMAGE_LIST.fullmatch(artifact.kind):
+                data = locate(artifact).read_bytes()
+                text = lzma.decompress(data) if artifact.name.endswith(".xz") else data
+                found[artifact.kind] = dict(json.loads(text)["packages"])
+            elif _PART_LIST.fullmatch(artifact.kind):
+                part = artifact.name.rpartition(str(manifest.version))[2]
+                found[part] = _components(json.loads(locate(artifact).read_bytes()))
+    return found
+
+
+def _components(sbom: Mapping[str, Any]) -> dict[str, Package]:
+    """Return the binary Debian packages of a CycloneDX document."""
+    found: dict[str, Package] = {}
+    for each in sbom["components"]:
+        purl = each.get("purl", "")
+        if purl.startswith("pkg:deb/") and "arch=source" not in purl:
+            named = {one["name"]: one["value"] for one in each.get("properties", ())}
+            source = named.get("aquasecurity:trivy:SrcName", each["name"])
+            found[each["name"]] = {"version": each["version"], "source": source}
+    return found

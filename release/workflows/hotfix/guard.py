@@ -1,0 +1,204 @@
+"""Keep a release from taking something away from a channel, and list what newer lines lack."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from itertools import combinations
+
+from release.canonical import Json
+from release.repository import DamagedError, RefusedError, State, Store
+from release.repository.publish import Admit
+from release.source_tree.git import GitError
+from release.workflows.hotfix import commits, contents
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.contents import Contents
+from release.workflows.hotfix.regressions import Kind, Regression, listing, older_packages, reopened
+from services.lib.release.version import Version
+from services.lib.trust.layout import CHANNELS, Channel, Offer
+
+FLAG = "--allow-regressions"
+_MAX_EARLIER = 5
+
+
+class RegressionError(RefusedError):
+    """A release would take a fix away from a channel, or lower the version of a package."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lack:
+    """What the current release of `channel` lacks, compared with that of the older `of_channel`."""
+
+    channel: str
+    version: Version
+    of_channel: str
+    of_version: Version
+    regressions: tuple[Regression, ...]
+
+
+@dataclass(slots=True)
+class Guard:
+    """Compares the releases of one repository. Each is read only once.
+
+    Attributes:
+        allow: whether a regression is only a warning.
+        fetch: whether a commit that this clone lacks is fetched from `origin`.
+    """
+
+    store: Store
+    checkout: Checkout
+    log: Callable[[str], None]
+    allow: bool = False
+    fetch: bool = True
+    _read: dict[tuple[str, Version], Contents] = field(default_factory=dict, init=False)
+    _commits: dict[tuple[str, str], list[Regression]] = field(default_factory=dict, init=False)
+    _said: set[object] = field(default_factory=set, init=False)
+
+    def published(self, state: State, channel: str, offer: Offer) -> Contents:
+        """Return the contents of a published release. Raises DamagedError."""
+        key = channel, offer.version
+        if key not in self._read:
+            self._read[key] = contents.of_published(self.store, state, channel, offer)
+        return self._read[key]
+
+    def check(self, state: State | None, name: str, new: Contents) -> None:
+        """Check what the machines of a channel would lose by an update to `new`.
+
+        Raises:
+            RegressionError: they would lose something, and that is not allowed.
+        """
+        channel = state.channel(name) if state else None
+        if state is None or channel is None:
+            return
+        for offer in replaced(channel, new.version):
+            found = self._compare(state, channel, offer, new)
+            has = f"what {name} has in {offer.version}"
+            if found and not self.allow:
+                message = f"{new.version} would take away {has}:{listing(found)}"
+                raise RegressionError(message, _hint(found))
+            if unsaid := [each for each in found if each not in self._said]:
+                self._said.update(unsaid)
+                self.log(f"warning: {new.version} takes away {has}:{listing(unsaid)}")
+        if channel.current and channel.current.version > new.version:
+            self._say(
+                f"warning: {name} has the higher version {channel.current.version}, so only "
+                f"machines that ask for {new.version} will install it"
+            )
+
+    def before(self, admit: Admit | None, channel: str, new: Contents) -> Admit:
+        """Return a gate that first checks again, since a hotfix may have been published meanwhile.
+
+        `admit` may be None only for a channel without a policy.
+        """
+
+        def guarded(state: State, offer: Offer) -> Json:
+            self.check(state, channel, new)
+            return admit(state, offer) if admit else None
+
+        return guarded
+
+    def lacking(self, state: State) -> Iterator[Lack]:
+        """Yield what each channel's current release lacks of an older line's."""
+        channels = filter(None, map(state.channel, state.channel_names()))
+        current = [(channel, channel.current) for channel in channels if channel.current]
+        current.sort(key=lambda each: _age(each[0].name, each[1]))
+        for (older, old), (newer, new) in combinations(current, 2):
+            if old.version == new.version or old.version.build > new.version.build:
+                continue
+            try:
+                found = self._compare(state, older, old, self.published(state, newer.name, new))
+            except DamagedError as error:
+                found = [_unknown(new.version, error.message)]
+            if found:
+                yield Lack(newer.name, new.version, older.name, old.version, tuple(found))
+
+    def _compare(
+        self, state: State, channel: Channel, offer: Offer, new: Contents
+    ) -> list[Regression]:
+        try:
+            old = self.published(state, channel.name, offer)
+        except DamagedError as error:
+            return [_unknown(offer.version, error.message)]
+        packages = older_packages(old, new)
+        earlier = (
+            contents.assessments(self.store, state, channel.name, version)
+            for version in (_earlier(channel, old.version) if new.assessments else ())
+        )
+        named = {name for each in packages for name in each.fixes}
+        again = [each for each in reopened(earlier, old, new) if each.name not in named]
+        if (old.commit, new.commit) not in self._commits:
+            self._commits[old.commit, new.commit] = self._missing_commits(old, new)
+        return [*self._commits[old.commit, new.commit], *packages, *again]
+
+    def _missing_commits(self, old: Contents, new: Contents) -> list[Regression]:
+        if not (old.commit and new.commit):
+            return []
+        try:
+            problem = self._history_problem(old, new)
+            tree, brand = self.checkout.built, self.checkout.brand
+            lost = [] if problem else commits.missing(tree, old.commit, new.commit, brand)
+        except GitError as error:
+            problem, lost = error.message, []
+        # A release that was cut for alpha comes from the main line, as later ones do.
+        if problem and old.version.channel == CHANNELS[0]:
+            self._say(f"note: only the packages of {old.version} were compared: {problem}")
+        elif problem:
+            return [_unknown(old.version, problem)]
+        shown = ((self.checkout.find(each.id) or each.id, each.subject) for each in lost)
+        return [
+            Regression(Kind.COMMIT, commit, f"commit {commit[:12]} is missing: {subject}")
+            for commit, subject in shown
+        ]
+
+    def _history_problem(self, old: Contents, new: Contents) -> str:
+        for each in (old, new):
+            if not self.checkout.find(each.commit, fetch=self.fetch):
+                tag = self.checkout.tag_name(each.version)
+                return f"this clone lacks commit {each.commit[:12]}, which has the tag {tag}"
+        tree = self.checkout.built
+        if tree.is_shallow() and not tree.is_ancestor(old.commit, new.commit):
+            return "this is a shallow clone"
+        return ""
+
+    def _say(self, text: str) -> None:
+        if text not in self._said:
+            self._said.add(text)
+            self.log(text)
+
+
+def replaced(channel: Channel, version: Version) -> Iterator[Offer]:
+    """Yield the releases from which the channel's machines would update to `version`.
+
+    That is the newest lower one, and behind a partial rollout also those before it.
+    """
+    for offer in channel.offers:
+        if offer.version < version:
+            yield offer
+            if offer.rollout == 100:
+                return
+
+
+def _earlier(channel: Channel, version: Version) -> list[Version]:
+    """Return the releases whose vulnerabilities `version` may have fixed."""
+    lower = {each.version for each in channel.offers} | {each.version for each in channel.withdrawn}
+    newest_first = sorted((each for each in lower if each < version), reverse=True)
+    same_build = [each for each in newest_first if each.build == version.build]
+    return same_build[-_MAX_EARLIER:] or newest_first[:1]
+
+
+def _age(name: str, offer: Offer) -> tuple[int, int]:
+    """Sort a brand's own channels by their BUILD, and then stable, beta and alpha."""
+    return (-CHANNELS.index(name), 0) if name in CHANNELS else (-len(CHANNELS), offer.version.build)
+
+
+def _unknown(version: Version, why: str) -> Regression:
+    return Regression(Kind.UNKNOWN, str(version), f"{version} cannot be compared: {why}")
+
+
+def _hint(found: list[Regression]) -> str:
+    remedy = "bring the fixes to this release's branch and cut again"
+    if all(each.kind is Kind.UNKNOWN for each in found):
+        remedy = "push the tag from the clone that cut it, or run git fetch --unshallow here"
+        if not any(" clone" in each.detail for each in found):
+            remedy = "repair the cause"
+    return f"nothing was published; {remedy}, or accept the loss with {FLAG}"

@@ -1,0 +1,96 @@
+"""What a machine would lose by an update from one release to another. This module does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+
+from release.workflows.hotfix.contents import Contents
+from services.lib.cli.table import printable
+from services.lib.release.debian_changelog import fixed_cves
+from services.lib.release.debian_version import compare
+from services.lib.trust.vulnerabilities import Assessment
+
+_MAX_LINES = 20
+_MAX_CVES = 5
+
+
+class Kind(StrEnum):
+    """What is lost. `UNKNOWN` means that a comparison that matters was not possible."""
+
+    PACKAGE = "package"
+    VULNERABILITY = "vulnerability"
+    COMMIT = "commit"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Regression:
+    """One loss. The field names are JSON keys.
+
+    Attributes:
+        name: the source package, the ID of the vulnerability or the commit.
+        detail: the whole finding, as one line.
+        fixes: the CVEs that the changelog names for the newer version of a package.
+    """
+
+    kind: Kind
+    name: str
+    detail: str
+    fixes: tuple[str, ...] = ()
+
+
+def older_packages(old: Contents, new: Contents) -> list[Regression]:
+    """Return each source package of which `new` has a lower version than `old`."""
+    found: dict[tuple[str, str, str], set[str]] = {}
+    for part in old.packages.keys() & new.packages.keys():
+        before, after = old.packages[part], new.packages[part]
+        for name in before.keys() & after.keys():
+            was, now = before[name], after[name]
+            with suppress(ValueError):  # Only Debian's versions have an order.
+                if compare(now["version"], was["version"]) < 0:
+                    key = was.get("source", name), was["version"], now["version"]
+                    fixes = found.setdefault(key, set())
+                    fixes.update(fixed_cves(now, was) if "changes" in was else ())
+    return [_older_package(*key, sorted(fixes)) for key, fixes in sorted(found.items())]
+
+
+def reopened(
+    earlier: Iterable[Mapping[str, Assessment]], old: Contents, new: Contents
+) -> list[Regression]:
+    """Return the vulnerabilities of the `earlier` releases that `old` has fixed and `new` has.
+
+    A higher version of a package can still lack a fix. A vulnerability that only `new` has ever had
+    is no regression, since almost every new kernel has some.
+    """
+    found = {}
+    for by_flavor in earlier:
+        for flavor in by_flavor.keys() & old.assessments.keys() & new.assessments.keys():
+            first = by_flavor[flavor]
+            for name in first.by_id.keys() & new.assessments[flavor].by_id.keys():
+                if old.assessments[flavor].is_free_of(name, first.as_of):
+                    found[name] = new.assessments[flavor].by_id[name][0].package
+    return [
+        Regression(Kind.VULNERABILITY, name, f"{name} in {package} would be open again")
+        for name, package in sorted(found.items())
+    ]
+
+
+def listing(found: Sequence[Regression]) -> str:
+    """Return indented lines, each after a line break."""
+    return "".join(f"\n  {printable(line)}" for line in _lines(found))
+
+
+def _lines(found: Sequence[Regression]) -> Iterator[str]:
+    yield from (each.detail for each in found[:_MAX_LINES])
+    if len(found) > _MAX_LINES:
+        yield f"and {len(found) - _MAX_LINES} more"
+
+
+def _older_package(source: str, was: str, now: str, fixes: Sequence[str]) -> Regression:
+    more = f" and {len(fixes) - _MAX_CVES} more" if len(fixes) > _MAX_CVES else ""
+    lost = f", without the fix for {', '.join(fixes[:_MAX_CVES])}{more}" if fixes else ""
+    detail = f"{source} would go back from {was} to {now}{lost}"
+    return Regression(Kind.PACKAGE, source, detail, tuple(fixes))

@@ -1,0 +1,302 @@
+"""Switch to a branch at a published release's commit, ready for a fix and a cut."""
+
+from __future__ import annotations
+
+import fnmatch
+import itertools
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from release.repository import DamagedError, Repository, State
+from release.source_tree import versions
+from release.source_tree.git import GitError
+from release.vendor.pipelines import github, gitlab
+from release.workflows.hotfix import carry, contents
+from release.workflows.hotfix.carry import Tools
+from release.workflows.hotfix.checkout import Checkout
+from release.workflows.hotfix.errors import HotfixError
+from release.workflows.sources import archive
+from services.lib.release.version import Version, VersionFile, parse_version_file
+from services.lib.text.plural import counted
+from services.lib.trust.layout import CHANNELS, Offer, recommended_first
+from tools.brand import Brand
+from tools.debian import store as stores
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """The parameters of a hotfix.
+
+    Attributes:
+        base: a version, or the channel whose current release is meant.
+        channel: the channel that the hotfix is for. If it is empty, that of the release is used.
+        store: the cache of Debian packages.
+        without_gate: accept tools that are too old to run the channel's checks.
+    """
+
+    checkout: Checkout
+    brand: Brand
+    repository: Repository
+    base: Version | str
+    store: Path
+    channel: str = ""
+    without_gate: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Started:
+    """The branch that is checked out now.
+
+    Attributes:
+        commit: the release's commit in the user's repository.
+        previous: the branch that was checked out before, or its commit.
+        resumed: whether the branch existed, here or in `origin`.
+        restored: the number of packages that came from the archive.
+    """
+
+    version: Version
+    channel: str
+    branch: str
+    commit: str
+    previous: str
+    resumed: bool
+    restored: int
+    tools: Tools
+
+
+def start(request: Request, log: Callable[[str], None]) -> Started:
+    """Check out the hotfix branch. If this fails, the checkout is as it was.
+
+    Raises:
+        HotfixError: the release or its commit cannot be found, or the tree is not clean.
+        StrakeError: another step failed.
+    """
+    checkout, tree = request.checkout, request.checkout.own
+    tree.require_full_history()
+    if changed := tree.uncommitted():
+        raise HotfixError(
+            f"the work tree has uncommitted changes: {_first_of(changed)}",
+            "commit or remove them; a hotfix checks out another commit",
+        )
+    request.repository.store.refuse_moved()  # An old release's cut would publish in the old copy.
+    state = request.repository.state()
+    if state is None:
+        raise HotfixError("nothing is published yet", command="./strake cut alpha")
+    carry.require_current_keys(request.repository.keys, state)
+    version, holders = _locate(state, request.base)
+    built, commit = _commit(request, state, version, holders)
+    file = _version_file(checkout, commit)
+    channel = request.channel or (
+        request.base if isinstance(request.base, str) else file.line or holders[0]
+    )
+    versions.require_channel(file, channel)
+    tools = Tools.at(checkout.built, built)
+    _check_tools(request, tools, version, channel, log)
+    _warn_about_newer(state, channel, version, log)
+    held = state.channel(holders[0])
+    restored = _restore_packages(request, built, held.offer(version) if held else None, log)
+    previous = tree.branch() or tree.head()
+    branch, existing = _branch(checkout, state, channel, version, commit)
+    _switch(request, branch, existing or commit, tools, log)
+    try:
+        if checkout.tag(version, built, request.brand.pretty_name(version)):
+            log(f"added the missing tag {checkout.tag_name(version)}")
+    except HotfixError as error:
+        log(f"warning: {error.message}; {error.hint}")
+    return Started(version, channel, branch, commit, previous, bool(existing), restored, tools)
+
+
+def _locate(state: State, base: Version | str) -> tuple[Version, list[str]]:
+    """Return the version, and the channels that offer it or else have withdrawn it."""
+    names = recommended_first(state.channel_names())
+    channels = {name: found for name in names if (found := state.channel(name))}
+    if isinstance(base, str):
+        if base in channels and (current := channels[base].current):
+            return current.version, [base]
+        if base in CHANNELS:
+            raise HotfixError(f"{base} has no release", "list them", command="./strake channels")
+        raise HotfixError(
+            f"{base} has no release",
+            "start it from stable",
+            command=f"./strake hotfix stable --for {base}",
+        )
+    holders = [name for name, each in channels.items() if each.offer(base)] or [
+        name for name, each in channels.items() if any(w.version == base for w in each.withdrawn)
+    ]
+    if not holders:
+        raise HotfixError(
+            f"no channel contains {base}", "list the releases", command="./strake channels"
+        )
+    return base, holders
+
+
+def _commit(
+    request: Request, state: State, version: Version, holders: list[str]
+) -> tuple[str, str]:
+    """Return the commit that the release names, and that commit in the user's repository."""
+    checkout, tag = request.checkout, request.checkout.tag_name(version)
+    channel = state.channel(holders[0])
+    is_offered = bool(channel and channel.offer(version))
+    try:
+        built = contents.published_commit(request.repository.store, state, holders[0], version)
+    except DamagedError:
+        if is_offered:
+            raise
+        built = ""  # The files of a withdrawn release are removed after a while.
+    if built and (own := checkout.find(built, fetch=True)):
+        return built, own
+    if built:
+        raise HotfixError(
+            f"{version} was cut from commit {built[:12]}, which is not in this clone"
+            + (" or in origin" if checkout.own.origin() else ""),
+            "push it from the clone that cut the release",
+            command=f"git push origin {tag}",
+        )
+    if not checkout.own.resolve(f"refs/tags/{tag}"):
+        checkout.fetch()
+    own = checkout.own.resolve(f"refs/tags/{tag}")
+    if not own or _version_file(checkout, own).version != version:
+        raise HotfixError(
+            f"the repository does not name the commit of {version}, and neither does a tag {tag}",
+            f"find the commit in git log, and give it that tag: git tag {tag} COMMIT",
+        )
+    return checkout.product.merged_commit(own) if checkout.product else own, own
+
+
+def _version_file(checkout: Checkout, commit: str) -> VersionFile:
+    path = checkout.version_path
+    return parse_version_file(checkout.own.read(commit, path).lstrip("\ufeff"), str(path))
+
+
+def _check_tools(
+    request: Request, tools: Tools, version: Version, channel: str, log: Callable[[str], None]
+) -> None:
+    if tools.has_lines:
+        return
+    keyring, old = request.repository.keys.keyring, f"the release commands of {version}"
+    if channel not in CHANNELS:
+        raise HotfixError(
+            f"{old} cannot cut for {channel}",
+            f"promote {version} into {channel}, or start the line from a newer release",
+        )
+    if request.repository.store.is_bucket:  # They would take its URL for a new directory.
+        raise HotfixError(
+            f"{old} cannot publish in a bucket",
+            "copy the repository to a directory, make the hotfix there, and move it back",
+            command="./strake repository move DIR",
+        )
+    if keyring.gates(channel) and not tools.has_gate and not request.without_gate:
+        raise HotfixError(
+            f"{old} cannot qualify a release, which {channel} requires",
+            "to let the hotfix enter it unqualified, pass --without-gate",
+        )
+    log(
+        f"warning: this branch has {old}. They make no tag, do not look for lost fixes, and know "
+        "neither buckets nor key services. Run refresh, promote and keys only on your main branch."
+    )
+
+
+def _warn_about_newer(
+    state: State, name: str, version: Version, log: Callable[[str], None]
+) -> None:
+    channel = state.channel(name)
+    if channel is None:
+        return
+    if channel.current and channel.current.version > version:
+        log(f"warning: {name} already has {channel.current.version}, which is newer than {version}")
+    for each in channel.withdrawn:
+        if each.version == version:
+            log(f"note: {version} was withdrawn from {name}: {each.why}")
+        elif each.version.build > version.build:
+            log(
+                f"warning: machines that run the withdrawn {each.version} will not install this "
+                f"hotfix, which has a lower version; to reach them, start from {each.version}"
+            )
+
+
+def _restore_packages(
+    request: Request, commit: str, offer: Offer | None, log: Callable[[str], None]
+) -> int:
+    variants = [each.variant for each in offer.all_files] if offer else request.brand.variants
+    used = {each.architecture.debian for each in variants}
+    locked = archive.locked_at(request.checkout.built, commit, request.checkout.brand, used)
+    restored = archive.restore(locked, request.repository.store.directory, request.store)
+    image = {each.sha256: each for each in locked if each.sets and "image" in each.sets}
+    absent = sorted(
+        {e.name for e in image.values() if not stores.blob_path(request.store, e.sha256).exists()}
+    )
+    if absent:
+        log(
+            f"warning: neither the archive nor the cache has {counted(len(absent), 'package')} of "
+            f"the image ({_first_of(absent)}); the build needs a mirror that still has them"
+        )
+    return restored
+
+
+def _branch(
+    checkout: Checkout, state: State, channel: str, version: Version, commit: str
+) -> tuple[str, str]:
+    """Return the branch's name, and its commit if it exists already.
+
+    A branch is resumed until a release has been published from it. After that, it is no longer
+    the release plus one fix.
+    """
+    tree, published = checkout.own, contents.published_versions(state)
+    for name in _names(checkout.branch_name(channel, version)):
+        tip = tree.resolve(f"refs/heads/{name}") or tree.resolve(f"refs/remotes/origin/{name}")
+        if not tip:
+            return name, ""
+        if tree.is_ancestor(commit, tip):
+            cuts = tree.log(f"{commit}..{tip}", checkout.version_path)
+            found = {_version_file(checkout, each.id).version for each in cuts} - {version}
+            if found.isdisjoint(published):
+                return name, tip
+    raise AssertionError("the names do not end")
+
+
+def _names(first: str) -> Iterator[str]:
+    yield first
+    yield from (f"{first}-{number}" for number in itertools.count(2))
+
+
+def _switch(
+    request: Request, branch: str, commit: str, tools: Tools, log: Callable[[str], None]
+) -> None:
+    tree = request.checkout.own
+    before, head = tree.branch(), tree.head()
+    is_new = not tree.resolve(f"refs/heads/{branch}")
+    tree.switch(branch, commit if is_new else "")
+    try:
+        lines = request.brand.lines
+        if before != branch and carry.carry(request.checkout, head, lines, tools, log):
+            log("committed the current keys and channels, which have changed since the release")
+    except BaseException:
+        with suppress(GitError):
+            tree.check_out(head)
+            if before:
+                tree.switch(before)
+            if is_new:
+                tree.delete_branch(branch)
+        raise
+    if is_new:
+        _warn_of_old_pipelines(request.checkout, tree.differing_paths(head, commit), log)
+    if left := tree.uncommitted():
+        log(f"warning: this commit does not ignore {_first_of(left)}; a cut needs a clean tree")
+
+
+def _warn_of_old_pipelines(
+    checkout: Checkout, changed: frozenset[str], log: Callable[[str], None]
+) -> None:
+    """Pipelines are not carried, because they must fit the commands of the release."""
+    for name, pattern in (("github", github.pattern), ("gitlab", gitlab.pattern)):
+        if fnmatch.filter(changed, pattern(checkout.brand)):
+            log(
+                "warning: the pipelines have changed since the release, so this branch's jobs may "
+                f"ask for old keys. To cut in CI, run `ci {name}` here, and commit the result."
+            )
+
+
+def _first_of(names: tuple[str, ...] | list[str]) -> str:
+    return names[0] + (f" and {len(names) - 1} more" if len(names) > 1 else "")

@@ -1,0 +1,33 @@
+"""Lock the sources of the packages that a brand adds."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from release.vendor.brand.packages import FILE
+from tools.debian import commands, source_lock, sources
+from tools.debian import lock as locks
+from tools.debian.lock import Lock
+
+
+def lock_brand_sources(root: Path, store: Path, directory: Path, lock: Lock) -> list[str]:
+    """Write or remove the files that accompany a brand's locks, and return warnings about gaps.
+
+    `lock` is the one for x86-64. Those of other architectures are read from `directory`.
+
+    Raises:
+        DebianError: the mirror is unreachable, or an index is invalid.
+    """
+    warnings: list[str] = []
+    for architecture in locks.ARCHITECTURES:
+        path = locks.for_architecture(directory / FILE, architecture)
+        packages = lock.packages
+        if architecture != locks.NATIVE:
+            packages = locks.load(path).packages if path.exists() else ()
+        if packages:
+            catalogue = commands.open_catalogue(root, store, architecture=architecture)
+            warnings += source_lock.update(path.parent, packages, catalogue).lines()
+        else:
+            for name in (sources.FILE, source_lock.NOTICES):
+                path.with_name(name).unlink(missing_ok=True)
+    return list(dict.fromkeys(warnings))

@@ -1,0 +1,246 @@
+"""Write the source code of a release into a directory, which can hold many releases.
+
+    sha256/ab/abcdef...    every file once, by hash
+    VERSION/               hard links with the files' names, `sources.json`, `SHA256SUMS` and
+                           `index.html`
+
+VERSION appears only when it is complete, or when its gaps were accepted. For a bucket, it is
+written in the cache and then uploaded, the page last.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import html
+import json
+import shutil
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from release.assurance.rebuilds.published import PublishedRelease
+from release.contents.artifacts import BRANDS
+from release.errors import ReleaseError
+from release.repository import Repository, Store
+from release.repository.bucket import BucketPath, contents
+from release.repository.bucket.client import TRANSFERS, in_parallel
+from release.repository.bucket.contents import DigestError
+from release.source_tree.git import WorkTree
+from release.workflows.sources import own
+from release.workflows.sources.collect import Collection, Gap, Network, collect
+from services.lib import files
+from services.lib.release.version import Version
+from services.lib.runtime import locks
+from tools.brand import load_brand
+from tools.debian.store import content_path
+from tools.workspace import cache_dir
+
+DIRECTORY = "sources"
+"""The directory of a repository in which sources are published."""
+INDEX = "sources.json"
+
+_PAGE = """\
+<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>{title}</title>
+<h1>{title}</h1>
+<p>{tree} has the build scripts and the system's own programs. kernel/config is the configuration
+of the kernel that was compiled from the source package linux. Unpack a Debian source package with
+<code>dpkg-source -x NAME.dsc</code>. The hashes are in <a href="SHA256SUMS">SHA256SUMS</a> and
+<a href="sources.json">sources.json</a>.</p>
+{gaps}<h2>Files</h2>
+<ul>
+{files}</ul>
+</html>
+"""
+
+
+class SourcesError(ReleaseError):
+    """The sources of a release cannot be written."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """What was collected. `index` is the content of sources.json.
+
+    Attributes:
+        directory: the release's directory, or None if gaps kept it from being written.
+        private_keys: the committed key files that were left out of the source tree.
+    """
+
+    index: Mapping[str, Any]
+    gaps: tuple[Gap, ...]
+    directory: Path | None
+    private_keys: tuple[str, ...]
+
+
+def channels_with(repository: Repository, version: Version) -> list[str]:
+    """Return the channels that offer a version."""
+    state = repository.state()
+    found = [(name, state.channel(name)) for name in state.channel_names()] if state else []
+    return [name for name, channel in found if channel and channel.offer(version)]
+
+
+def write(
+    tree: WorkTree,
+    repository: Repository,
+    release: PublishedRelease,
+    directory: Path,
+    network: Network,
+    *,
+    accept_gaps: bool = False,
+) -> Result:
+    """Collect the sources of a release in `directory`. Files from earlier runs are reused.
+
+    Raises:
+        SourcesError: the directory is in use, or has something else under the version's name.
+        GitError: the release's commit is not in `tree`.
+        DebianError: a mirror is unreachable, or the directory cannot be written.
+    """
+    manifest, out = release.manifest, Store(directory)
+    target = directory / str(manifest.version)
+    _check_replaceable(target, manifest.digest)
+    if isinstance(directory, BucketPath):
+        out.probe()
+        local = cache_dir() / "published-sources"
+        shutil.rmtree(local / target.name, ignore_errors=True)  # It may be another brand's.
+        network = replace(network, recover=partial(_recover, directory))
+        result = write(tree, repository, release, local, network, accept_gaps=accept_gaps)
+        if result.directory is None:
+            return result
+        network.note(f"uploading to {target}")
+        _upload(result.directory, result.index, directory)
+        return replace(result, directory=target)
+    busy = SourcesError(f"another command is writing to {directory}", "wait for it to finish")
+    with tempfile.TemporaryDirectory(prefix="strake-sources-") as scratch:
+        network.note(f"checking out {release.commit[:12]}")
+        clone = tree.clone(release.commit, Path(scratch, "clone"))
+        brand = load_brand(clone.root / BRANDS / release.brand)
+        name = f"{brand.id}_{manifest.version}"
+        archive, private_keys = own.source_tree(clone, release.brand, name)
+        channel = channels_with(repository, manifest.version)[0]
+        made = {
+            f"{name}.tar.gz": archive,
+            "kernel/config": own.kernel_config(repository, channel, manifest),
+        }
+        for shard in range(256):
+            out.make_directory(directory / "sha256" / f"{shard:02x}")
+        with locks.held(directory, busy=busy):
+            found = collect(clone.root, brand, directory, network)
+            index = _index(release, made, found)
+            if found.gaps and not accept_gaps:
+                return Result(index, found.gaps, None, private_keys)
+            for data in made.values():
+                out.replace(directory / content_path(hashlib.sha256(data).hexdigest()), data)
+            title = f"Source code of {brand.pretty_name(manifest.version)}"
+            _link(out, target, index, _page(title, index, found.gaps))
+    return Result(index, found.gaps, target, private_keys)
+
+
+def _recover(directory: Path, sha256: str, path: Path) -> None:
+    with suppress(FileNotFoundError, DigestError):
+        contents.download(directory / content_path(sha256), path, sha256)
+
+
+def _upload(local: Path, index: Mapping[str, Any], directory: BucketPath) -> None:
+    """Upload each content once. The server copies it to its names."""
+    target, out = directory / local.name, Store(directory)
+
+    def upload(row: Mapping[str, Any]) -> None:
+        blob = directory / content_path(row["sha256"])
+        contents.transfer(local / row["path"], blob, row["sha256"], row["size"])
+        # A copy would inherit the blob's cache policy, and only Debian's names never change.
+        source = blob if "source" in row else local / row["path"]
+        contents.transfer(source, target / row["path"], row["sha256"], row["size"])
+
+    out.replace(target / INDEX, (local / INDEX).read_bytes())  # It claims the folder.
+    in_parallel(upload, index["files"], TRANSFERS)
+    for name in ("SHA256SUMS", "index.html"):
+        out.replace(target / name, (local / name).read_bytes())
+
+
+def _check_replaceable(target: Path, manifest: str) -> None:
+    try:
+        if not target.exists() or json.loads((target / INDEX).read_bytes())["manifest"] == manifest:
+            return
+    except (OSError, ValueError, KeyError, TypeError):
+        pass
+    raise SourcesError(
+        f"{target} exists, and does not hold the sources of this release",
+        "choose another directory, or remove it",
+    )
+
+
+def _index(
+    release: PublishedRelease, made: Mapping[str, bytes], found: Collection
+) -> dict[str, Any]:
+    rows = [
+        {"path": path, "sha256": hashlib.sha256(data).hexdigest(), "size": len(data)}
+        for path, data in made.items()
+    ]
+    rows += [
+        {
+            "path": f"debian/{source.name}_{source.version.replace(':', '_')}/{file.name}",
+            "sha256": file.sha256,
+            "size": file.size,
+            "source": source.name,
+            "source_version": source.version,
+        }
+        for source, listed in found.files.items()
+        for file in listed
+    ]
+    return {
+        "version": 1,
+        "release": str(release.manifest.version),
+        "manifest": release.manifest.digest,
+        "commit": release.commit,
+        "complete": not found.gaps,
+        "gaps": [asdict(gap) for gap in found.gaps],
+        "files": rows,
+    }
+
+
+def _page(title: str, index: Mapping[str, Any], gaps: tuple[Gap, ...]) -> str:
+    missing = "".join(f"<li>{html.escape(str(gap))}</li>\n" for gap in gaps)
+    links = (
+        f'<li><a href="{quote(row["path"])}">{html.escape(row["path"])}</a>'
+        f" ({row['size']:,} bytes)</li>\n"
+        for row in index["files"]
+    )
+    return _PAGE.format(
+        title=html.escape(title),
+        tree=html.escape(index["files"][0]["path"]),
+        gaps=f"<h2>Missing</h2>\n<ul>\n{missing}</ul>\n" if gaps else "",
+        files="".join(links),
+    )
+
+
+def _link(out: Store, target: Path, index: Mapping[str, Any], page: str) -> None:
+    """Build the release's directory under a hidden name, and then rename it."""
+    new, old = (target.with_name(f".{target.name}.{end}") for end in ("new", "old"))
+    for leftover in (new, old):
+        shutil.rmtree(leftover, ignore_errors=True)
+    for row in index["files"]:
+        path = new / row["path"]
+        out.make_directory(path.parent)
+        source = out.directory / content_path(row["sha256"])
+        if not files.link(source, path):
+            shutil.copyfile(source, path)
+            out.set_permissions(path)
+    sums = "".join(f"{row['sha256']}  {row['path']}\n" for row in index["files"])
+    texts = {"SHA256SUMS": sums, "index.html": page, INDEX: json.dumps(index, indent=1) + "\n"}
+    for name, text in texts.items():
+        out.replace(new / name, text.encode())
+    if target.exists():
+        target.rename(old)
+    new.rename(target)
+    files.sync_directory(out.directory)
+    shutil.rmtree(old, ignore_errors=True)

@@ -1,0 +1,149 @@
+"""Find the Debian source packages of a release, and download them into a pool, by hash."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from release.contents.drivers import lock as module_lock
+from release.vendor.brand.packages import CONTAINERFILE, debian_architectures, lock_path
+from services.lib.release import flavors
+from services.lib.text.plural import counted
+from tools.brand import Brand
+from tools.debian import commands, fetch, lock, source_lock, sources
+from tools.debian.catalogue import Catalogue
+from tools.debian.mirrors import MirrorSelection
+from tools.debian.origins import Source
+from tools.debian.sources import SourceFile
+from tools.debian.store import content_path
+from tools.debian.transport import Transport
+
+Files = Mapping[Source, tuple[SourceFile, ...]]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Gap:
+    """A part of a release whose source is missing. `file` is empty if all of it is."""
+
+    component: str
+    file: str
+    reason: str
+
+    def __str__(self) -> str:
+        return ": ".join(filter(None, (self.component, self.file, self.reason)))
+
+
+@dataclass(frozen=True, slots=True)
+class Collection:
+    """The files of each source package that are in the pool, and what is missing."""
+
+    files: Files
+    gaps: tuple[Gap, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """Access to the mirrors. Nothing is opened unless it is needed.
+
+    `recover` puts the file with a digest at a path, if it has a copy that outlives the mirrors'.
+    """
+
+    catalogue: Callable[[], Catalogue]
+    connect: Callable[[], tuple[MirrorSelection, Transport]]
+    note: Callable[[str], None]
+    progress: fetch.ProgressCallback | None = None
+    recover: Callable[[str, Path], None] | None = None
+
+
+def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collection:
+    """Download the sources of the release that is checked out in `root`.
+
+    Raises:
+        DebianError: a mirror is unreachable, a lock is invalid, or the pool cannot be written.
+    """
+    catalogue = functools.cache(network.catalogue)
+    wanted: dict[Source, tuple[SourceFile, ...]] = {}
+    gaps: list[Gap] = []
+    for architecture in debian_architectures(brand):
+        found, unknown = _locked(root, brand, architecture, catalogue)
+        wanted |= {source: wanted.get(source) or files for source, files in found.items()}
+        gaps += unknown
+    size = sum(file.size for file in {file for files in wanted.values() for file in files})
+    network.note(f"getting {counted(len(wanted), 'source package')}, {size / 1e6:,.0f} MB")
+    absent = _download(wanted, pool, network)
+
+    def is_incomplete(files: Iterable[SourceFile]) -> bool:
+        return not files or any(file.sha256 in absent for file in files)
+
+    # A point release moves packages from the security archive to the main one.
+    incomplete = {source for source, files in wanted.items() if is_incomplete(files)}
+    listed = source_lock.find(incomplete, catalogue()) if incomplete else {}
+    moved = {
+        source: files
+        for source, files in listed.items()
+        if files != wanted[source] and _hashes(wanted[source]) in (set(), _hashes(files))
+    }
+    retried = {sha256 for files in moved.values() for sha256 in _hashes(files)}
+    absent = {sha256: why for sha256, why in absent.items() if sha256 not in retried}
+    absent |= _download(moved, pool, network)
+    wanted |= moved
+    for source, files in wanted.items():
+        gaps += [Gap(str(source), f.name, absent[f.sha256]) for f in files if f.sha256 in absent]
+        if not files:
+            gaps.append(Gap(str(source), "", "the mirror does not list this version"))
+    present = {
+        source: tuple(file for file in files if file.sha256 not in absent)
+        for source, files in sorted(wanted.items())
+    }
+    return Collection(present, tuple(sorted([*gaps, *_built_elsewhere(brand)])))
+
+
+def _locked(
+    root: Path, brand: Brand, architecture: str, catalogue: Callable[[], Catalogue]
+) -> tuple[dict[Source, tuple[SourceFile, ...]], list[Gap]]:
+    """Return the sources in an architecture's locks. A missing or outdated lock is resolved now."""
+    has_metal = flavors.METAL in brand.flavors or architecture != lock.NATIVE
+    sets = sources.SHIPPED_SETS - (set() if has_metal else {"metal"})
+    wanted: dict[Source, tuple[SourceFile, ...]] = {}
+    gaps = []
+    paths = [commands.lock_path(root, architecture), lock_path(brand, architecture)]
+    paths += [brand.directory / module_lock.FILE] if architecture == lock.NATIVE else []
+    for path in paths:
+        if not path.exists():
+            continue
+        packages, locked = lock.load(path).packages, sources.load(path.with_name(sources.FILE))
+        if locked.packages != sources.fingerprint(packages):
+            shipped = [each for each in packages if sets & sources.shipped_sets(each)]
+            controls = catalogue().for_architecture(architecture).available_controls(shipped)
+            locked = source_lock.resolve(controls, locked, catalogue())
+            reason = "the binary package is gone, so its sources are unknown"
+            gaps += [Gap(f"{p.name} {p.version}", "", reason) for p in shipped if p not in controls]
+        for each in locked.sources:
+            if sets.intersection(each.sets):
+                wanted[each.source] = wanted.get(each.source) or each.files
+    return wanted, gaps
+
+
+def _download(wanted: Files, pool: Path, network: Network) -> dict[str, str]:
+    for sha256 in sorted(_hashes(file for files in wanted.values() for file in files)):
+        if network.recover and not (path := pool / content_path(sha256)).exists():
+            network.recover(sha256, path)
+    downloads = (file.download(source) for source, files in wanted.items() for file in files)
+    return fetch.fetch_available(
+        downloads, lambda each: pool / content_path(each.sha256), network.connect, network.progress
+    )
+
+
+def _hashes(files: Iterable[SourceFile]) -> set[str]:
+    return {file.sha256 for file in files}
+
+
+def _built_elsewhere(brand: Brand) -> list[Gap]:
+    gap = Gap("", "", "the sources of what it takes from other images cannot be collected")
+    names = [f"container image {image.name}" for image in brand.images]
+    own = brand.directory / CONTAINERFILE
+    if own.exists() and b"--from=" in own.read_bytes():
+        names.append(CONTAINERFILE)
+    return [replace(gap, component=name) for name in names]

@@ -1,0 +1,84 @@
+"""The sources that do not come from Debian: the release's commit and its kernel configuration."""
+
+from __future__ import annotations
+
+import gzip
+import io
+import json
+import os
+import re
+import tarfile
+from pathlib import Path
+from typing import IO, cast
+
+from release.assurance.audit.settings import FILE as AUDIT_SETTINGS
+from release.contents.artifacts import BRANDS, DEFAULT_BRAND
+from release.errors import ReleaseError
+from release.manifest import Manifest
+from release.repository import Repository
+from release.repository.bucket.contents import sha256_of
+from release.repository.documents import file_target, location
+from release.source_tree.git import WorkTree
+from services.lib.trust.layout import Blob
+from tools.brand import load_brand
+
+_PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z ]*PRIVATE KEY-----")
+_SET_OPTIONS = """\
+# These are the options that were set. All others were off. To get the complete file, run:
+#   make KCONFIG_ALLCONFIG=THIS_FILE allnoconfig
+"""
+
+
+def source_tree(tree: WorkTree, brand: str, prefix: str) -> tuple[bytes, tuple[str, ...]]:
+    """Return a clean checkout as a reproducible tar.gz, and the private keys that were left out.
+
+    Other brands are left out too, except for the default one, which the build refers to. Keys
+    that a brand declares to be public test keys stay, because the build signs with them. The
+    audit's settings are left out: no build needs them, and a feed's URL may have a password.
+    """
+    out, keys = io.BytesIO(), []
+    kept = (load_brand(tree.root / BRANDS / name).keys for name in (brand, DEFAULT_BRAND))
+    public = {each.secure_boot_key for each in kept if each.test}
+    with (
+        gzip.GzipFile("", "wb", 6, out, mtime=0) as compressed,
+        tarfile.open(
+            fileobj=cast("IO[bytes]", compressed), mode="w", format=tarfile.GNU_FORMAT
+        ) as tar,
+    ):
+        mtime = tree.log("HEAD")[0].time
+        for name in tree.files():
+            path, info = tree.root / name, tarfile.TarInfo(f"{prefix}/{name}")
+            parts = Path(name).parts
+            owner = parts[2] if parts[:2] == BRANDS.parts and len(parts) > 3 else DEFAULT_BRAND
+            if owner not in (brand, DEFAULT_BRAND) or (path.is_dir() and not path.is_symlink()):
+                continue
+            if Path(name) == BRANDS / owner / AUDIT_SETTINGS:
+                continue
+            data = b"" if path.is_symlink() else path.read_bytes()
+            if parts[:2] == BRANDS.parts and path not in public and _PRIVATE_KEY.search(data):
+                keys.append(name)
+                continue
+            if path.is_symlink():
+                info.type, info.linkname = tarfile.SYMTYPE, os.readlink(path)
+            info.mode = 0o755 if path.lstat().st_mode & 0o100 else 0o644
+            info.size, info.mtime = len(data), mtime
+            tar.addfile(info, io.BytesIO(data))
+    return out.getvalue(), tuple(keys)
+
+
+def kernel_config(repository: Repository, channel: str, manifest: Manifest) -> bytes:
+    """Return the configuration of the kernel that was compiled for a release.
+
+    Raises:
+        ReleaseError: the published file is damaged.
+    """
+    by_kind = {each.kind: each for each in manifest.artifacts}
+    artifact = by_kind.get("kernel-config") or by_kind["kernel-facts"]
+    blob = Blob(artifact.name, artifact.sha256, artifact.size)
+    path = repository.store.targets / location(file_target(channel, manifest.version, blob))
+    if sha256_of(path) != artifact.sha256:
+        raise ReleaseError(f"{path} is damaged", "check the repository", command="./strake verify")
+    if artifact.kind == "kernel-config":
+        return path.read_bytes()
+    symbols = json.loads(path.read_bytes())["symbols"]
+    return "".join([_SET_OPTIONS, *(f"CONFIG_{k}={v}\n" for k, v in symbols.items())]).encode()

@@ -1,0 +1,1 @@
+"""The state and settings of a machine that several services read."""

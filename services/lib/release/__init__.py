@@ -1,0 +1,1 @@
+"""The names and versions of releases and of their parts."""

@@ -1,0 +1,1 @@
+"""How a program loads its modules, runs its tasks and waits for others."""

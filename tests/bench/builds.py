@@ -1,0 +1,178 @@
+"""Measure the wall-clock time of image builds, and build variants of the image.
+
+All builds run in a copy of the work tree, so that files can be modified. Warm builds share the
+user's caches. Cold builds get an empty cache directory, and download packages from the usual
+sources. In every function, `image` is the Pants address of the image target.
+
+Build times depend on the host, so they have targets and no limits.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import statistics
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+from services.lib.files import remove_tree
+from tests.harness.measurements import Row
+from tools.buildsystem import pants
+from tools.debian import lock
+from tools.reproduce import copy_tree
+
+KERNEL = "os/kernel:kernel"
+LOCK = Path("os/packages/packages.lock")
+UNITS = "os/rootfs/overlay/usr/lib/systemd/system"
+PYTHON = "services"
+
+
+class BenchError(StrakeError):
+    """A benchmark cannot run, because something that it needs is missing or failed."""
+
+
+def warm(
+    root: Path, image: str, work: Path, log: Callable[[str], None], rounds: int = 3
+) -> list[Row]:
+    """Time incremental builds: with no change, a changed unit file and a changed Python file."""
+    with _copy(root, work) as tree:
+        _timed_build(tree, image, dict(os.environ), log)
+        unit = _first_source(tree / UNITS, "*.service")
+        module = _first_source(tree / PYTHON, "*.py")
+        cases = (
+            ("build, nothing changed", None, 15.0),
+            ("build, one unit file changed", unit, 45.0),
+            ("build, one Python file changed", module, 45.0),
+        )
+        return [
+            _measure(tree, image, name, file, target, rounds, log) for name, file, target in cases
+        ]
+
+
+def cold(root: Path, image: str, work: Path, log: Callable[[str], None]) -> list[Row]:
+    """Time a build from empty caches, and a build with only the kernel cached."""
+    cache = work / "cache"
+    shutil.rmtree(cache, ignore_errors=True)
+    env = {**os.environ, "XDG_CACHE_HOME": str(cache)}
+    with _copy(root, work) as tree:
+        kernel = _timed_build(tree, KERNEL, env, log)
+        for name in ("store", "tools"):
+            _remove(cache / "strake/named/strake" / name)
+        rest = _timed_build(tree, image, env, log)
+    _remove(cache)
+    return [
+        Row(
+            "cold build, empty caches",
+            (kernel + rest) / 60,
+            "min",
+            note="includes setup and downloads",
+            target=25.0,
+        ),
+        Row(
+            "cold build, kernel cached",
+            rest / 60,
+            "min",
+            note="all packages downloaded again",
+            target=3.0,
+        ),
+    ]
+
+
+def one_unit_changed(root: Path, image: str, work: Path, log: Callable[[str], None]) -> Path:
+    """Build the image with one unit file modified, and return the output directory."""
+    with _copy(root, work) as tree:
+        with _first_source(tree / UNITS, "*.service").open("a") as stream:
+            stream.write("# changed\n")
+        return _build_into(tree, image, work / "one-unit-changed", log)
+
+
+def with_packages_of(
+    earlier: lock.Lock, root: Path, image: str, work: Path, log: Callable[[str], None]
+) -> Path:
+    """Build the image with the package versions of an earlier lock; return the output directory."""
+    with _copy(root, work) as tree:
+        (tree / LOCK).write_text(
+            lock.dump(revert_versions(lock.load(tree / LOCK), earlier)), "utf-8"
+        )
+        return _build_into(tree, image, work / "earlier-packages", log)
+
+
+def revert_versions(current: lock.Lock, earlier: lock.Lock) -> lock.Lock:
+    """Return the current lock with each package reverted to its version in `earlier`.
+
+    The package sets stay as they are, because the tree depends on them. Packages that are not in
+    `earlier` keep their current version.
+    """
+    earlier_packages = {_unversioned(package.name): package for package in earlier.packages}
+    packages = tuple(
+        replace(earlier_packages.get(_unversioned(package.name), package), sets=package.sets)
+        for package in current.packages
+    )
+    return replace(earlier, packages=packages, wanted=current.wanted).with_set_dates(current)
+
+
+def _unversioned(name: str) -> str:
+    """Return a package's name without the version that Debian's kernels have in theirs."""
+    return re.sub(r"^linux-image-\d.*", "linux-image", name)
+
+
+def _build_into(tree: Path, image: str, target: Path, log: Callable[[str], None]) -> Path:
+    _timed_build(tree, image, dict(os.environ), log)
+    shutil.rmtree(target, ignore_errors=True)
+    shutil.copytree(tree / "dist" / image.replace("/", ".").replace(":", "/"), target)
+    return target
+
+
+def _measure(
+    tree: Path,
+    image: str,
+    name: str,
+    file: Path | None,
+    target: float,
+    rounds: int,
+    log: Callable[[str], None],
+) -> Row:
+    times = []
+    for _ in range(rounds):
+        if file is not None:
+            with file.open("a") as stream:
+                stream.write(f"# changed at {time.time_ns()}\n")
+        times.append(_timed_build(tree, image, dict(os.environ), log))
+    note = f"median of {rounds}, {min(times):.1f} to {max(times):.1f}"
+    return Row(name, statistics.median(times), "s", note=note, target=target)
+
+
+def _timed_build(tree: Path, target: str, env: dict[str, str], log: Callable[[str], None]) -> float:
+    store = Path(env.get("XDG_CACHE_HOME") or Path(env["HOME"]) / ".cache") / "strake/named/strake"
+    started = time.monotonic()
+    pants.package(target, tree, store, lambda line: log(f"{line.step}: {line.text}"), env=env)
+    return time.monotonic() - started
+
+
+@contextmanager
+def _copy(root: Path, work: Path) -> Iterator[Path]:
+    tree = work / "tree"
+    copy_tree(root, tree)
+    try:
+        yield tree
+    finally:
+        shutil.rmtree(tree, ignore_errors=True)
+
+
+def _first_source(directory: Path, pattern: str) -> Path:
+    for path in sorted(directory.rglob(pattern)):
+        # Every build step imports services/__init__.py, so a change there is not typical.
+        if not path.name.endswith(("_test.py", "__init__.py")):
+            return path
+    raise BenchError(f"no file to modify: nothing in {directory} matches {pattern}")
+
+
+def _remove(directory: Path) -> None:
+    """Remove a directory tree, including read-only subdirectories."""
+    if directory.exists():
+        remove_tree(directory)

@@ -1,0 +1,53 @@
+"""Measure gear: the time of an install, the latency of reads, and requests during a replacement."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+from tests.bench import containers_probes
+from tests.harness.measurements import AS_LONG, Row
+from tools.lab import System
+
+_INSTALL_TARGET = 1.3
+_READ_TARGET_MS = 10
+# The images have only symbolic links and one page. They get their programs from the machine's /usr.
+_PREPARE = """\
+set -e
+cat >/var/tmp/probes.py
+grep -q pids /sys/fs/cgroup/cgroup.controllers || {
+    mkdir -p /etc/containers/containers.conf.d
+    printf '[containers]\\npids_limit=0\\n' >/etc/containers/containers.conf.d/50-host.conf
+}
+cd "$(mktemp -d)"
+for version in 1 2; do
+    echo $version >index.html
+    tar -c index.html -C / bin lib lib64 | podman import --quiet --change 'STOPSIGNAL SIGINT' \\
+        --change 'CMD ["/usr/bin/python3", "-m", "http.server", "80"]' - localhost/web:$version
+done
+"""
+
+
+def measure(system: System, rounds: int, log: Callable[[str], object]) -> Iterator[Row]:
+    """Run the three measurements on a machine that has no containers."""
+    system.run(_PREPARE, stdin=Path(containers_probes.__file__).read_bytes())
+
+    def probe(name: str) -> Any:
+        return json.loads(
+            system.run(f"python3 /var/tmp/probes.py {name} {rounds}", timeout=900).text
+        )
+
+    log(f"installing a container {rounds} times with gear and by hand")
+    gear, by_hand = probe("install")
+    note = f"{gear:.2f} s, and {by_hand:.2f} s by hand"
+    name = "install --start, beside a Quadlet"
+    yield Row(name, gear / by_hand, "times", None, note, 2, target=_INSTALL_TARGET, display=AS_LONG)
+    log("reading from the API")
+    for path, seconds in probe("read").items():
+        yield Row(f"GET {path}", seconds * 1000, "ms", note="median", target=_READ_TARGET_MS)
+    log("replacing a socket-activated container under load")
+    answered, lost, slowest = probe("replace")
+    note = f"{answered} answered, the slowest in {slowest:.2f} s"
+    yield Row("requests lost in replacements", lost, "requests", 0, note, 0)

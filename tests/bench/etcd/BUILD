@@ -1,0 +1,13 @@
+python_sources(sources=["*.py", "!*_test.py"])
+
+python_tests(
+    name="tests",
+    batch_compatibility_tag="unit",
+    overrides={
+        # The tests run the server as a subprocess, so Pants cannot infer the dependency.
+        ("fanout_test.py", "load_test.py"): {
+            "dependencies": ["services/etcd/server"],
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME"],
+        },
+    },
+)

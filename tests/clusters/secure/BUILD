@@ -1,0 +1,3 @@
+python_sources()
+
+lab_tests(name="labs", sources=["smallest_test.py"])

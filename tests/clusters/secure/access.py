@@ -1,0 +1,139 @@
+"""Check who can use a secure cluster: its administrator can, and nobody else.
+
+Each refusal is compared with the expected reason, because a mistyped command would fail too.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import time
+from collections.abc import Iterator
+
+from services.fleet.registry.store import PREFIX
+from services.lib.machine.identity import PATHS
+from tests.clusters.secure.provisioned import CREDENTIALS, GRANTED_PREFIX, SecureCluster
+from tests.harness.measurements import Row
+from tests.harness.scenario import expect
+from tests.harness.scenario.shell import fail, retry, succeed
+
+_UNIT = "[Service]\nExecStart=/usr/bin/sleep infinity\n"
+_START = "cat >/tmp/intruder.service; fleetctl {flags} start --no-block /tmp/intruder.service"
+_CURL = "curl -sS --fail-with-body --max-time 60"
+_RANGE = """--data '{"key": "AA==", "range_end": "AA=="}'"""
+_MACHINE_TLS = f"--cacert {PATHS.ca} --cert {PATHS.certificate} --key {PATHS.key}"
+_ETCDCTL = "etcdctl --dial-timeout=60s --command-timeout=60s"
+_NO_CERTIFICATE = r"certificate required|unexpected eof|reset by peer|Broken pipe|error: 40[13]"
+_DENIED = r"(?i)permission denied|error: 40[13]"
+_SERIAL = f"openssl x509 -noout -serial -in {PATHS.certificate}"
+_SECRET = re.compile(r"fleet1\.\S+\.([0-9a-f]{32})|PRIVATE KEY-----(?:\\n|\s)+([\w+/=]{64})")
+_WRITER = f"""
+while [ ! -e /run/stop ]; do
+    {_ETCDCTL} put {GRANTED_PREFIX}$(hostname) written && fleetctl list-machines >/dev/null ||
+        echo FAILED
+done
+"""
+
+
+def stranger(cluster: SecureCluster) -> None:
+    """A client without a certificate, or with one that it made itself, gets nothing."""
+    outsider, member = cluster.workstation, cluster.members[0].address
+    new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    succeed(outsider, f"openssl req -x509 {new_key} -subj /CN=root -keyout /tmp/k -out /tmp/c")
+    for tls, reason in (("-k", ""), ("-k --cert /tmp/c --key /tmp/k", "|unknown ca")):
+        for request in (
+            f"https://{member}:2379/v3/kv/range {_RANGE}",
+            f"https://{member}:2379/v2/keys/",
+            f"https://{member}:2380/members",
+            f"https://{member}:49153/fleet/v1/units",
+        ):
+            fail(outsider, f"{_CURL} {tls} {request}", reason=_NO_CERTIFICATE + reason)
+    flags = f"--endpoint=https://{member}:49153 --ca-file={CREDENTIALS}/ca.crt"
+    fail(outsider, _START.format(flags=flags), _UNIT, reason="certificate")
+
+
+def local_user(cluster: SecureCluster) -> None:
+    """A user without privileges gets nothing, on a member or on a worker."""
+    for machine in (cluster.members[0], cluster.workers[0]):
+        succeed(machine, "useradd --create-home guest")
+        for script, reason in (
+            ("fleetctl list-units", _DENIED),
+            ("etcdctl get --prefix /", "only root"),
+            (f"cat {PATHS.key}", _DENIED),
+        ):
+            fail(machine, f"runuser -u guest -- {script}", reason=reason)
+        search = "grep -rlsE -D skip 'fleet1[.][0-9a-f]{12}|PRIVATE KEY[-]' /etc /run /var"
+        readable = succeed(machine, f"runuser -u guest -- {search} || true")
+        expect(not readable, f"on {machine.name}, any user can read a secret:\n{readable}")
+
+
+def worker(cluster: SecureCluster) -> None:
+    """Root on a worker can use granted keys and the reboot lock, but cannot start a unit."""
+    machine = cluster.workers[0]
+    succeed(machine, f"{_ETCDCTL} put {GRANTED_PREFIX}own value")
+    succeed(machine, "locksmithctl lock; locksmithctl unlock")
+    for key in (f"{PREFIX}units/intruder.service", "/coreos.com/network/config", "/other"):
+        fail(machine, f"{_ETCDCTL} put {key} '{{}}'", reason=_DENIED)
+    fail(machine, f"{_ETCDCTL} get --prefix {PREFIX}cluster/", reason=_DENIED)
+    fail(machine, _START.format(flags=""), _UNIT, reason="member")
+
+
+def revoked_token(cluster: SecureCluster) -> str:
+    """A revoked token admits no machine. Returns the token."""
+    cluster.admin("fleetctl token create >/root/token 2>/dev/null")
+    token = succeed(cluster.workstation, "cat /root/token")
+    cluster.admin(f"fleetctl token revoke {token.split('.')[1]}")
+    fail(cluster.workstation, "fleetctl join /root/token", reason="token")
+    return token
+
+
+def eviction(cluster: SecureCluster) -> None:
+    """An evicted worker's certificate opens neither etcd nor fleet's API."""
+    machine, member = cluster.workers[-1], cluster.members[0].address
+    requests = (
+        f"{_CURL} {_MACHINE_TLS} https://{member}:49153/fleet/v1/machines",
+        f"{_ETCDCTL} get {GRANTED_PREFIX}own",
+        f"{_ETCDCTL} put {GRANTED_PREFIX}own value",
+        f"{_ETCDCTL} member list",
+    )
+    for request in requests:
+        succeed(machine, request)
+    cluster.admin(f"fleetctl evict {machine.address}")
+    cluster.forget(machine)
+    for request in requests:
+        fail(machine, request, reason=_DENIED)
+    cluster.wait(f"fleetctl list-machines >/tmp/list; ! grep -w {machine.address} /tmp/list")
+
+
+def renewal(cluster: SecureCluster, lifetime: int) -> Iterator[Row]:
+    """Use etcd and fleet on every machine, for longer than its certificate lives."""
+    serials = [succeed(machine, _SERIAL) for machine in cluster.machines]
+    command = f"systemd-run -u writer -p StandardOutput=file:/run/out sh -c {shlex.quote(_WRITER)}"
+    for machine in cluster.machines:
+        succeed(machine, command)
+    time.sleep(1.25 * lifetime)
+    log, unchanged = "", 0
+    for machine, serial in zip(cluster.machines, serials, strict=True):
+        log += retry(machine, "touch /run/stop; ! systemctl -q is-active writer && cat /run/out")
+        unchanged += succeed(machine, _SERIAL) == serial
+    yield Row("certificates that were not renewed", unchanged, "", 0, decimals=0)
+    note = f"of {log.count('OK')} writes"
+    yield Row("failures during renewal", log.count("FAILED"), "", 0, note, decimals=0)
+
+
+def logs(cluster: SecureCluster, token: str) -> None:
+    """No journal and no unit setting contains a key or the secret of a token."""
+    systems = [*cluster.machines, cluster.workstation]
+    keys = (succeed(machine, f"cat {PATHS.key}") for machine in cluster.machines)
+    known = "\n".join((token, *cluster.files.values(), *keys))
+    secrets = {secret or key for secret, key in _SECRET.findall(known)}
+    expect(
+        len(secrets) >= len(cluster.machines) + 4,
+        "the keys and tokens of the cluster were not all recognized",
+    )
+    for system in systems:
+        text = succeed(system, "journalctl --all --output=cat; systemctl show '*.service'")
+        expect(
+            not _SECRET.search(text) and not any(secret in text for secret in secrets),
+            f"the journal or a unit of {system.name} contains a secret",
+        )

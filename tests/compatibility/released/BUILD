@@ -1,0 +1,22 @@
+python_sources(
+    overrides={
+        "architectures.py": {
+            "dependencies": [
+                ":architectures",
+                "os/brands/strake:brand",
+                "os/image/formats:data",
+                "release:data",
+            ],
+        },
+        "old_agent.py": {"dependencies": [":old-agent"]},
+        "old_publisher.py": {"dependencies": [":old-publisher"]},
+    },
+)
+
+resource(name="architectures", source="architectures.py.in")
+
+resource(name="old-agent", source="old_agent.py.in")
+
+resources(name="old-publisher", sources=["old_publisher_*.py.in"])
+
+python_tests(name="tests", batch_compatibility_tag="unit")

@@ -1,0 +1,124 @@
+"""The programs and the container image of the Kubernetes scenario, whose machine has no registry.
+
+The programs are conda-forge's builds, pinned by hash. They are downloaded on first use.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import os
+import stat
+import tarfile
+import zipfile
+from collections.abc import Iterable
+from pathlib import Path
+
+from tests.harness.programs import package_tree
+from tests.harness.scenario import expect
+from tools.buildsystem.cache import content_key, create_once
+from tools.debian import settings
+from tools.debian.transport import Transport
+from tools.elf.tree import from_tar
+from tools.image.boot import initrd
+from tools.image.boot.cpio import Member
+from tools.vm import Programs
+from tools.workspace import cache_dir, store_dir
+
+VERSION = "1.34.3"
+WEB = "localhost/web:1"
+_URL = f"https://conda.anaconda.org/conda-forge/linux-64/kubernetes-{{}}-{VERSION}-h6950dcc_0.conda"
+_PACKAGES = {
+    "client": "1d64241b9bc5bd6513094543b98e19ce80918b9df392cee6e001aebaafadcc8e",
+    "node": "d1f62e267993e810823d9feecd9937b0295115d285a703e345630a9df4131c16",
+    "server": "631a0431adb3dde7c9599b4dc0f8b8b2c53d2c7bb3b1dc558f66adef0024c907",
+}
+_MAX_PACKAGE_BYTES = 100 << 20
+_COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
+_PROGRAM = stat.S_IFREG | 0o755
+
+
+def download(programs: Programs) -> Path:
+    """Return a cached directory with kubeadm, kubectl, the kubelet and the other components."""
+
+    def populate(directory: Path) -> None:
+        transport = Transport(settings.network(store_dir(), os.environ))
+        for name, digest in _PACKAGES.items():
+            data = transport.read(_URL.format(name), _MAX_PACKAGE_BYTES)
+            expect(
+                hashlib.sha256(data).hexdigest() == digest,
+                f"{_URL.format(name)} does not have the pinned hash",
+            )
+            _unpack(data, directory, programs)
+
+    target = cache_dir() / "kubernetes" / content_key(map(str.encode, _PACKAGES.values()))
+    create_once(target, populate)
+    return target
+
+
+def _unpack(package: bytes, directory: Path, programs: Programs) -> None:
+    """Extract the programs of a conda package, which is a zip file around a compressed tar."""
+    packed, plain = directory / "files.tar.zst", directory / "files.tar"
+    with zipfile.ZipFile(io.BytesIO(package)) as outer:
+        packed.write_bytes(outer.read(next(n for n in outer.namelist() if n.startswith("pkg-"))))
+    programs.run("zstd", "-q", "-d", "--rm", packed)
+    with tarfile.open(plain) as archive:
+        for member in archive:
+            if member.name.startswith("bin/") and (stream := archive.extractfile(member)):
+                (directory / Path(member.name).name).write_bytes(stream.read())
+                (directory / Path(member.name).name).chmod(0o755)
+    plain.unlink()
+
+
+def write_archive(binaries: Path, root_tar: Path, target: Path) -> None:
+    """Write a tar archive for /opt, with the programs in `bin` and the image as `image.tar`.
+
+    One image has all the names that kubeadm expects. The control plane's pods mount their programs.
+    """
+    with tarfile.open(root_tar) as archive:
+        members = initrd.members(from_tar(archive), ("nft", "catatonit"))
+    members += [
+        *(Member(name, stat.S_IFLNK, f"usr/{name}".encode()) for name in ("lib", "lib64")),
+        Member("usr/bin/busybox", _PROGRAM, (package_tree("tests") / "bin/busybox").read_bytes()),
+        Member("usr/local/bin/kube-proxy", _PROGRAM, (binaries / "kube-proxy").read_bytes()),
+        Member("www/index.html", _PROGRAM, b"served by a pod\n"),
+    ]
+    layer = _tar(members)
+    config = {
+        "architecture": "amd64",
+        "os": "linux",
+        "config": {
+            "Entrypoint": ["catatonit", "-P"],
+            "Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin"],
+        },
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+    }
+    names = [WEB, "registry.k8s.io/pause:3.10.1"]
+    names += [f"registry.k8s.io/{name}:v{VERSION}" for name in _COMPONENTS]
+    manifest = [{"Config": "config.json", "RepoTags": names, "Layers": ["layer.tar"]}]
+    files = {
+        "config.json": json.dumps(config).encode(),
+        "manifest.json": json.dumps(manifest).encode(),
+        "layer.tar": layer,
+    }
+    image = _tar(Member(name, _PROGRAM, data) for name, data in files.items())
+    wanted = ("kubeadm", "kubectl", "kubelet", *_COMPONENTS[:-1])
+    own = (Member(f"bin/{name}", _PROGRAM, (binaries / name).read_bytes()) for name in wanted)
+    target.write_bytes(_tar([*own, Member("image.tar", _PROGRAM, image)]))
+
+
+def _tar(members: Iterable[Member]) -> bytes:
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for member in members:
+            info = tarfile.TarInfo(member.path)
+            info.mode = 0o755
+            if stat.S_ISDIR(member.mode):
+                info.type = tarfile.DIRTYPE
+            elif stat.S_ISLNK(member.mode):
+                info.type, info.linkname = tarfile.SYMTYPE, member.data.decode()
+            else:
+                info.size = len(member.data)
+            archive.addfile(info, io.BytesIO(member.data))
+    return buffer.getvalue()

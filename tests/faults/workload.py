@@ -1,0 +1,286 @@
+"""The workload: clients that read and write a few keys, and a watcher for each API.
+
+Each operation goes through the v3 or the v2 API, at random. A deletion is recorded as a write of
+the empty value. Each client uses one member at a time, and switches to the next member after a
+failure. A client never retries a request. A write without a response is recorded as indeterminate.
+A write whose error means "not applied" is left out, so that its event would have no explanation.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from random import Random
+
+import grpc
+
+from services.etcd.api import rpc_pb2
+from services.etcd.client import methods
+from services.etcd.client.retry import Effect, Verdict, judge
+from tests.faults.history import Kind, Operation, Outcome
+from tests.faults.stubs import Stub, channel
+from tests.faults.v2_stub import V2Stub
+
+PREFIX = "/torture/"
+_TIMEOUT = 3.0
+_RETRY_DELAY = 0.2
+_NOT_FOUND, _COMPARE_FAILED, _EXISTS = 100, 101, 105
+
+
+@dataclass(slots=True)
+class Recorder:
+    """The history of all clients, with counts of acknowledged and indeterminate writes."""
+
+    history: list[Operation] = field(default_factory=list)
+    writes: int = 0
+    indeterminate: int = 0
+
+    def add(self, operation: Operation) -> None:
+        """Record an operation."""
+        self.history.append(operation)
+        if operation.outcome is Outcome.UNKNOWN:
+            self.indeterminate += 1
+        elif operation.kind is not Kind.READ and operation.outcome is Outcome.OK:
+            self.writes += 1
+
+
+class Worker:
+    """A client that runs random operations, one at a time."""
+
+    def __init__(
+        self, client_id: int, endpoints: Sequence[str], keys: int, recorder: Recorder, seed: int
+    ) -> None:
+        self._client_id, self._keys, self._recorder = client_id, keys, recorder
+        self._random = Random(seed * 1000 + client_id)
+        self._channels = [channel(endpoint) for endpoint in endpoints]
+        self._stubs = [Stub(c) for c in self._channels]
+        self._v2_stubs = [V2Stub(endpoint) for endpoint in endpoints]
+        self._member_index = client_id % len(endpoints)
+        self._serial = 0
+        self._last: dict[str, str] = {}
+
+    async def run(self, stop: asyncio.Event, pause: float) -> None:
+        """Run operations until `stop` is set, sleeping for `pause` seconds between them."""
+        try:
+            while not stop.is_set():
+                if not await self._run_operation():
+                    self._member_index = (self._member_index + 1) % len(self._stubs)
+                    await asyncio.sleep(_RETRY_DELAY)
+                await asyncio.sleep(pause)
+        finally:
+            for grpc_channel in self._channels:
+                await grpc_channel.close()
+            for stub in self._v2_stubs:
+                stub.close()
+
+    async def _run_operation(self) -> bool:
+        key = f"{PREFIX}{self._random.randrange(self._keys)}"
+        self._serial += 1
+        value = f"{self._client_id}.{self._serial}"
+        if self._random.random() < 0.5:
+            return await self._run_v2_operation(key, value)
+        choice = self._random.random()
+        if choice < 0.4:
+            return await self._read(key)
+        if choice < 0.7:
+            return await self._write(key, value)
+        return await self._swap(key, value)
+
+    async def _read(self, key: str) -> bool:
+        start = time.monotonic()
+        request = rpc_pb2.RangeRequest(key=key.encode())
+        try:
+            response = await self._stub.call(methods.RANGE, request, _TIMEOUT)
+        except grpc.aio.AioRpcError:
+            return False
+        value = response.kvs[0].value.decode() if response.kvs else ""
+        self._record(key, Kind.READ, start, Outcome.OK, value, revision=response.header.revision)
+        return True
+
+    async def _write(self, key: str, value: str) -> bool:
+        start = time.monotonic()
+        request = rpc_pb2.PutRequest(key=key.encode(), value=value.encode())
+        try:
+            response = await self._stub.call(methods.PUT, request, _TIMEOUT)
+        except grpc.aio.AioRpcError as error:
+            if _may_be_applied(error):
+                self._record(key, Kind.WRITE, start, Outcome.UNKNOWN, value)
+            return False
+        revision = response.header.revision
+        self._record(key, Kind.WRITE, start, Outcome.OK, value, revision=revision)
+        return True
+
+    async def _swap(self, key: str, value: str) -> bool:
+        """Compare-and-swap against the last value seen.
+
+        A failed comparison is recorded as a read.
+        """
+        start, expected = time.monotonic(), self._last.get(key, "")
+        compare = rpc_pb2.Compare(
+            key=key.encode(),
+            target=rpc_pb2.Compare.VALUE if expected else rpc_pb2.Compare.CREATE,
+            result=rpc_pb2.Compare.EQUAL,
+        )
+        if expected:
+            compare.value = expected.encode()
+        else:
+            compare.create_revision = 0
+        put = rpc_pb2.PutRequest(key=key.encode(), value=value.encode())
+        request = rpc_pb2.TxnRequest(
+            compare=[compare],
+            success=[rpc_pb2.RequestOp(request_put=put)],
+            failure=[rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=key.encode()))],
+        )
+        try:
+            response = await self._stub.call(methods.TXN, request, _TIMEOUT)
+        except grpc.aio.AioRpcError as error:
+            if _may_be_applied(error):
+                self._record(key, Kind.SWAP, start, Outcome.UNKNOWN, value, expected)
+            return False
+        revision = response.header.revision
+        if response.succeeded:
+            self._record(key, Kind.SWAP, start, Outcome.OK, value, expected, revision)
+            return True
+        kvs = response.responses[0].response_range.kvs
+        seen = kvs[0].value.decode() if kvs else ""
+        self._record(key, Kind.READ, start, Outcome.OK, seen, revision=revision)
+        return True
+
+    async def _run_v2_operation(self, key: str, value: str) -> bool:
+        """Run a quorum get, set, delete, create, compare-and-swap or compare-and-delete."""
+        choice, expected = self._random.random(), self._last.get(key, "")
+        if choice < 0.3:
+            return await self._v2(key, Kind.READ, "GET", {"quorum": "true"})
+        if choice < 0.5:
+            return await self._v2(key, Kind.WRITE, "PUT", {"value": value})
+        if choice < 0.6:
+            return await self._v2(key, Kind.WRITE, "DELETE", {})
+        if choice < 0.7 or not expected:
+            return await self._v2(key, Kind.SWAP, "PUT", {"value": value, "prevExist": "false"})
+        if choice < 0.9:
+            return await self._v2(key, Kind.SWAP, "PUT", {"value": value, "prevValue": expected})
+        return await self._v2(key, Kind.SWAP, "DELETE", {"prevValue": expected})
+
+    async def _v2(self, key: str, kind: Kind, method: str, parameters: dict[str, str]) -> bool:
+        """Send a v2 request. An error that reveals the key's value is recorded as a read."""
+        start = time.monotonic()
+        value, expected = parameters.get("value", ""), parameters.get("prevValue", "")
+        try:
+            stub = self._v2_stubs[self._member_index]
+            answer, index = await stub.call(method, key, parameters, _TIMEOUT)
+        except OSError:
+            answer, index = {}, 0
+        code = answer.get("errorCode")
+        if "node" in answer:
+            value = answer["node"].get("value", "")
+            self._record(key, kind, start, Outcome.OK, value, expected, index)
+        elif code in (_NOT_FOUND, _COMPARE_FAILED):
+            seen = "" if code == _NOT_FOUND else answer["cause"].strip("[]").partition(" != ")[2]
+            self._record(key, Kind.READ, start, Outcome.OK, seen, revision=index)
+        elif code == _EXISTS:
+            self._record(key, kind, start, Outcome.REFUSED, value, expected, index)
+        else:
+            if kind is not Kind.READ:
+                self._record(key, kind, start, Outcome.UNKNOWN, value, expected)
+            return False
+        return True
+
+    @property
+    def _stub(self) -> Stub:
+        return self._stubs[self._member_index]
+
+    def _record(
+        self,
+        key: str,
+        kind: Kind,
+        start: float,
+        outcome: Outcome,
+        value: str,
+        expected: str = "",
+        revision: int = 0,
+    ) -> None:
+        if outcome is Outcome.OK:
+            self._last[key] = value
+        end = time.monotonic()
+        self._recorder.add(
+            Operation(self._client_id, key, kind, start, end, outcome, value, expected, revision)
+        )
+
+
+def _may_be_applied(error: grpc.aio.AioRpcError) -> bool:
+    """Return whether our client would report the outcome of this failed write as unknown."""
+    return judge(Effect.ONCE, error.code(), error.details() or "") is Verdict.UNKNOWN
+
+
+@dataclass(slots=True)
+class WatchLog:
+    """The events that the watcher received: the key and the value, by revision."""
+
+    events: dict[int, tuple[str, str]] = field(default_factory=dict)
+    problems: list[str] = field(default_factory=list)
+    last: int = 0
+
+    def record(self, revision: int, key: str, value: str) -> None:
+        """Record an event, and report a problem if it is a duplicate or out of order."""
+        if revision <= self.last:
+            self.problems.append(f"event {revision} came after {self.last}")
+        self.events[revision] = (key, value)
+        self.last = max(self.last, revision)
+
+
+async def watch(endpoints: Sequence[str], watch_log: WatchLog, stop: asyncio.Event) -> None:
+    """Watch the test's keys from revision 1 until `stop` is set, failing over between members."""
+    at = 0
+    while not stop.is_set():
+        grpc_channel = channel(endpoints[at % len(endpoints)])
+        try:
+            await _watch_one(grpc_channel, watch_log, stop)
+        except grpc.aio.AioRpcError:
+            await asyncio.sleep(_RETRY_DELAY)
+        finally:
+            await grpc_channel.close()
+        at += 1
+
+
+async def _watch_one(
+    grpc_channel: grpc.aio.Channel, watch_log: WatchLog, stop: asyncio.Event
+) -> None:
+    call = Stub(grpc_channel).watch()
+    create = rpc_pb2.WatchCreateRequest(
+        key=PREFIX.encode(),
+        range_end=PREFIX[:-1].encode() + b"0",
+        start_revision=watch_log.last + 1,
+    )
+    await call.write(rpc_pb2.WatchRequest(create_request=create))
+    while not stop.is_set():
+        reading = asyncio.ensure_future(call.read())
+        done, _ = await asyncio.wait([reading], timeout=1.0)
+        if not done:
+            # No events for a second: this member may be partitioned, so try the next.
+            reading.cancel()
+            call.cancel()
+            return
+        response = reading.result()
+        if not isinstance(response, rpc_pb2.WatchResponse):
+            return  # the stream has ended
+        for event in response.events:
+            watch_log.record(event.kv.mod_revision, event.kv.key.decode(), event.kv.value.decode())
+
+
+async def watch_v2(endpoints: Sequence[str], watch_log: WatchLog, stop: asyncio.Event) -> None:
+    """Like `watch`, but through the v2 API."""
+    at = 0
+    while not stop.is_set():
+        stub = V2Stub(endpoints[at % len(endpoints)])
+        try:
+            async for event in stub.stream(PREFIX, watch_log.last + 1, 1.0):
+                if "node" not in event:
+                    watch_log.problems.append(f"the v2 watch failed: {event}")
+                    return
+                node = event["node"]
+                watch_log.record(node["modifiedIndex"], node["key"], node.get("value", ""))
+        except OSError:
+            await asyncio.sleep(_RETRY_DELAY)
+        at += 1

@@ -1,0 +1,52 @@
+python_sources()
+
+python_test_utils(name="conftest")
+
+lab_tests(
+    name="labs",
+    sources=[
+        "config_check_test.py",
+        "config_test.py",
+        "manuals_test.py",
+        "modules_test.py",
+        "monitoring_test.py",
+        "platforms_test.py",
+        "problems_test.py",
+        "system_test.py",
+    ],
+)
+
+lab_tests(name="privileged-labs", sources=["privileged_test.py"], privileged=True)
+
+machine_tests(
+    name="machines",
+    sources=[
+        "bios_test.py",
+        "clouds_test.py",
+        "install_test.py",
+        "restart_test.py",
+        "screen_test.py",
+        "secure_boot_test.py",
+        "small_test.py",
+        "start_test.py",
+    ],
+)
+
+machine_tests(
+    name="vagrant",
+    sources=["vagrant_test.py"],
+    builds=["os/image:strake", "os/image/formats:vagrant"],
+)
+
+machine_tests(
+    name="metal",
+    sources=["metal_test.py"],
+    builds=["os/image:strake", "os/image:kubernetes-sysext", "os/image:metal"],
+)
+
+machine_tests(
+    name="metal-inventory",
+    sources=["metal_inventory_test.py"],
+    builds=["os/image:metal-tree"],
+    dependencies=["os/inventory"],
+)

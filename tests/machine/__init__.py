@@ -1,0 +1,1 @@
+"""One machine: booting, provisioning, installing and its health."""

@@ -1,0 +1,1 @@
+"""pytest plugins and fixtures. Only test files may import them."""

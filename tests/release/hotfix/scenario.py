@@ -1,0 +1,164 @@
+"""The steps of the scenario. The vendor works with the commands of the manual."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from release.assurance.advisories import names
+from services.lib.release import flavors
+from services.lib.release.version import parse_version
+from services.lib.trust.layout import ADVISORIES
+from tests.harness.scenario import expect, expect_equal, expect_in
+from tests.harness.scenario.context import Context
+from tests.release.hotfix import fix, machine
+from tests.release.hotfix.fix import CVE, SOURCE
+from tests.release.hotfix.vendor import BRAND, MAIN, Vendor
+from tools.workspace import repo_root, store_dir
+
+_SHORT_LIST = ("keys", "boot", "update")
+_WAIVE_ALL = ("--waive", "all", "--why", "This release only sets the scene")
+_AUDIT_FAILED = 3
+
+
+def run(context: Context, directory: Path | None = None) -> None:
+    """Run the scenario. In a `directory` of an earlier run, the finished steps are not repeated."""
+    with Vendor.opened(directory or context.work / "vendor", context.log) as vendor:
+        finished = vendor.facts.setdefault("finished", [])
+        for title, step in _steps(context).items():
+            context.log(f"== {title}{' (finished earlier)' * (title in finished)}")
+            if title in finished:
+                continue
+            if finished:  # Each run's server has another port.
+                vendor.on_bucket(
+                    "repository", "configure", "--public-url", vendor.bucket.public_url
+                )
+            step(vendor)
+            finished.append(title)
+            vendor.save()
+
+
+def _steps(context: Context) -> dict[str, Callable[[Vendor], None]]:
+    return {
+        "a brand keeps its keys in a key service": _create_brand,
+        "stable gets a release": _cut_stable,
+        "alpha and beta move ahead": _move_ahead,
+        "a CVE appears, and the audit finds it in stable": _audit,
+        "a hotfix branch gets the fix": _start_hotfix,
+        "the hotfix is qualified and published": _cut_hotfix,
+        "the advisory reaches the bucket": _advise,
+        "a rebuilder reproduces the hotfix": machine.rebuild,
+        "a machine waits for the rebuilder, and updates": partial(machine.update, context=context),
+        "the unfixed beta is refused": _refuse_beta,
+    }
+
+
+def _create_brand(vendor: Vendor) -> None:
+    vendor.facts["stable"] = str(vendor.fork(repo_root()))
+    vendor.facts["fixed"] = fix.fixed_version(fix.locked(vendor.tree).version)
+    service = ("--service", vendor.vault.PREFIX)
+    vendor.strake("brand", "new", BRAND, "--title", "Acme OS", "--domain", "acme.example.org")
+    vendor.strake("keys", "init", "--generate", *service, "--brand", BRAND)
+    vendor.strake("keys", "sign", "--all", "--brand", BRAND)
+    vendor.strake("brand", "secure-boot", BRAND, *service)
+    vendor.commit("Add the Acme brand")
+
+
+def _cut_stable(vendor: Vendor) -> None:
+    version = vendor.facts["stable"]
+    if "stable_is_cut" not in vendor.facts:
+        vendor.on_bucket("cut", "alpha", "--version", version)
+        built = vendor.tree / f"dist/os.brands.{BRAND}/image"
+        shutil.copytree(built, vendor.directory / machine.IMAGE, dirs_exist_ok=True)
+        vendor.facts["stable_is_cut"] = True
+        vendor.save()
+    vendor.on_bucket("promote", version, "alpha", "stable", *_WAIVE_ALL)
+
+
+def _move_ahead(vendor: Vendor) -> None:
+    if str(vendor.newest("alpha")) == vendor.facts["stable"]:
+        vendor.on_bucket("cut", "alpha")
+    vendor.facts["beta"] = version = str(vendor.newest("alpha"))
+    vendor.on_bucket("promote", version, "alpha", "beta", *_WAIVE_ALL)
+
+
+def _audit(vendor: Vendor) -> None:
+    vendor.on_bucket("audit", "stable", *fix.feed_options(vendor.directory / "feeds", None))
+    report = vendor.on_bucket("audit", "stable", *_feeds(vendor), status=_AUDIT_FAILED).text
+    vendor.log(report)
+    for text in (f"{vendor.facts['stable']} (stable)", SOURCE, CVE, vendor.facts["fixed"]):
+        expect_in(text, report)
+
+
+def _start_hotfix(vendor: Vendor) -> None:
+    started = json.loads(vendor.on_bucket("hotfix", "stable", "--json").text)
+    expect_equal(started["version"], vendor.facts["stable"], "the base of the hotfix")
+    expect_equal(vendor.git("branch", "--show-current"), started["branch"], "the branch")
+    fix.lock_fixed(vendor.tree, store_dir(), vendor.facts["fixed"])
+    vendor.commit(f"Fix {CVE} in {SOURCE}")
+
+
+def _cut_hotfix(vendor: Vendor) -> None:
+    vendor.vault.signed.clear()
+    result = json.loads(vendor.on_bucket("cut", "stable", "--json").text)
+    vendor.facts.update(hotfix=result["version"], tag=result.get("tag"))
+    vendor.facts["signed_by"] = sorted(set(vendor.vault.signed))
+
+
+def _advise(vendor: Vendor) -> None:
+    _check_hotfix(vendor)
+    vendor.on_bucket("audit", "stable", *_feeds(vendor))
+    vendor.vault.signed.clear()
+    vendor.log(vendor.on_bucket("advise", *_feeds(vendor)).text)
+    _expect_signed(vendor.vault.signed, "stable", "online")
+    statuses = {name: _vex_statuses(vendor, vendor.facts[name]) for name in ("stable", "hotfix")}
+    expect_equal(statuses, {"stable": {"affected"}, "hotfix": {"fixed"}}, f"the status of {CVE}")
+    vendor.strake("verify", vendor.bucket.public_url, "--newest", "--brand", BRAND)
+
+
+def _check_hotfix(vendor: Vendor) -> None:
+    old, hotfix, ahead = (parse_version(vendor.facts[key]) for key in ("stable", "hotfix", "beta"))
+    expect(old < hotfix < ahead, f"the hotfix {hotfix} is not between {old} and {ahead}")
+    newest = [vendor.newest(name) for name in ("stable", "beta", "alpha")]
+    expect_equal(newest, [hotfix, ahead, ahead], "the newest releases of stable, beta and alpha")
+    _expect_signed(vendor.facts["signed_by"], "secure-boot", "artifacts", "stable", "online")
+    channels = json.loads(vendor.on_bucket("channels", "--json").text)
+    checks = channels["channels"]["stable"]["releases"][0]["qualification"]["checks"]
+    passed = {each["name"]: (each["status"], each["waiver"]) for each in checks}
+    expect_equal(passed, dict.fromkeys(_SHORT_LIST, ("passed", None)), f"the checks of {hotfix}")
+    lacking = {each["channel"] for each in channels["lacking"]}
+    expect("beta" in lacking, f"./strake channels does not say that beta lacks the fix: {lacking}")
+    vendor.log(f"{hotfix} has passed {', '.join(_SHORT_LIST)}, and is tagged {vendor.facts['tag']}")
+
+
+def _refuse_beta(vendor: Vendor) -> None:
+    """Every check is waived, so that only the missing fix stands in the way."""
+    vendor.git("switch", "--quiet", MAIN)
+    beta, hotfix = vendor.facts["beta"], vendor.facts["hotfix"]
+    refusal = vendor.on_bucket("promote", beta, "beta", "stable", *_WAIVE_ALL, status=1)
+    vendor.log(text := refusal.stderr.decode())
+    for part in (f"{beta} would take away what stable has in {hotfix}", vendor.facts["fixed"], CVE):
+        expect_in(part, text)
+    expect_equal(str(vendor.newest("stable")), hotfix, "the newest release of stable")
+
+
+def _feeds(vendor: Vendor) -> tuple[str, ...]:
+    return fix.feed_options(vendor.directory / "feeds", vendor.facts["fixed"])
+
+
+def _expect_signed(keys: list[str], *roles: str) -> None:
+    for role in roles:
+        expect(any(role in key for key in keys), f"no {role} key of the service has signed: {keys}")
+
+
+def _vex_statuses(vendor: Vendor, version: str) -> set[str]:
+    """Return what the signed VEX document of a release in stable says about the CVE."""
+    name = names.openvex(names.document_id(BRAND, parse_version(version), flavors.DEFAULT))
+    with vendor.public_session() as session:
+        published = session.supplement("stable", ADVISORIES)
+        expect(name in published, f"the advisories of stable lack {name}")
+        statements = json.loads(session.read(published[name]))["statements"]
+    return {each["status"] for each in statements if each["vulnerability"]["name"] == CVE}

@@ -1,0 +1,40 @@
+python_sources()
+
+test_suites(
+    name="on-machines",
+    directories=[
+        "services/config",
+        "services/containers",
+        "services/etcmerge",
+        "services/fleet",
+        "services/lib",
+        "services/selinux",
+        "services/update",
+    ],
+)
+
+test_suites(
+    name="io",
+    directories=["services/config/sources", "services/containers/daemon", "services/lib"],
+)
+
+python_tests(
+    name="tests",
+    overrides={
+        "imports_test.py": {"dependencies": ["//:python-files"]},
+        "cpython_test.py": {"dependencies": ["build-support:files"]},
+        "setup_test.py": {
+            "dependencies": ["//:build-tool", "//:strake", "build-support:files"],
+        },
+        "image_python_test.py": {"dependencies": [":on-machines"]},
+        "image_python_io_test.py": {"dependencies": [":io"]},
+        ("image_python_test.py", "image_python_io_test.py"): {
+            "extra_env_vars": ["HOME", "XDG_CACHE_HOME", *PIP_SETTINGS],
+            "timeout": 2400,
+        },
+        "shadowing_test.py": {
+            "dependencies": ["3rdparty/python:default", "3rdparty/python:locks"],
+        },
+        "tiers_test.py": {"dependencies": ["//:build-files"]},
+    },
+)

@@ -1,0 +1,106 @@
+"""The manual's links, navigation, size and former paths."""
+
+import posixpath
+import re
+import statistics
+
+import pytest
+
+from release.manual import pages
+from tests.repository.docs.manual import DOCS, PAGES, README, RELEASED_FILES, RELEASED_URLS, WRITTEN
+
+BUDGETS = {
+    "start": 5000,
+    "install": 5000,
+    "configure": 8000,
+    "containers": 6000,
+    "operate": 7000,
+    "cluster": 8000,
+    "release": 14500,
+    "contribute": 5000,
+    "migrate": 6000,
+}
+"""The words that each folder aims for. The reference has no budget."""
+TOLERANCE = 1.15
+MEDIAN_WORDS = 700
+MARKS = {"machine", "invalid", "metal", "first", "second", "third", "vm", "remote"}
+UPGRADE_PAGE = "migrate/upgrading.md"
+OLD_RELEASE = re.compile(
+    r"\b3[0-9]{2}\.[0-2]\.[0-9]+\b|\b(?:[Rr]eleases?|[Vv]ersions?) (?:up to |before )?3[0-9]{2}\b"
+    r"|\b(?:3153178|d512a4a|3e2dd32)"
+)
+
+
+def words(text):
+    """Count the words, but not the rules of tables and diagrams."""
+    return sum(any(map(str.isalnum, word)) for word in text.split())
+
+
+def test_links_and_anchors_resolve():
+    broken = []
+    for page in (*PAGES.values(), README):
+        for target, anchor in page.links():
+            path = target.removeprefix("../docs/")
+            if path in PAGES:
+                found = not anchor or anchor in PAGES[path].anchors()
+            else:
+                found = (page is README or path.startswith("images/")) and (DOCS / path).is_file()
+            if not found:
+                broken.append(f"{page.path}: {target}#{anchor}")
+    assert not broken, "\n".join(broken)
+
+
+def test_every_page_is_in_the_navigation():
+    listed = {path for children in pages.navigation(PAGES).values() for path in children}
+    assert listed == PAGES.keys() - {pages.INDEX}
+
+
+def test_every_image_is_shown():
+    shown = {posixpath.basename(target) for page in PAGES.values() for target, _ in page.links()}
+    assert {file.name for file in (DOCS / "images").iterdir()} - shown == set()
+
+
+def test_blocks_have_only_known_marks():
+    marks = {mark for page in PAGES.values() for block in page.blocks() for mark in block.marks}
+    assert marks <= MARKS
+
+
+@pytest.mark.parametrize(
+    "folder", sorted({path.split("/")[0] for path in PAGES if "/" in path} - {"reference"})
+)
+def test_a_folder_is_within_its_budget(folder):
+    count = sum(words(page.text) for path, page in WRITTEN.items() if path.startswith(f"{folder}/"))
+    assert count <= BUDGETS[folder] * TOLERANCE
+
+
+def test_pages_and_the_readme_are_short():
+    counts = [words(page.text) for path, page in WRITTEN.items() if not path.endswith(pages.INDEX)]
+    assert statistics.median(counts) <= MEDIAN_WORDS
+    assert words(README.text) <= 600
+
+
+def test_only_the_upgrade_page_names_old_releases():
+    others = (page for page in (*WRITTEN.values(), README) if page.path != UPGRADE_PAGE)
+    assert [(page.path, found) for page in others for found in OLD_RELEASE.findall(page.text)] == []
+
+
+def test_every_former_name_leads_to_a_page():
+    moved = pages.moved(DOCS)
+    assert {*RELEASED_URLS, *RELEASED_FILES} <= moved.keys()
+    assert set(moved.values()) - PAGES.keys() == set()
+
+
+@pytest.mark.parametrize("name", RELEASED_FILES)
+def test_a_released_file_name_points_to_its_page(name):
+    stub = pages.Page(f"{name}.md", (DOCS / f"{name}.md").read_text("utf-8"))
+    assert list(stub.links()) == [(pages.moved(DOCS)[name], "")]
+
+
+def test_the_top_folder_has_no_other_pages():
+    assert {file.stem for file in DOCS.glob("*.md")} == {"README", *RELEASED_FILES}
+
+
+def test_a_folder_that_took_a_former_name_links_to_that_page():
+    for name, path in pages.moved(DOCS).items():
+        if index := PAGES.get(f"{name}/{pages.INDEX}"):
+            assert (path, "") in index.links()

@@ -1,0 +1,166 @@
+"""Run `./pants test`, limited to the change tier if it is asked for all tests.
+
+    python3 -m tests.runner.change_tier PYTHON RUN_PANTS ARGUMENT...
+
+`./pants` starts this program before any package is installed, so it imports none. It also chooses
+how labs run, and passes that on in `STRAKE_LAB`: BUILD files build the disk image for a lab only if
+it needs one, and a result in one mode is never reused for another.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import textwrap
+from collections.abc import Mapping, Sequence
+from itertools import takewhile
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+from tests.runner import table
+from tests.runner.table import Check, Tier
+from tools.lab import mode
+from tools.lab.cgroups import can_create_cgroups
+from tools.lab.mode import Choice, Mode
+
+_EMULATION_FACTOR = 8
+"""How much longer a lab takes in emulated machines than in namespaces."""
+
+
+def asks_for_all(arguments: Sequence[str]) -> bool:
+    """Return whether Pants is to test everything, or all that has changed, and no chosen tag."""
+    own = list(takewhile(lambda word: word != "--", arguments))
+    if re.search(r"(^| )--(filter-)?tag[= ]\W*(?<!-)\w", " ".join(own)):
+        return False
+    return any(word in ("::", "//::") or word.startswith("--changed-since") for word in own)
+
+
+def left_out(checks: Sequence[Check], lab: Mode) -> list[Check]:
+    """Return the checks that the change tier does not run on this host."""
+    return [
+        check
+        for check in checks
+        if check.tier is not Tier.CHANGE or (lab is Mode.MACHINES and "namespaces" in check.needs)
+    ]
+
+
+def exclusion(checks: Sequence[Check]) -> str:
+    """Return the option of Pants that leaves out the test files of these checks."""
+    return f"--filter-address-regex=-{_addresses(checks)}"
+
+
+def _addresses(checks: Sequence[Check]) -> str:
+    return "^(" + "|".join(re.escape(file) for check in checks for file in check.tests) + ")"
+
+
+def parts(checks: Sequence[Check], lab: Mode, cpus: int, *, kvm: bool) -> list[str]:
+    """Return the option for each run of Pants. Together, the runs are the change tier.
+
+    An emulated machine needs up to twice the CPU time on a core that it shares, and Pants starts
+    tests in no fixed order. So if the machines alone can occupy all cores, they run after the rest.
+    """
+    others = left_out(checks, lab)
+    machines = [check for check in checks if check not in others and "vm" in check.needs]
+    if kvm or cpus > len(machines):
+        return [exclusion(others)]
+    return [exclusion([*others, *machines]), f"--filter-address-regex=+{_addresses(machines)}"]
+
+
+def warning(checks: Sequence[Check], lab: Choice) -> str:
+    """Return what to say before a run whose labs are slow, or an empty string."""
+    if lab.mode is not Mode.MACHINES:
+        return ""
+    labs = (each for each in checks if each.tier is Tier.CHANGE and "lab" in each.needs)
+    minutes = sum(each.cpu_minutes for each in labs) * _EMULATION_FACTOR
+    return (
+        f"warning: labs run in virtual machines, because {lab.reason}. "
+        f"Without KVM, that adds about {minutes} minutes.\nhint: {lab.hint}"
+    )
+
+
+def summary(checks: Sequence[Check]) -> str:
+    """Return what to say after a run that left out these checks."""
+    lines = []
+    for tier in Tier:
+        if names := ", ".join(check.name for check in checks if check.tier is tier):
+            what = {Tier.CHANGE: "NOT RUN, because this host does not allow namespaces"}.get(
+                tier, f"Left to `./strake qualify --for {tier}`"
+            )
+            lines.append(
+                textwrap.fill(
+                    f"{what}: {names}", 100, subsequent_indent="  ", break_on_hyphens=False
+                )
+            )
+    return "\n".join(lines)
+
+
+def _daemons() -> list[str]:
+    pids = (file.read_text().strip() for file in Path(".pids").glob("*/pantsd/pid"))
+    return [pid for pid in pids if Path("/proc", pid, "cgroup").exists()]
+
+
+def _is_in_foreground() -> bool:
+    try:
+        with open("/dev/tty", "rb", buffering=0) as terminal:
+            return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
+    except OSError:
+        return False
+
+
+def run_in_turn(
+    commands: Sequence[Sequence[str]], environment: Mapping[str, str]
+) -> tuple[int, int]:
+    """Run commands until one fails. Return its exit status, or 0, and how many did not start."""
+    for started, command in enumerate(commands, 1):
+        if status := _run(command, environment):
+            return status, len(commands) - started
+    return 0, 0
+
+
+def _run(command: Sequence[str], environment: Mapping[str, str]) -> int:
+    with subprocess.Popen(command, env=environment) as process:
+
+        def forward(number: int, frame: object) -> None:
+            # A terminal sends Ctrl-C to both processes, and Pants takes a second one as "kill".
+            if number != signal.SIGINT or not _is_in_foreground():
+                process.send_signal(number)
+
+        numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+        before = {number: signal.signal(number, forward) for number in numbers}
+    for number, handler in before.items():
+        signal.signal(number, handler)
+    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run Pants and return its exit status."""
+    lab = mode.choose()
+    environment = {**os.environ, mode.VARIABLE: lab.mode}
+    if lab.mode is Mode.USER_NAMESPACES and not all(map(can_create_cgroups, _daemons())):
+        environment["PANTS_PANTSD"] = "false"  # The tests would run in the daemon's cgroup.
+    pants, arguments = argv[:2], argv[2:]
+    if not asks_for_all(arguments):
+        os.execve(argv[0], list(argv), environment)
+    checks = table.load()
+    if text := warning(checks, lab):
+        print(text, file=sys.stderr)
+    others = left_out(checks, lab.mode)
+    options = [exclusion(others)]
+    if set(arguments) <= {"test", "--force", "::"}:  # Another filter could leave a part empty.
+        kvm = os.access("/dev/kvm", os.R_OK | os.W_OK)
+        options = parts(checks, lab.mode, len(os.sched_getaffinity(0)), kvm=kvm)
+    status, remaining = run_in_turn([[*pants, each, *arguments] for each in options], environment)
+    print(f"\nThis was the change tier.\n{summary(others)}", file=sys.stderr)
+    if remaining:
+        print("NOT RUN, because they come last: the tests that boot a machine", file=sys.stderr)
+    return status
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except StrakeError as error:
+        sys.exit(error.render())

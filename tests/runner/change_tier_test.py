@@ -1,0 +1,73 @@
+import re
+
+import pytest
+
+from tests.runner import change_tier, table
+from tools.lab.mode import Choice, Mode
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("test ::", True),
+        ("test --force :: -- -k watch", True),
+        ("--tag=-e2e test ::", True),
+        ("--changed-since=main test", True),
+        ("--tag=slow test ::", False),
+        ("--tag e2e test ::", False),
+        ("test tests/machine::", False),
+        ("test tests/updates/slots_test.py -- ::", False),
+    ],
+)
+def test_only_a_run_of_everything_is_limited(arguments, expected):
+    assert change_tier.asks_for_all(arguments.split()) == expected
+
+
+def excluded(lab):
+    option = change_tier.exclusion(change_tier.left_out(table.load(), lab))
+    pattern = option.removeprefix("--filter-address-regex=-")
+    names = ("slots", "start", "update", "update_power_cuts", "cluster", "etc", "disks")
+    return [name for name in names if re.search(pattern, f"tests/updates/{name}_test.py:e2e")]
+
+
+def test_the_files_of_other_tiers_are_left_out():
+    assert excluded(Mode.NAMESPACES) == ["slots", "update_power_cuts"]
+    assert "NOT RUN" not in change_tier.summary(change_tier.left_out(table.load(), Mode.NAMESPACES))
+
+
+def test_a_host_without_namespaces_is_told_what_is_slow_and_what_did_not_run():
+    assert excluded(Mode.MACHINES) == ["slots", "update_power_cuts", "etc"]
+    text = change_tier.summary(change_tier.left_out(table.load(), Mode.MACHINES))
+    assert text.startswith("NOT RUN, because this host does not allow namespaces: lab-etc\n")
+    assert "power-cuts" in text.partition("--for stable`: ")[2]
+    slow = change_tier.warning(table.load(), Choice(Mode.MACHINES, "no newuidmap", "install it"))
+    assert re.search(r"because no newuidmap\. .* about \d+ minutes\.\nhint: install it$", slow)
+    assert change_tier.warning(table.load(), Choice(Mode.USER_NAMESPACES)) == ""
+
+
+def selected(option):
+    sign, pattern = re.fullmatch("--filter-address-regex=([-+])(.*)", option).groups()
+    files = ["cli/main_test.py", *(file for check in table.load() for file in check.tests)]
+    return {file for file in files if bool(re.search(pattern, file)) == (sign == "+")}
+
+
+@pytest.mark.parametrize("lab", Mode)
+def test_emulated_machines_run_last_on_a_small_host_and_no_test_is_lost(lab):
+    (whole,) = change_tier.parts(table.load(), lab, 8, kvm=False)
+    assert change_tier.parts(table.load(), lab, 2, kvm=True) == [whole]
+    first, last = map(selected, change_tier.parts(table.load(), lab, 2, kvm=False))
+    assert last == {"tests/machine/start_test.py", "tests/updates/update_test.py"}
+    assert first == selected(whole) - last
+
+
+@pytest.mark.parametrize(
+    ("scripts", "expected"),
+    [
+        (("true", "true"), (0, 0)),
+        (("exit 3", "true"), (3, 1)),
+        (("true", "exit 3"), (3, 0)),
+        (("kill -KILL $$", "true"), (137, 1)),
+    ],
+)
+def test_a_failure_of_either_part_fails_the_run(scripts, expected):
+    assert change_tier.run_in_turn([["/bin/sh", "-c", each] for each in scripts], {}) == expected

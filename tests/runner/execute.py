@@ -1,0 +1,222 @@
+"""Run one check in a process group of its own, with a time limit.
+
+A check finds the release through `STRAKE_SUBJECT`, and leaves consoles and journals in
+`STRAKE_EVIDENCE`. It inherits no variable that names the caller's repository or holds a key.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from release.assurance.qualification.result import Outcome
+from release.signing.keys.policy import FIELD
+from release.source_tree.git import GitError
+from tests.runner import needs, reaper, verdict
+from tests.runner.plan import Job
+from tests.runner.verdict import Verdict
+from tools.buildsystem.interpreter import same_python
+
+LOG = "output.log"
+EVIDENCE = "evidence"
+
+_PRIVATE_VARIABLES = (
+    "STRAKE_BRAND",
+    "STRAKE_CALLER_DIR",
+    "STRAKE_COMMAND",
+    "STRAKE_KEYS",
+    "STRAKE_LAID_OUT_FOR",
+    "STRAKE_PRODUCT",
+    "STRAKE_REPOSITORY",
+    "STRAKE_SUBJECT",
+)
+_CLOUD_PREFIXES = ("AWS_", "AZURE_", "GOOGLE_", "STRAKE_INSTANCE_IDENTITY")
+_PANTS_REPORTS = "dist/test/qualify"
+_TAIL_BYTES = 8192
+_ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
+
+Tick = Callable[[str], None]
+"""Called about once a second with the last line of the check's output."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    """Where checks run, and on what.
+
+    Attributes:
+        root: the source tree that has the checks.
+        brand: the brand's directory, in which its own checks run.
+        source: returns the source tree under test. It may have to check it out first.
+        subject: the directory with `subject.json`, or None to let the checks build the work tree.
+        fields: the values of the placeholders in commands.
+        secrets: the variables that hold keys.
+    """
+
+    root: Path
+    brand: Path
+    source: Callable[[], Path]
+    subject: Path | None = None
+    fields: Mapping[str, str] = field(default_factory=dict)
+    secrets: tuple[str, ...] = ()
+
+    def file_states(self) -> set[tuple[Path, int, int]]:
+        """Return the path, size and modification time of each file under test."""
+        folders = filter(None, map(self.fields.get, ("release", "previous")))
+        paths = (path for folder in folders for path in Path(folder).rglob("*") if path.is_file())
+        return {(path, path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
+
+
+def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
+    """Run a check, and leave its output and its evidence in `directory`."""
+    if lacks := next(filter(None, map(needs.missing, job.row.needs)), ""):
+        return Verdict(Outcome.SKIPPED, lacks)
+    if job.row.release_check == "keys" and setting.subject is None:
+        return Verdict(Outcome.NOT_APPLICABLE, "only a release has its keys checked")
+    try:
+        cwd = setting.brand if job.own else setting.source() if job.tests_source else setting.root
+    except GitError as error:
+        return Verdict(Outcome.SKIPPED, "the host lacks the release's commit", error.message)
+    (directory / EVIDENCE).mkdir(parents=True)
+    reports = cwd / _PANTS_REPORTS if job.tests_source else directory
+    if job.tests_source:
+        shutil.rmtree(reports, ignore_errors=True)
+    argv, log = _arguments(job, setting, cwd, directory), directory / LOG
+    try:
+        process = _start(argv, cwd, _environment(job, setting, cwd, directory), log)
+    except OSError as error:
+        cause = f"{argv[0]}: {_script_problem(cwd / argv[0], error) or error.strerror}"
+        return Verdict(Outcome.SKIPPED, "its program cannot be run", cause)
+    # Our own checks may leave the daemon of Pants, which the next one uses.
+    marker = f"STRAKE_EVIDENCE={directory / EVIDENCE}" if job.own else ""
+    with reaper.watching(process.pid, marker):
+        status = _wait(process, 60 * job.limit_minutes, lambda: tick(_last_line(log)))
+    excerpt = _last_line(log, prefer="error:")
+    if status is None:
+        found = Verdict(Outcome.FAILED, f"it took more than {job.limit_minutes} min", excerpt)
+    elif job.row.tests:
+        found = verdict.of_tests(status, sorted(reports.glob("*.xml")), excerpt)
+    else:
+        found = verdict.of_status(status, excerpt)
+    return verdict.of_consoles(directory / EVIDENCE, job.row.expects) or found
+
+
+def _arguments(job: Job, setting: Setting, cwd: Path, directory: Path) -> list[str]:
+    def filled(words: Sequence[str]) -> list[str]:
+        return [FIELD.sub(lambda name: setting.fields.get(name[1], ""), word) for word in words]
+
+    row, python = job.row, [*same_python(), "-m"]
+    if job.own:
+        return filled(job.own.command)
+    if row.release_check and setting.subject:
+        module = "tests.runner.release_check"
+        return [*python, module, row.release_check, setting.fields["release"]]
+    if row.release_check:
+        return [*python, "cli", row.release_check, "--check"]
+    if row.tests and job.tests_source:
+        return [str(cwd / "pants"), "test", f"--report-dir={_PANTS_REPORTS}", *row.tests]
+    if row.tests:
+        options = ("--import-mode=importlib", "-p", "no:cacheprovider", "-v", "--tb=short")
+        return [*python, "pytest", *options, f"--junitxml={directory / 'junit.xml'}", *row.tests]
+    # Another commit may lock other packages, which only its own launcher installs.
+    program = [*python, "cli"] if cwd == setting.root else [str(cwd / "strake")]
+    # `--brand` takes the directory's name. Without `{release}`, a command tests the work tree.
+    words = filled([word.replace("{brand}", setting.brand.name) for word in row.command])
+    return [*program, *filter(None, words)]
+
+
+def _environment(job: Job, setting: Setting, cwd: Path, directory: Path) -> dict[str, str]:
+    hidden = (*_PRIVATE_VARIABLES, *setting.secrets)
+    env = {name: value for name, value in os.environ.items() if name not in hidden}
+    if not job.own:  # A brand's own check may need its cloud, but ours must not reach the bucket.
+        env = {name: value for name, value in env.items() if not name.startswith(_CLOUD_PREFIXES)}
+    env |= {"STRAKE_EVIDENCE": str(directory / EVIDENCE), "PYTHONUNBUFFERED": "1"}
+    if job.own:
+        env.pop("PYTHONPATH", None)
+    elif cwd != setting.root:
+        env["PANTS_PANTSD"] = "false"  # A daemon would outlive the checkout.
+    if setting.subject and not job.tests_source:
+        env["STRAKE_SUBJECT"] = str(setting.subject)
+    return env
+
+
+def _start(
+    argv: Sequence[str], cwd: Path, env: Mapping[str, str], log: Path
+) -> subprocess.Popen[bytes]:
+    # The output goes to a file, not a pipe, so that a daemon that keeps it open blocks nothing.
+    with log.open("wb") as output:
+        return subprocess.Popen(
+            argv,
+            cwd=cwd,
+            env=env,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+
+
+def _script_problem(program: Path, error: OSError) -> str:
+    """Explain an error that the first line of a script has caused, or return an empty string."""
+    try:
+        with program.open("rb") as file:
+            first = file.readline(_TAIL_BYTES)
+    except OSError:
+        return ""
+    if first.startswith(codecs.BOM_UTF8):
+        return "it starts with a byte order mark"
+    if first.startswith(b"#!") and first.endswith(b"\r\n"):
+        return "it has Windows line endings"
+    if isinstance(error, FileNotFoundError) and first.startswith(b"#!"):
+        return "the interpreter in its first line does not exist"
+    return ""
+
+
+def _wait(process: subprocess.Popen[bytes], limit: float, tick: Callable[[], None]) -> int | None:
+    """Return the exit status, or None after `limit` seconds. No process of the group survives."""
+    deadline = time.monotonic() + limit
+    try:
+        while time.monotonic() < deadline:
+            with suppress(subprocess.TimeoutExpired):
+                return process.wait(1)
+            tick()
+        return None
+    finally:
+        _stop(process)
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    # pytest cleans up only on SIGINT, but a child of a background job ignores that signal.
+    is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN
+    try:
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGTERM if is_ignored else signal.SIGINT)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(reaper.GRACE_S)
+    finally:
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def tail(log: Path) -> list[str]:
+    """Return the last lines of a log, without empty lines and control characters."""
+    with log.open("rb") as file:
+        file.seek(max(0, log.stat().st_size - _TAIL_BYTES))
+        text = _ESCAPE.sub("", file.read().decode("utf-8", "replace"))
+    lines = ["".join(filter(str.isprintable, line)).strip() for line in text.splitlines()]
+    return [line for line in lines if line]
+
+
+def _last_line(log: Path, prefer: str = "") -> str:
+    """Return the last line of a log, or the last one near its end that starts with `prefer`."""
+    lines = tail(log)
+    return ([line for line in lines if line.startswith(prefer)] or lines or [""])[-1]

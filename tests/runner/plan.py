@@ -1,0 +1,117 @@
+"""Choose checks: those that a policy requires, those named, and one host's share. This is pure."""
+
+from __future__ import annotations
+
+import difflib
+import hashlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from release.assurance.qualification.decision import Requirement
+from release.signing.keys.policy import LONG, OwnCheck, QualificationPolicy
+from tests.runner import table
+from tests.runner.errors import QualifyError
+from tests.runner.table import Check, Tier
+
+_OWN_CPU_MINUTES = 5
+_BUILD_MINUTES = 60
+"""The time that a check may spend on a first build."""
+_SLOWDOWN = 5
+"""The factor by which a busy host, or a lab in virtual machines, may slow a check down."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """A row of the table, or a brand's own check together with a row that describes it."""
+
+    row: Check
+    own: OwnCheck | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of the check."""
+        return self.row.name
+
+    @property
+    def requirement(self) -> Requirement:
+        """The check as the gate knows it."""
+        words = self.own.command if self.own else self.row.command
+        is_flag = not self.own and "--previous" in words
+        is_upgrade = is_flag or any("{previous}" in word for word in words)
+        command = hashlib.sha256("\0".join(words).encode()).hexdigest() if self.own else ""
+        return Requirement(self.name, is_upgrade, command)
+
+    @property
+    def tests_source(self) -> bool:
+        """Whether the check tests the source of a release rather than its files."""
+        return self.row.source or self.row.tier is Tier.CHANGE
+
+    @property
+    def limit_minutes(self) -> int:
+        """The time after which the check is stopped and has failed."""
+        if self.own:
+            return self.own.timeout_minutes
+        return _BUILD_MINUTES + _SLOWDOWN * self.row.cpu_minutes
+
+
+def required(policy: QualificationPolicy, channel: str) -> tuple[Job, ...]:
+    """Return the checks that a policy requires for a channel.
+
+    Raises:
+        QualifyError: the policy names an unknown check, or gives its own the name of a row.
+    """
+    rows = {row.name: row for row in table.load()}
+    for check in policy.own:
+        if check.name in rows:
+            raise QualifyError(
+                f"[qualification] of the keyring: there already is a check named {check.name}",
+                "give your own check another name",
+            )
+    for name in (name for rules in policy.channels.values() for name in rules.also):
+        if name not in rows:
+            raise _unknown(name, rows, "[qualification] of the keyring: ")
+    names = {row.name for row in table.required(channel, long=policy.checks == LONG)}
+    names.update(policy.rules(channel).also)
+    listed = (Job(row) for row in rows.values() if row.name in names)
+    return (*listed, *map(_own_job, policy.own_checks(channel)))
+
+
+def named(policy: QualificationPolicy, names: Iterable[str]) -> tuple[Job, ...]:
+    """Return checks by name, whether or not a channel requires them. Raises QualifyError."""
+    known = {job.name: job for job in (*map(Job, table.load()), *map(_own_job, policy.own))}
+    for name in (wanted := dict.fromkeys(names)):
+        if name not in known:
+            raise _unknown(name, known)
+    return tuple(known[name] for name in wanted)
+
+
+def affected(jobs: Sequence[Job], changed_paths: Sequence[str]) -> tuple[Job, ...]:
+    """Return the checks that a change can affect. Any change can affect a brand's own check."""
+    rows = table.affected((job.row for job in jobs if not job.own), changed_paths)
+    return tuple(job for job in jobs if job.row in rows or (job.own and changed_paths))
+
+
+def share(jobs: Sequence[Job], index: int, count: int) -> tuple[Job, ...]:
+    """Return the share of host `index`, from 1, among `count` hosts.
+
+    The shares have about the same CPU time. They depend only on the list, not on what has passed
+    already, so hosts that start at different times still cover every check.
+    """
+    loads, mine = [0] * count, set()
+    for job in sorted(jobs, key=lambda job: (-job.row.cpu_minutes, job.name)):
+        host = loads.index(min(loads))
+        loads[host] += job.row.cpu_minutes
+        if host == index - 1:
+            mine.add(job.name)
+    return tuple(job for job in jobs if job.name in mine)
+
+
+def _own_job(check: OwnCheck) -> Job:
+    minutes = min(check.timeout_minutes, _OWN_CPU_MINUTES)
+    return Job(Check(check.name, Tier.BETA, "A check of the brand.", cpu_minutes=minutes), check)
+
+
+def _unknown(name: str, known: Iterable[str], where: str = "") -> QualifyError:
+    near = difflib.get_close_matches(name, list(known), 3)
+    hint = f"did you mean {' or '.join(near)}?" if near else f"see {table.FILE}"
+    return QualifyError(f"{where}there is no check {name}", hint)

@@ -1,0 +1,53 @@
+"""Run one release check of `release.workflows.cut.checks` on a directory of release files.
+
+python -m tests.runner.release_check NAME DIRECTORY
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from release.manifest import load_manifest
+from release.workflows.cut.checks import DEFERRABLE, ReleaseFiles, errors_in_any_flavor
+from services.lib.cli.exits import report_errors
+
+
+def boot_problems(directory: Path) -> tuple[str, ...]:
+    """Boot the image in `directory` and return the problems found."""
+    # Imported lazily: most commands that import this module boot nothing.
+    from tools.vm.check import boot_check
+    from tools.vm.launch import Options
+    from tools.vm.programs import Programs
+    from tools.vm.tree import materialised
+
+    options = Options(name="release-check")
+    return boot_check(directory, options, Programs(materialised()), notify=_log).problems
+
+
+@report_errors()
+def main(arguments: Sequence[str]) -> int:
+    """Run the check, print its errors, and return the exit status."""
+    name, directory = arguments[0], Path(arguments[1])
+    (check,) = (each for each in DEFERRABLE if each.name == name)
+    manifest = load_manifest(directory)
+    files = ReleaseFiles(directory=directory, manifest=manifest, boot_test=boot_problems)
+
+    def announced(subject: ReleaseFiles) -> Iterator[str]:
+        _log(f"{name}: checking the {subject.variant.title}")
+        return check.run(subject)
+
+    errors = list(errors_in_any_flavor(replace(check, run=announced), files))
+    for text in errors:
+        _log(f"error: {text}")
+    return 1 if errors else 0
+
+
+def _log(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,210 @@
+"""Run the checks that have no result yet, one after another.
+
+    DIRECTORY/results/              one result per finished check
+    DIRECTORY/checks/NAME/TRY/      the output of each try, and the evidence of those that failed
+    DIRECTORY/subject-DIGEST/       the files under test, until the run ends
+    DIRECTORY/junit.xml, report.html
+
+A check that is interrupted leaves no result, so the next run starts it again.
+"""
+
+from __future__ import annotations
+
+import datetime
+import errno
+import hashlib
+import shutil
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from release.assurance.qualification.decision import judge_check, relevant
+from release.assurance.qualification.record import Finding, Record, Status
+from release.assurance.qualification.result import Outcome, Result
+from release.publishing.theme import Theme
+from services.lib.cli.durations import format_age
+from services.lib.runtime import locks
+from tests.runner import logs, progress, report
+from tests.runner.errors import QualifyError
+from tests.runner.execute import EVIDENCE, LOG, Setting, execute, tail
+from tests.runner.ledger import Ledger
+from tests.runner.plan import Job
+from tests.runner.verdict import Verdict
+
+Prepare = Callable[[Path, Sequence[Job]], AbstractContextManager[Setting]]
+"""Lays out the subject in a directory, for the checks that are about to run."""
+
+_SUBJECTS = f"subject-{'?' * 12}"
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """A qualification of one subject for one channel.
+
+    Attributes:
+        title: names the subject and the channel.
+        jobs: the checks that the reports cover.
+        previous: the manifest digest of the destination's current release, if it has one.
+        environment: facts about this host, which go into each result.
+    """
+
+    title: str
+    theme: Theme
+    directory: Path
+    ledger: Ledger
+    jobs: Sequence[Job]
+    clock: Callable[[], datetime.datetime]
+    previous: str = ""
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+    def finding(self, job: Job) -> Finding:
+        """Return the state of a check."""
+        return judge_check(job.requirement, self.ledger.results, self.previous)
+
+    def record(self) -> Record:
+        """Return the state of all checks."""
+        return Record(tuple(map(self.finding, self.jobs)))
+
+    def pending(self, jobs: Sequence[Job], retry: bool) -> list[Job]:
+        """Return the checks that still have to run. One that failed does only with `retry`."""
+        states = {Status.MISSING, Status.SKIPPED, *([Status.FAILED] if retry else [])}
+        return [job for job in jobs if self.finding(job).status in states]
+
+    def complete(self, jobs: Sequence[Job], retry: bool, prepare: Prepare) -> None:
+        """Run the pending checks among `jobs`, and write the reports even if interrupted.
+
+        Raises:
+            QualifyError: another run uses the directory, a disk is full, or a check has changed
+                a cut's files.
+        """
+        pending = self.pending(jobs, retry)
+        with _explaining_full_disk(self.directory), _locked(self.directory):
+            try:
+                if pending:
+                    done = len(jobs) - len(pending)
+                    minutes = sum(job.row.cpu_minutes for job in pending)
+                    progress.log(
+                        f"{self.title}: {len(pending)} of {len(jobs)} checks to run, about "
+                        f"{minutes} min" + (f"; {done} finished earlier" if done else "")
+                    )
+                    self._run_all(pending, prepare)
+                for copies in self.directory.glob(_SUBJECTS):
+                    shutil.rmtree(copies, ignore_errors=True)
+            finally:
+                self.write_reports()
+
+    def add_logs(self, sources: Sequence[Path]) -> None:
+        """Copy the logs from the directories of other runs.
+
+        Raises:
+            QualifyError: another run uses the directory, or a disk is full.
+        """
+        with _explaining_full_disk(self.directory), _locked(self.directory):
+            for source in sources:
+                logs.copy(source, self.directory, (job.name for job in self.jobs))
+
+    def _run_all(self, pending: Sequence[Job], prepare: Prepare) -> None:
+        key = hashlib.sha256(f"{self.ledger.release} {self.previous}".encode()).hexdigest()
+        subject = self.directory / f"subject-{key[:12]}"
+        for stale in set(self.directory.glob(_SUBJECTS)) - {subject}:
+            shutil.rmtree(stale)
+        with ExitStack() as prepared:
+            setting = None
+            for number, job in enumerate(pending, 1):
+                setting = setting or prepared.enter_context(prepare(subject, pending))
+                before = setting.file_states()
+                self._run(job, setting, f"[{number}/{len(pending)}] {job.name}")
+                self.write_reports()
+                if changed := before - setting.file_states():
+                    problem = f"the check {job.name} has changed {min(changed)[0].name}"
+                    if not all(path.is_relative_to(subject) for path, _, _ in changed):
+                        hint = "let it work on a copy, because a cut publishes these files"
+                        raise QualifyError(problem, hint)
+                    progress.log(f"{problem}, so later checks get new copies")
+                    prepared.close()
+                    shutil.rmtree(subject)
+                    setting = None
+
+    def _run(self, job: Job, setting: Setting, label: str) -> None:
+        started, directory = time.monotonic(), logs.next_try(self.directory, job.name)
+        if job.requirement.upgrade and not self.previous:
+            found = Verdict(Outcome.NOT_APPLICABLE, "there is no earlier release to upgrade from")
+        else:
+            progress.log(f"{label}: {job.row.summary}")
+            with progress.running(label) as tick:
+                found = execute(job, setting, directory, tick)
+        seconds = time.monotonic() - started
+        if found.outcome is Outcome.PASSED:
+            shutil.rmtree(directory / EVIDENCE, ignore_errors=True)
+        result = self._add(job, found, round(seconds))
+        cause = f": {result.detail}" if result.detail else ""
+        progress.log(
+            f"{label}: {Status(result.outcome).words}{cause} ({format_age(seconds, prose=True)})"
+        )
+        if found.excerpt:
+            progress.log(f"  {found.excerpt}")
+        if found.outcome is Outcome.FAILED:
+            logs.mark_failed(directory, found.detail)
+            progress.log(f"  its output, consoles and journals are in {directory}")
+
+    def _add(self, job: Job, found: Verdict, seconds: int) -> Result:
+        earlier = relevant(job.requirement, self.ledger.results, self.previous)
+        failures = {key: each for key, each in earlier.items() if each.outcome is Outcome.FAILED}
+        result = Result(
+            check=job.name,
+            outcome=found.outcome,
+            release=self.ledger.release,
+            finished=self.clock(),
+            seconds=seconds,
+            detail=found.detail,
+            previous=self.previous if job.requirement.upgrade else "",
+            environment=self.environment,
+            command=job.requirement.command,
+        )
+        if failures and found.outcome in (Outcome.PASSED, Outcome.RETRIED):
+            times = "once" if len(failures) == 1 else f"{len(failures)} times"
+            detail = f"it had failed {times}: {list(failures.values())[-1].detail}"
+            result = replace(result, outcome=Outcome.RETRIED, detail=detail, retries=(*failures,))
+        said = {(each.outcome, each.detail) for each in earlier.values()}
+        if result.outcome is not Outcome.SKIPPED or (result.outcome, result.detail) not in said:
+            self.ledger.add(result)  # A timer would otherwise add the same skip every day.
+        return result
+
+    def _output_of_failure(self, job: Job) -> str:
+        last = (one / LOG for one in logs.failed_tries(self.directory, job.name)[-1:])
+        return "\n".join(line for log in last if log.is_file() for line in tail(log))
+
+    def write_reports(self) -> None:
+        """Write the reports of the ledger's current results."""
+        rows = []
+        for job in self.jobs:
+            finding = self.finding(job)
+            results = [self.ledger.results[digest] for digest in finding.results]
+            seconds = sum(each.seconds for each in results)
+            output = self._output_of_failure(job) if finding.status is Status.FAILED else ""
+            rows.append(report.Row(finding, job.row.summary, seconds, output))
+        report.write(self.directory, self.title, rows, self.theme)
+
+
+@contextmanager
+def _explaining_full_disk(directory: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT) or error.filename:
+            raise
+        raise QualifyError(
+            f"the disk of {directory} or of the repository is full",
+            "free space, then run the command again to resume",
+        ) from error
+
+
+def _locked(directory: Path) -> AbstractContextManager[int]:
+    directory.mkdir(parents=True, exist_ok=True)
+    busy = QualifyError(
+        f"another qualification is using {directory}",
+        "wait for it to finish, or choose another directory with --output",
+    )
+    return locks.held(directory / ".lock", create=0o666, busy=busy)

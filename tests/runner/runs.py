@@ -1,0 +1,175 @@
+"""Set up a run for each kind of subject: a release, published or staged, and the work tree."""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from release.assurance.qualification.evidence import RESULTS, qualifiers
+from release.contents.artifacts import DEFAULT_BRAND
+from release.manifest import Manifest
+from release.publishing import theme
+from release.repository.statements import INDEX
+from release.signing.keys import KeyDirectory
+from release.source_tree import versions
+from release.source_tree.git import GitError, WorkTree
+from services.lib.release.version import Version
+from services.lib.trust import Session
+from tests.runner import progress, subjects
+from tests.runner.execute import Setting
+from tests.runner.ledger import Ledger, SignedLedger
+from tests.runner.plan import Job
+from tests.runner.runner import Prepare, Run
+from tests.runner.signer import hidden_variables
+from tests.runner.subjects import Published
+from tools.brand import Brand
+from tools.workspace import cache_dir
+
+OUTPUT = Path("dist/qualification")
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """What every run needs.
+
+    Attributes:
+        root: the source tree that has the checks.
+        jobs: the checks that the reports cover.
+        output: the run's directory, or None for one below `dist/qualification`.
+        key: the URI of a signing key that is not in the keyring.
+    """
+
+    root: Path
+    brand: Brand
+    keys: KeyDirectory
+    channel: str
+    jobs: Sequence[Job]
+    clock: Callable[[], datetime.datetime]
+    output: Path | None = None
+    key: str = ""
+
+    def directory(self, subject: object) -> Path:
+        """Return the run's directory."""
+        return self.output or self.root / OUTPUT / f"{self.brand.id}_{subject}"
+
+    def run(self, what: str, ledger: Ledger, previous: str = "") -> Run:
+        """Return the run that adds to a ledger."""
+        title, directory = f"{what} for {self.channel}", ledger.folder.parent
+        look, facts = theme.load(self.brand.directory), _environment(self.root)
+        return Run(title, look, directory, ledger, self.jobs, self.clock, previous, facts)
+
+    def setting(
+        self, source: Callable[[], Path], subject: Path | None, fields: dict[str, str]
+    ) -> Setting:
+        """Return the setting of the checks."""
+        uris = (entry.uri for entry in self.keys.keyring.keys)
+        secrets = hidden_variables((*uris, self.key, self.brand.keys.key_uri))
+        return Setting(self.root, self.brand.directory, source, subject, fields, secrets)
+
+
+def of_published(
+    request: Request, release: Published, location: str
+) -> tuple[Run, SignedLedger, Prepare]:
+    """Set up the run for a release in the repository at `location`. Raises TrustError."""
+
+    def fetch(subject: Path) -> Path:
+        return release.fetch(subject / "release", progress.log)
+
+    return _of_release(request, release.manifest, release.session, fetch, release.commit, location)
+
+
+def of_staged(
+    request: Request, directory: Path, manifest: Manifest, session: Session | None
+) -> tuple[Run, SignedLedger, Prepare]:
+    """Set up the run for the staged files of a cut. `session` is None before the first release."""
+    head = WorkTree(request.root).head
+    return _of_release(request, manifest, session, lambda _: directory, head, "")
+
+
+def of_work_tree(
+    request: Request, build: Callable[[tuple[str, ...]], object]
+) -> tuple[Run, Prepare]:
+    """Set up the run for the work tree. Its results are unsigned, and last until a file changes.
+
+    Raises:
+        GitError: the tree is not a git repository.
+    """
+    root = request.root
+    ledger = Ledger(request.directory("work-tree"), subjects.work_tree_digest(WorkTree(root)))
+
+    @contextmanager
+    def prepare(subject: Path, pending: Sequence[Job]) -> Iterator[Setting]:
+        # By themselves, the checks of the table build only the default brand.
+        is_default = request.brand.directory.name == DEFAULT_BRAND
+        if any(job.own or not (is_default or job.tests_source) for job in pending):
+            manifest = subjects.stage_work_tree(root, request.brand, subject / "release", build)
+            fields = subjects.describe(subject, subject / "release", manifest, request.channel)
+            yield request.setting(lambda: root, subject, fields)
+        else:
+            fields = {"version": str(versions.load(root).version), "brand": request.brand.id}
+            yield request.setting(lambda: root, None, {**fields, "channel": request.channel})
+
+    return request.run("the work tree", ledger), prepare
+
+
+def _of_release(
+    request: Request,
+    manifest: Manifest,
+    session: Session | None,
+    fetch: Callable[[Path], Path],
+    commit: Callable[[], str],
+    location: str,
+) -> tuple[Run, SignedLedger, Prepare]:
+    version, directory = manifest.version, request.directory(manifest.version)
+    published = _listed_results(session, version) if session and location else ()
+    ledger = SignedLedger(directory, manifest, published, qualifiers(request.keys))
+    before = subjects.previous(session, request.channel, version) if session else None
+
+    @contextmanager
+    def prepare(subject: Path, pending: Sequence[Job]) -> Iterator[Setting]:
+        release = fetch(subject)
+        wanted = before if any(map(_may_read_previous, pending)) else None
+        fields = subjects.describe(
+            subject,
+            release,
+            manifest,
+            request.channel,
+            before=wanted.fetch(subject / "previous", progress.log) if wanted else None,
+            repository=location,
+            root=request.keys.complete_roots()[-1].to_bytes(),
+        )
+        # Not below the source tree, where Pants would find the build root of that tree.
+        clone = cache_dir() / "qualify" / hashlib.sha256(bytes(directory)).hexdigest()[:12]
+        tree, brand = WorkTree(request.root), request.brand.directory.name
+        with subjects.checkout(tree, commit, brand, clone) as source:
+            yield request.setting(source, subject, fields)
+
+    previous = before.manifest.digest if before else ""
+    return request.run(str(version), ledger, previous), ledger, prepare
+
+
+def _listed_results(session: Session, version: Version) -> Iterator[tuple[str, bytes]]:
+    def fetch(path: str, limit: int) -> bytes | None:
+        data = session.unsigned(path, limit)
+        if data is None and path != RESULTS.path(version, INDEX):
+            progress.log(f"warning: {path} is missing, and may have been a failure")
+        return data
+
+    return RESULTS.fetch(version, fetch)
+
+
+def _may_read_previous(job: Job) -> bool:
+    return job.requirement.upgrade or not (job.row.short or job.tests_source)
+
+
+def _environment(root: Path) -> dict[str, str]:
+    facts = {"accelerator": "kvm" if os.access("/dev/kvm", os.R_OK | os.W_OK) else "tcg"}
+    with suppress(GitError):
+        tree = WorkTree(root)
+        facts["checks"] = tree.head() + ("-dirty" if tree.uncommitted() else "")
+    return facts

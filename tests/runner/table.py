@@ -1,0 +1,146 @@
+"""The table of checks in `checks.toml`, which pytest, `./strake try` and `./strake qualify` read.
+
+The file's opening comment describes a row.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from functools import cache
+from pathlib import Path
+
+from services.lib.errors import StrakeError
+from services.lib.text import textfile, toml
+from tests.runner.needs import NEEDS
+
+FILE = Path(__file__).parents[1] / "checks.toml"
+
+
+class TableError(StrakeError):
+    """The table of checks is invalid."""
+
+
+class Tier(StrEnum):
+    """When a check runs: on every change, or before a release enters a channel."""
+
+    CHANGE = "change"
+    BETA = "beta"
+    STABLE = "stable"
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A row of the table. It has exactly one of `command`, `tests` and `release_check`."""
+
+    name: str
+    tier: Tier
+    summary: str
+    group: str = ""
+    needs: tuple[str, ...] = ()
+    cpu_minutes: int = 1
+    paths: tuple[str, ...] = ()
+    short: bool = False
+    optional: bool = False
+    source: bool = False
+    expects: tuple[str, ...] = ()
+    command: tuple[str, ...] = ()
+    tests: tuple[str, ...] = ()
+    release_check: str = ""
+
+
+@cache
+def load() -> tuple[Check, ...]:
+    """Return the rows of the table, in order. Raises TableError."""
+    return parse(textfile.read(FILE))
+
+
+def parse(text: str) -> tuple[Check, ...]:
+    """Parse a table of checks. Raises TableError."""
+    with toml.parse(text, FILE.name, TableError) as top:
+        areas = top.table("areas")
+        rows = top.table_array("check", "name", required=True)
+        checks = tuple(_check(row, areas) for row in rows)
+        names = [check.name for check in checks]
+        if repeated := sorted({name for name in names if names.count(name) > 1}):
+            top.fail(f"more than one check is named {repeated[0]}")
+    return checks
+
+
+def _check(row: toml.Table, areas: toml.Table) -> Check:
+    def strings(key: str, *allowed: str) -> tuple[str, ...]:
+        return row.strings(key, _one_of(allowed) if allowed else toml.NON_EMPTY, default=())
+
+    if sum(key in row for key in ("command", "tests", "release_check")) != 1:
+        row.fail("needs exactly one of command, tests and release_check")
+    tests = strings("tests")
+    return Check(
+        name=row.string("name", toml.StringFormat("[a-z][a-z0-9-]*", "a lowercase name")),
+        tier=Tier(row.string("tier", _one_of(Tier))),
+        summary=row.string("summary"),
+        group=row.string("group"),
+        needs=strings("needs", *NEEDS),
+        cpu_minutes=row.integer("cpu_minutes", minimum=1),
+        paths=(
+            *(path for area in ("all", *strings("areas")) for path in areas.strings(area)),
+            *strings("paths"),
+            *tests,
+        ),
+        short="short" in row and row.boolean("short"),
+        optional="optional" in row and row.boolean("optional"),
+        source="source" in row and row.boolean("source"),
+        expects=strings("expects", "panic", "denial"),
+        command=tuple(shlex.split(row.string("command", default=""))),
+        tests=tests,
+        release_check=row.string("release_check", default=""),
+    )
+
+
+def _one_of(values: Iterable[str]) -> toml.StringFormat:
+    listed = tuple(values)
+    return toml.StringFormat("|".join(listed), f"one of {', '.join(listed)}")
+
+
+def required(channel: str, *, long: bool) -> tuple[Check, ...]:
+    """Return the checks that a release must pass to enter `channel`.
+
+    Alpha requires none. A channel that the table does not know requires all that stable does.
+    Without `long`, only the short list counts. An optional check is in neither list.
+    """
+    tiers = {"alpha": (), "beta": (Tier.BETA,)}.get(channel, (Tier.BETA, Tier.STABLE))
+    listed = (check for check in load() if check.tier in tiers and not check.optional)
+    return tuple(check for check in listed if long or check.short)
+
+
+def affected(checks: Iterable[Check], changed_paths: Iterable[str]) -> tuple[Check, ...]:
+    """Return the checks that a change to these files can affect.
+
+    A unit test affects only a check that names it. A file that no row knows affects every check.
+    """
+    checks = tuple(checks)
+    known = {pattern for check in load() for pattern in check.paths}
+    found: set[str] = set()
+    for path in changed_paths:
+        if path.endswith("_test.py"):
+            found.update(check.name for check in checks if _runs_test(check, path))
+        elif _matches(path, known):
+            found.update(check.name for check in checks if _matches(path, check.paths))
+        elif not path.endswith(".md") and not path.startswith("docs/"):
+            return checks
+    return tuple(check for check in checks if check.name in found)
+
+
+def _runs_test(check: Check, path: str) -> bool:
+    return path in check.tests or (
+        check.source and bool(check.tests) and _matches(path, check.paths)
+    )
+
+
+def _matches(path: str, patterns: Iterable[str]) -> bool:
+    return any(
+        path.startswith(pattern) if pattern.endswith("/") else fnmatchcase(path, pattern)
+        for pattern in patterns
+    )

@@ -1,0 +1,90 @@
+"""An emulated server for the metal flavor: its devices, its storage config, and checks of both."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from tests.harness.scenario.shell import expect_output
+from tools.vm import VirtualMachine
+
+NIC = "igb"
+MIRRORS = ("mirror-a", "mirror-b")
+_DISK_BYTES = 512 << 20
+
+CONFIG = """\
+variant: fcos
+version: 1.5.0
+storage:
+  disks:
+    - device: /dev/disk/by-id/virtio-mirror-a
+      wipe_table: true
+      partitions: [{label: mirror-a}]
+    - device: /dev/disk/by-id/virtio-mirror-b
+      wipe_table: true
+      partitions: [{label: mirror-b}]
+  raid:
+    - name: data
+      level: raid1
+      options: [--assume-clean]
+      devices: [/dev/disk/by-partlabel/mirror-a, /dev/disk/by-partlabel/mirror-b]
+  filesystems:
+    - {device: /dev/md/data, format: xfs, path: /var/data, with_mount_unit: true}
+    - device: /dev/disk/by-id/wwn-0x5000c50000000001
+      format: btrfs
+      path: /var/archive
+      with_mount_unit: true
+  files:
+    - {path: /var/data/marker, contents: {inline: mirrored}}
+"""
+"""RAID 1 with XFS, and Btrfs on the disk of the RAID controller."""
+
+IMPORT_IMAGE = (
+    "tar -C / -c bin lib lib64 usr/bin/sh usr/bin/dash usr/bin/cat"
+    " usr/lib64/ld-linux-x86-64.so.2 usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2"
+    " usr/lib/x86_64-linux-gnu/libc.so.6 | podman import --quiet - localhost/tiny"
+)
+
+
+def drive(path: Path, size: int = _DISK_BYTES) -> tuple[str, str]:
+    """Return the QEMU arguments for a raw disk that is named after its file, and create it."""
+    if not path.exists():
+        path.touch()
+        os.truncate(path, size)
+    file = str(path).replace(",", ",,")
+    return "-drive", f"if=none,id={path.stem},format=raw,cache=unsafe,file={file}"
+
+
+def devices(directory: Path, mirrors: tuple[str, ...] = MIRRORS) -> Iterator[str]:
+    """Yield the QEMU arguments for a USB keyboard, a MegaRAID with a disk, and further disks."""
+    yield from ("-device", "qemu-xhci,id=keyboard", "-device", "usb-kbd,bus=keyboard.0")
+    yield from ("-device", "megasas-gen2,id=raid", *drive(directory / "archive.raw"))
+    yield from ("-device", "scsi-hd,bus=raid.0,drive=archive,wwn=0x5000c50000000001")
+    for name in mirrors:
+        yield from drive(directory / f"{name}.raw")
+        yield from ("-device", f"virtio-blk-pci,drive={name},serial={name}")
+
+
+def check_kernel(machine: VirtualMachine) -> None:
+    """Check the kernel's protections, and the drivers of the devices."""
+    for script, expected in (
+        ("grep -o '\\[.*\\]' /sys/kernel/security/lockdown", "[integrity]"),
+        ("cat /sys/fs/selinux/enforce", "1"),
+        ("cat /proc/sys/kernel/tainted", "0"),
+        ("cat /sys/class/watchdog/watchdog0/identity", "iTCO_wdt"),
+        ("ls /sys/kernel/btf/vmlinux", "/sys/kernel/btf/vmlinux"),
+        ("basename $(readlink /sys/class/net/e*/device/driver)", NIC),
+        ("cat /sys/class/scsi_host/*/proc_name | grep megaraid", "megaraid_sas"),
+        ("grep -c 'Name=.*USB Keyboard' /proc/bus/input/devices", "1"),
+    ):
+        expect_output(machine, script, expected)
+
+
+def check_storage(machine: VirtualMachine, mirrors: str = "[UU]") -> None:
+    """Check that the file systems of `CONFIG` are mounted. `mirrors` is the state of the array."""
+    expect_output(
+        machine, "findmnt -no FSTYPE /var/data; findmnt -no FSTYPE /var/archive", "xfs btrfs"
+    )
+    expect_output(machine, "cat /var/data/marker", "mirrored")
+    expect_output(machine, "grep -o '\\[[U_]*\\]' /proc/mdstat", mirrors)

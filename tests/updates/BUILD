@@ -1,0 +1,16 @@
+python_sources()
+
+python_test_utils(name="conftest")
+
+python_tests(
+    name="tests",
+    sources=["power_cuts_test.py", "previous_test.py", "upgrade_test.py"],
+    batch_compatibility_tag="unit",
+)
+
+lab_tests(name="labs", sources=["etc_test.py", "reboots_test.py", "update_settings_test.py"])
+
+machine_tests(
+    name="machines",
+    sources=["slots_test.py", "update_pin_test.py", "update_power_cuts_test.py", "update_test.py"],
+)

@@ -1,0 +1,109 @@
+"""Update a machine with data from a channel's current release to the subject, and roll it back.
+
+This is the update that the channel's machines make after a promotion. Both releases are the
+published files. They come from the real repository, which the machine verifies with the root that
+it pins. If that has not published the subject yet, as during a direct cut into the channel, a
+temporary repository offers the same files.
+"""
+
+from __future__ import annotations
+
+import datetime
+
+from services.lib import trust
+from services.lib.release.version import Version
+from services.lib.trust.layout import Channel, Offer
+from tests.harness.releases.derived import policy_key
+from tests.harness.releases.repository import CHANNEL, republish
+from tests.harness.scenario import machines
+from tests.harness.scenario.context import Context
+from tests.harness.scenario.machines import UPDATE_CONF, UpdateSetup
+from tests.harness.scenario.shell import output
+from tests.harness.under_test import IMAGE, NotApplicable, PublishedSubject
+from tests.harness.used_machine import FEATURES, Feature, Generation
+from tests.storage import encrypted_machine
+from tests.updates.upgrade import UsedMachine, for_used_machine, possible
+from tools.vm import Image, VirtualMachine
+from tools.vm.prompt import LOGIN
+
+_NAME = "upgrade"
+_ENCRYPTED_STATE = Feature(
+    "an encrypted STATE that the TPM unlocks",
+    "",
+    f"""
+    [ "$(findmnt -no SOURCE /state)" = /dev/mapper/state ]
+    [ "$(cat /etc/secret)" = '{encrypted_machine.SECRET}' ]
+    strakectl encryption status --json | grep -E '"unlocked_by": ?"tpm"'
+    """,
+)
+
+
+def run(context: Context, *, encrypted: bool) -> None:
+    """Run the scenario.
+
+    Raises:
+        NotApplicable: there is no previous release from which a machine could make this update.
+    """
+    new, old = context.subject, context.subject.previous()
+    assert isinstance(new, PublishedSubject) and isinstance(old, PublishedSubject)
+    if old.version == new.version:
+        raise NotApplicable(f"{new} is already the current release of {new.channel}")
+    if encrypted and policy_key(old.file(IMAGE, "strake.efi").read_bytes()) is None:
+        raise NotApplicable(f"{old} cannot encrypt STATE")
+    setup, old_channel = choose_setup(context, Image.load(old.outputs(IMAGE)), old, new)
+    features = [feature for feature in FEATURES if not feature.is_slow]
+    if encrypted:
+        setup = encrypted_machine.with_tpm(setup, _NAME, encrypted_machine.BOOT_DEVICE)
+        features.insert(0, _ENCRYPTED_STATE)
+
+    context.log(f"booting {old}")
+    with for_used_machine(setup).machine(_NAME, fresh=True) as machine:
+        machines.expect_version(_wait_booted(machine, 0), old.version)
+        is_earlier = machine.ssh("strakectl extension --help", check=False).returncode != 0
+        first = Generation.EARLIER if is_earlier else Generation.THIS
+        used = UsedMachine(machine, possible(features, first), context.log, _wait_booted)
+        _follow(machine, old_channel)  # which has the old release's extensions
+        used.set_up(first, old.file("os/image:docker-sysext", "docker.raw") if is_earlier else None)
+        _follow(machine, setup.channel)
+        used.step("update", f"strakectl update --to {new.version}", new.version, Generation.THIS)
+        used.step("rollback", "strakectl rollback", old.version, first)
+        context.log(machine.ssh("strakectl history").text)
+
+
+def choose_setup(
+    context: Context, image: Image, old: PublishedSubject, new: PublishedSubject
+) -> tuple[UpdateSetup, str]:
+    """Return the setup of a machine on a channel with `new`, and a channel that has `old`."""
+    if new.repository and new.root and new.repository.is_dir():
+        root, source = new.root.read_bytes(), trust.Source.at(str(new.repository))
+        now = datetime.datetime.now(datetime.UTC)
+        with trust.session(context.work / "trust", root, source, now) as session:
+            channels = {name: session.channel(name) for name in session.channel_names()}
+        with_old, with_new = _offers(channels, old), _offers(channels, new)
+        if with_old and with_new:
+            channel, offer = next(iter(with_new.items()))
+            if offer.floor is not None and offer.floor > old.version:
+                raise NotApplicable(f"{old} is older than {offer.floor}, the minimum for {new}")
+            context.log(f"serving {new.repository}, whose channel {channel} has {new}")
+            server = context.serve(new.repository, root)
+            return context.update_setup(image, server=server, channel=channel), [*with_old][-1]
+    context.log(f"publishing the files of {old} and {new} in a temporary repository")
+    republish((old.directory, new.directory), context.keys, context.work)
+    return context.update_setup(image), CHANNEL
+
+
+def _offers(channels: dict[str, Channel], release: PublishedSubject) -> dict[str, Offer]:
+    """Return the offers of exactly this release, by channel."""
+    found = ((name, channel.offer(release.version)) for name, channel in channels.items())
+    digest = release.manifest.digest
+    return {name: offer for name, offer in found if offer and offer.manifest.sha256 == digest}
+
+
+def _follow(machine: VirtualMachine, channel: str) -> None:
+    output(machine, f"sed -i 's/^GROUP=.*/GROUP={channel}/' {UPDATE_CONF}")
+
+
+def _wait_booted(machine: VirtualMachine, since: int) -> Version:
+    """Wait for a boot, but fail at once if it panics or asks for the recovery key."""
+    encrypted_machine.wait_console(machine, LOGIN, since)
+    return machines.wait_booted(machine, since)

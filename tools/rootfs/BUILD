@@ -1,6 +1,0 @@
-python_sources()
-
-python_tests(
-    name="tests",
-    dependencies=["os/image:data", "os/packages/arm64:lock", "os/packages:lock", "os/rootfs:data"],
-)
