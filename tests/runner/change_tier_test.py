@@ -26,8 +26,12 @@ def test_only_a_run_of_everything_is_limited(arguments, expected):
 def excluded(lab):
     option = change_tier.exclusion(change_tier.left_out(table.load(), lab))
     pattern = option.removeprefix("--filter-address-regex=-")
-    names = ("slots", "start", "update", "update_power_cuts", "cluster", "etc", "disks")
-    return [name for name in names if re.search(pattern, f"tests/updates/{name}_test.py:e2e")]
+    files = {
+        name: f"tests/updates/{name}_test.py"
+        for name in ("slots", "update", "update_power_cuts", "etc", "power_cuts")
+    }
+    files |= {"start": "tests/machine/start_test.py", "failover": "tests/clusters/failover_test.py"}
+    return [name for name, file in files.items() if re.search(pattern, f"{file}:e2e")]
 
 
 def test_the_files_of_other_tiers_are_left_out():

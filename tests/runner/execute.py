@@ -15,13 +15,13 @@ import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from release.assurance.qualification.result import Outcome
 from release.signing.keys.policy import FIELD
 from release.source_tree.git import GitError
-from tests.runner import needs, reaper, verdict
+from tests.runner import needs, reaper, table, verdict
 from tests.runner.plan import Job
 from tests.runner.verdict import Verdict
 from tools.buildsystem.interpreter import same_python
@@ -85,6 +85,11 @@ def execute(job: Job, setting: Setting, directory: Path, tick: Tick) -> Verdict:
         cwd = setting.brand if job.own else setting.source() if job.tests_source else setting.root
     except GitError as error:
         return Verdict(Outcome.SKIPPED, "the host lacks the release's commit", error.message)
+    if job.tests_source and cwd != setting.root:
+        row = table.as_defined_in(cwd, job.row)
+        if row is None:
+            return Verdict(Outcome.NOT_APPLICABLE, "the release's source does not have this check")
+        job = replace(job, row=row)
     (directory / EVIDENCE).mkdir(parents=True)
     reports = cwd / _PANTS_REPORTS if job.tests_source else directory
     if job.tests_source:

@@ -159,3 +159,27 @@ def test_pants_runs_tests_of_the_source_in_its_checkout(tmp_path, cases, outcome
     setting = Setting(tmp_path, tmp_path, lambda: source, subject=tmp_path)
     assert execute(job, setting, tmp_path / "1", lambda _: None).outcome == outcome
     assert (tmp_path / "1" / LOG).read_text() == "test a_test.py:\n"
+
+
+@pytest.mark.parametrize("table", ["tests/checks.toml", "qa/qualification/checks.toml"])
+@pytest.mark.parametrize(
+    ("definition", "last_argument"),
+    [('tests = ["then/a_test.py"]', "then/a_test.py"), ('command = "try then"', "then")],
+)
+def test_a_check_of_the_source_runs_as_the_releases_commit_defines_it(
+    tmp_path, table, definition, last_argument
+):
+    source = tmp_path / "source"
+    (source / table).parent.mkdir(parents=True)
+    (source / table).write_text(f'[[check]]\nname = "a"\nlater_key = 1\n{definition}\n')
+    for launcher in (source / "pants", source / "strake"):
+        launcher.write_text('#!/bin/sh\necho "$@"\n')
+        launcher.chmod(0o755)
+
+    def run(name):
+        job = Job(Check(name, Tier.BETA, "", source=True, tests=("now/a_test.py",)))
+        return execute(job, Setting(tmp_path, tmp_path, lambda: source), tmp_path / name, print)
+
+    run("a")
+    assert (tmp_path / "a" / LOG).read_text().split()[-1] == last_argument
+    assert run("newer").outcome is Outcome.NOT_APPLICABLE

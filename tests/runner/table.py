@@ -6,8 +6,9 @@ The file's opening comment describes a row.
 from __future__ import annotations
 
 import shlex
+import tomllib
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
 from functools import cache
@@ -18,6 +19,8 @@ from services.lib.text import textfile, toml
 from tests.runner.needs import NEEDS
 
 FILE = Path(__file__).parents[1] / "checks.toml"
+_PATHS_IN_TREES = ("tests/checks.toml", "qa/qualification/checks.toml")
+"""Where a source tree has its table: today, and in earlier releases."""
 
 
 class TableError(StrakeError):
@@ -68,6 +71,29 @@ def parse(text: str) -> tuple[Check, ...]:
         if repeated := sorted({name for name in names if names.count(name) > 1}):
             top.fail(f"more than one check is named {repeated[0]}")
     return checks
+
+
+def as_defined_in(tree: Path, check: Check) -> Check | None:
+    """Return a check with the command or the test files that another source tree gives it.
+
+    Return None if that tree's table lacks the check. A tree without a table gets the check
+    unchanged. Other keys are not read, since a later table may have some that this one rejects.
+
+    Raises:
+        TableError: that tree's table is invalid.
+    """
+    file = next((tree / path for path in _PATHS_IN_TREES if (tree / path).is_file()), None)
+    if file is None:
+        return check
+    try:
+        rows = {row["name"]: row for row in tomllib.loads(textfile.read(file, TableError))["check"]}
+        if (row := rows.get(check.name)) is None:
+            return None
+        if "tests" in row:
+            return replace(check, command=(), tests=tuple(row["tests"]))
+        return replace(check, command=tuple(shlex.split(row["command"])), tests=())
+    except (KeyError, TypeError, ValueError) as error:
+        raise TableError(f"{file} is not a table of checks: {error}") from error
 
 
 def _check(row: toml.Table, areas: toml.Table) -> Check:
