@@ -9,6 +9,10 @@ The rules only declare the inputs and outputs of sandboxes. The work is done in 
 - `protobuf`: Python code generation for `protobuf_source(s)`, with protoc from a locked wheel.
 - `compiled`: `compiled_modules`, a library built with mypyc.
 - `ruff_format`: `ruff format` for the lint and fmt goals.
+- `script_lint`: ShellCheck and ESLint for the lint goal.
+- `container` and `container_target`: `container_image`, an image that is built as a step.
+- `suite_inputs`: `source_tree` and `test_suites`, for tests that read the tree or run other tests.
+- `remote`: the options that send steps to a worker.
 - `layout`: pure functions for the sandbox layout. It does not import Pants.
 - `register`: the plugin's entry point.
 

@@ -8,7 +8,17 @@ from pants.engine.rules import Rule
 from pants.engine.target import Target
 from pants.engine.unions import UnionRule
 
-from strake import compiled, container, packages, protobuf, ruff_format, step, suite_inputs, wheels
+from strake import (
+    compiled,
+    container,
+    packages,
+    protobuf,
+    ruff_format,
+    script_lint,
+    step,
+    suite_inputs,
+    wheels,
+)
 from strake.container_target import ContainerImage
 from strake.optional_files import OptionalFiles
 from strake.target_types import StrakeStep
@@ -36,5 +46,6 @@ def rules() -> Iterable[Rule | UnionRule]:
         *suite_inputs.rules(),
         *protobuf.rules(),
         *ruff_format.rules(),
+        *script_lint.rules(),
         *wheels.rules(),
     ]

@@ -1,4 +1,4 @@
-"""Node.js and npm packages for tests, pinned by version and digest."""
+"""Node.js and npm packages for tests and linters, pinned by version and digest."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ def _installed() -> Path:
 
     def install(staging: Path) -> None:
         # The interpreter that runs the tests has no pip.
-        run([sys.executable, "-m", "venv", staging], base=os.environ, timeout=_INSTALL_TIMEOUT_S)
+        python = Path(
+            sys.executable
+        ).resolve()  # The link may be in a sandbox, which does not last.
+        run([python, "-m", "venv", staging], base=os.environ, timeout=_INSTALL_TIMEOUT_S)
         pip = (staging / "bin/python", "-m", "pip", "install", "-qq", "--only-binary", ":all:")
         locked = ("--require-hashes", "--no-deps", "-r", _LOCK)
         run([*pip, *locked], base=os.environ, timeout=_INSTALL_TIMEOUT_S)
@@ -56,7 +59,12 @@ def npm_packages(source: Path, target: Path) -> None:
         shutil.copy(path, target)
     flags = ("--ignore-scripts", "--no-audit", "--no-fund")
     done = _npm("ci", *flags, "--prefix", target, timeout=_INSTALL_TIMEOUT_S)
-    assert done.returncode == 0, f"npm ci failed: {done.stderr.decode()}"
+    if done.returncode:
+        raise StrakeError(
+            f"npm ci failed: {done.stderr.decode(errors='replace').strip()}",
+            "check that this host can reach npm's registry",
+            command="./strake doctor",
+        )
 
 
 def check_registry() -> None:
