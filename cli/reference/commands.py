@@ -54,11 +54,11 @@ def pages(root: Path, strake: click.Command) -> Iterator[tuple[str, str]]:
     yield "strakectl", _page("strakectl", about, _strakectl_help(root))
     for name, program in PROGRAMS.items():
         about = f"{program.summary} In a clone, run it as `./strake run {name}`."
-        help_of = partial(_program_help, name, program, {})
+        help_of = partial(program_help, name, program, {})
         unlisted = (_walk(help_of, words) for words in _UNLISTED.get(name, ()))
         text = _page(name, about, chain(_walk(help_of), *unlisted))
         yield name, text + (_etcd_flags(root) if name == "etcd" else "")
-    v2_help = partial(_program_help, "etcdctl", PROGRAMS["etcdctl"], {"ETCDCTL_API": "2"})
+    v2_help = partial(program_help, "etcdctl", PROGRAMS["etcdctl"], {"ETCDCTL_API": "2"})
     about = "These are the commands of the v2 API, which `ETCDCTL_API=2` selects."
     yield "etcdctl-v2", _page("etcdctl", about, _walk(v2_help), "etcdctl for v2")
     for name in _ON_MACHINES:
@@ -133,7 +133,8 @@ def _click_help(
                 yield from _click_help(found, each, context)
 
 
-def _program_help(name: str, program: Program, env: dict[str, str], words: Words) -> str:
+def program_help(name: str, program: Program, env: dict[str, str], words: Words) -> str:
+    """Return the help of a program's subcommand. Raises GenerateError if the program fails."""
     main = importlib.import_module(program.module).main
     return _output([name, *words, "--help"], lambda: main(sys.argv[1:]), **env)
 

@@ -1,0 +1,5 @@
+python_sources()
+
+files(name="lists", sources=["*.txt"])
+
+python_tests(name="tests", dependencies=[":lists", "//:docs", *IMAGE_SERVICES])
