@@ -15,11 +15,6 @@ python_test_utils(name="conftest", sources=["conftest.py"])
 
 # For the test that cuts a release from a copy of this tree.
 source_tree(name="tree", sources=["**", "!docs/**/*.md", "!README.md"])
-# For the test that every scenario, end-to-end test and build step is in a tier.
-source_tree(
-    name="build-files",
-    sources=["**/BUILD", "**/*_test.py", "build-support/*macros.py"],
-)
 # For the test of the order of imports, which also covers modules that nothing imports.
 source_tree(
     name="python-files",

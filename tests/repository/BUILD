@@ -18,6 +18,8 @@ test_suites(
     directories=["services/config/sources", "services/containers/daemon", "services/lib"],
 )
 
+test_suites(name="all-tests", directories=["cli", "release", "services", "tests", "tools"])
+
 python_tests(
     name="tests",
     overrides={
@@ -35,6 +37,6 @@ python_tests(
         "shadowing_test.py": {
             "dependencies": ["3rdparty/python:default", "3rdparty/python:locks"],
         },
-        "tiers_test.py": {"dependencies": ["//:build-files"]},
+        "tiers_test.py": {"dependencies": [":all-tests", "//:docs", "//:tree"]},
     },
 )

@@ -1,6 +1,12 @@
-"""Every scenario, end-to-end test and build step is in a tier of the table of checks."""
+"""Every scenario, end-to-end test and build step is in a tier of the table of checks.
 
+Most checks run only before a release, so these tests also find those that could not even start.
+"""
+
+import ast
 import os
+import re
+import sys
 from pathlib import Path
 
 import click
@@ -10,11 +16,20 @@ from cli.commands.testing.torture import torture
 from cli.commands.testing.try_ import try_
 from cli.hints import resolve_command
 from release.workflows.cut.checks import CHECKS as RELEASE_CHECKS
+from services.lib.proc import run
 from tests.runner import table
 
 ROOT = Path("source-tree") if Path("source-tree").is_dir() else Path()
 CHECKS = table.load()
 LISTED = {file for check in CHECKS for file in check.tests}
+MADE_BY_CHECKS = (
+    "os/brands/acme",
+    "tests/repository/remote:demo",
+    "tools/helper.py",
+    "tools/part.py",
+    "tools/program.py",
+)
+"""Names that exist only in the trees that checks create."""
 
 
 class Symbols(dict):
@@ -116,3 +131,73 @@ def test_every_build_step_is_in_a_tier(targets):
     assert len(steps) > 30
     # A vendor's brand repeats the default brand's steps, and its cut builds them.
     assert {step for step in steps - built if not step.startswith("os/brands/")} == set()
+
+
+def test_every_test_file_of_the_table_can_be_collected():
+    options = ("--collect-only", "-q", "--assert=plain", "-p", "no:cacheprovider")
+    argv = [sys.executable, "-m", "pytest", "--import-mode=importlib", *options, *sorted(LISTED)]
+    done = run(argv, base=os.environ, check=False)
+    assert done.returncode == 0, done.text[-5000:] + done.stderr.decode()
+    assert LISTED - set(re.findall(r"(?m)^(\S+?)::", done.text)) == set()
+
+
+def test_the_paths_of_the_table_exist():
+    patterns = {pattern for check in CHECKS for pattern in check.paths}
+    assert len(patterns) > 80
+    assert {pattern for pattern in patterns if not path_exists(pattern)} == set()
+
+
+def test_the_modules_paths_and_targets_that_checks_name_exist(targets):
+    sources = (path for top in ("cli", "tests") for path in (ROOT / top).rglob("*.py"))
+    files = {path for path in sources if not path.stem.endswith(("_test", "testkit"))}
+    files |= {Path(file) for file in LISTED if file.startswith("tests/")}
+    named = {(str(file), word) for file in files for word in names_in(file)}
+    named |= {(check.name, word) for check in CHECKS for word in check.command}
+    assert len(named) > 1000
+    assert sorted((where, word) for where, word in named if is_missing(word, targets)) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("tests.runner.release_check", False),
+        ("tests.runner.gone", True),
+        ("os/image:strake", False),
+        ("os/image:gone", True),
+        ("tests/bench/results.json", False),
+        ("tests/bench/gone.json", True),
+    ],
+)
+def test_a_missing_name_is_noticed(targets, name, expected):
+    assert is_missing(name, targets) == expected
+
+
+def names_in(file):
+    """Yield a module's strings and imports, including the imports inside functions."""
+    for node in ast.walk(ast.parse(file.read_bytes())):
+        if isinstance(node, ast.JoinedStr):
+            node.values = []  # The parts of an f-string are not whole names.
+        elif isinstance(node, ast.ImportFrom):
+            yield node.module
+        elif isinstance(node, ast.Constant) and isinstance(node.value, str):
+            yield node.value
+
+
+def is_missing(name, targets):
+    """Return whether a string has the form of one of our names, but names nothing."""
+    top = "(3rdparty|build-support|cli|os|release|services|tests|tools)"
+    if name.startswith(MADE_BY_CHECKS):
+        return False
+    if re.fullmatch(rf"{top}(/[\w-]+)*:[\w-]*\w", name):
+        return name not in targets
+    if re.fullmatch(rf"{top}(/[\w.-]+)+", name):
+        return not (path_exists(name) or path_exists(f"docs/{name}"))
+    if re.fullmatch(rf"{top}(\.\w+){{2,}}", name):
+        path = name.replace(".", "/")
+        return not any(map(path_exists, (path, f"{path}.py", path.replace("_pb2", ".proto"))))
+    return False
+
+
+def path_exists(pattern):
+    """The manual is not part of the target `//:tree`, and so is beside it in a sandbox."""
+    return any((Path() if pattern.startswith("docs/") else ROOT).glob(pattern.rstrip("/")))
