@@ -42,5 +42,8 @@ def decode(data: bytes | None) -> dict[str, Entry]:
 def encode(entries: Mapping[str, Entry]) -> bytes:
     """Return the content of the record."""
     return canonical.encode(
-        {path: _CLAIM * each.is_claimed + format_time(each.since) for path, each in entries.items()}
+        {
+            path: (_CLAIM if each.is_claimed else "") + format_time(each.since)
+            for path, each in entries.items()
+        }
     )

@@ -25,6 +25,7 @@ from services.config.predict.installation import NewInstallation
 from services.config.predict.simulation import LowerLayer
 from services.config.read import fetch_remote_content, read
 from services.lib.cli.exits import report_errors
+from services.lib.text.plural import counted
 
 _CMDLINE = Path("/proc/cmdline")
 _MAX_SEARCHED = 1 << 20
@@ -188,7 +189,7 @@ def status_lines(state: dict[str, Any]) -> list[str]:
     headline = "applied on an earlier boot" if outcome == Outcome.APPLIED_EARLIER else outcome
     if failing := state["failing_units"]:
         verb = "is" if len(failing) == 1 else "are"
-        headline += f", but {describe.count(len(failing), 'unit')} {verb} not working"
+        headline += f", but {counted(len(failing), 'unit')} {verb} not working"
     details = [*state["findings"], *state["problems"]]
     shown = "\n".join(details)
     details += [note for note in state["notes"] if note not in shown]

@@ -61,7 +61,7 @@ def test_user_data_is_applied_before_or_after_the_network(
     sources = SimpleNamespace(
         System=lambda: system,
         platform=lambda _: SimpleNamespace(
-            name="test", metadata_urls=("http://127.0.0.1",) * service
+            name="test", metadata_urls=("http://127.0.0.1",) if service else ()
         ),
         local=lambda *_: Metadata("test", text),
         erase_applied_config=lambda *_: [],

@@ -199,7 +199,8 @@ class Provisioner:
         script_plan = scripts.plan(desired, self._machine, early=False)
         self._note(script_plan.notes)
         steps: list[Step] = [*self._commands, *script_plan.steps]
-        steps += [Remove(str(record.ADOPTED))] * self._ends_adoption
+        if self._ends_adoption:
+            steps.append(Remove(str(record.ADOPTED)))
         self._commands, self._recurring, self._ends_adoption = [], DesiredState(), False
         for step in steps:
             if script_plan.steps:

@@ -46,7 +46,7 @@ def snapshot(entry, path=PATH):
 def test_file(old, new, local, expected):
     result = plan.make(snapshot(old), snapshot(new), snapshot(local).get, {})
     assert result.changes == ({} if expected in (KEEP, CONFLICT) else {PATH: expected})
-    assert result.conflicts == [PATH] * (expected == CONFLICT)
+    assert result.conflicts == ([PATH] if expected == CONFLICT else [])
 
 
 def test_conflict_lasts_through_updates_and_ends_with_a_rollback():

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from services.lib.machine.problems import Problem
+from services.lib.text.plural import noun_for
 
 KIND = "kernel-modules"
 
@@ -100,5 +101,5 @@ def _why_untrusted(root: Path, fingerprint: str) -> tuple[str, str]:
 
 def _cannot_load(names: list[str]) -> str:
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    plural = "s" if len(names) > 1 else ""
-    return f"the kernel module{plural} {', '.join(names[:_MAX_NAMES])}{more} cannot be loaded"
+    modules = noun_for(len(names), "kernel module")
+    return f"the {modules} {', '.join(names[:_MAX_NAMES])}{more} cannot be loaded"

@@ -144,7 +144,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.rfile.readline()
         is_small = b"x" * 20000 not in body
         with open("/opt/picky", "ab") as file:
-            file.write(body * is_small)
+            file.write(body if is_small else b"")
         self.send_response(202 if is_small else 413)
         self.send_header("Content-Length", "0")
         self.end_headers()

@@ -71,7 +71,10 @@ class Steps:
         spec: dict[str, Any] = {
             "name": f"os/brands/acme:{name}",
             "program": program,
-            "packages": {"tools": str(self._tools), "debs": [str(self._shim)] * (name == "uki")},
+            "packages": {
+                "tools": str(self._tools),
+                "debs": [str(self._shim)] if name == "uki" else [],
+            },
             "inputs": {key: str(path) for key, path in inputs.items()},
             "params": {},
             "epoch": self._epoch,

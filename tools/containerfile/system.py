@@ -124,7 +124,8 @@ def _hidden_error(stage: Stage, paths: list[str]) -> ContainerfileError:
     place = f"/{written}" if written == first else f"/{written} is /{first}, which"
     lines = [f"{stage.written_by[first]}: {place} would be hidden on a machine"]
     lines += [f"  {stage.written_by[p]}: so would /{_as_written(p)}" for p in others[:_MAX_LISTED]]
-    lines += [f"  and {len(others) - _MAX_LISTED} more"] * (len(others) > _MAX_LISTED)
+    if len(others) > _MAX_LISTED:
+        lines.append(f"  and {len(others) - _MAX_LISTED} more")
     return ContainerfileError("\n".join(lines), _remedy(first, stage.tree[first]))
 
 

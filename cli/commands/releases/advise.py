@@ -211,8 +211,12 @@ def _daily_task(
         "--max-age": None if flags.max_age is None else f"{flags.max_age:.0f}s",
     }
     argv += [word for flag, value in feeds.items() if value for word in (flag, value)]
-    argv += ["--skip-empty"] * skip_empty
-    argv += ["--offline"] * flags.offline + ["--refresh-feeds"] * flags.refresh
+    if skip_empty:
+        argv.append("--skip-empty")
+    if flags.offline:
+        argv.append("--offline")
+    if flags.refresh:
+        argv.append("--refresh-feeds")
     roles = {"snapshot", "timestamp", *(channels or repo.keys.keyring.channels)}
     uris = [entry.uri for entry in repo.keys.keyring.keys if roles.intersection(entry.roles)]
     secrets = [uri.removeprefix("env:") for uri in uris if uri.startswith("env:")]

@@ -63,7 +63,7 @@ def test_the_files_are_valid_for_every_kind_of_key_and_repository(
         keyless = Keyless("https://example.org", "job", "root.json") if number == 1 else None
         set_keys(tree, keys, keyless=keyless)
         options = ["--repository", repository, "--output", str(tmp_path / f"out{number}")]
-        ok("ci", "github", *options, *["--runner", "ubuntu-24.04"] * (number == 0))
+        ok("ci", "github", *options, *(["--runner", "ubuntu-24.04"] if number == 0 else []))
         ok("ci", "gitlab", *options)
         header, jobs = yaml.safe_load_all((tmp_path / f"out{number}/.gitlab-ci.yml").read_text())
         assert [e.message for each in (header, jobs) for e in gitlab_schema.iter_errors(each)] == []

@@ -22,6 +22,7 @@ from cli.progress.builds import Durations, Progress
 from services.lib.files import sha256
 from services.lib.release import architectures, flavors, variants
 from services.lib.release.architectures import Architecture
+from services.lib.text.plural import counted
 from tools.buildsystem import pants
 from tools.sandbox import output_cache
 from tools.workspace import cache_dir, repo_root, store_dir
@@ -147,7 +148,7 @@ def first_build_notice(targets: Iterable[str], store: Path) -> str:
     minutes = round(_KERNEL_CPU_MINUTES / cpus) + _OTHER_MINUTES
     return (
         f"note: the first build compiles the kernel, and takes about {minutes} minutes with "
-        f"{cpus} CPU{'s' * (cpus > 1)}.\n"
+        f"{counted(cpus, 'CPU')}.\n"
         "hint: for a quick look, run `./strake boot --flavor metal`, which uses Debian's kernel"
     )
 

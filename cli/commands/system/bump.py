@@ -198,6 +198,9 @@ def _daily_task(
     argv = [str((assembled_product() or repo_root()) / "strake"), "bump", "--brand", brand]
     if repository:
         argv += ["--repository", str(repository.resolve())]
-    argv += ["--dry-run"] * dry_run + ["--json"] * as_json
+    if dry_run:
+        argv.append("--dry-run")
+    if as_json:
+        argv.append("--json")
     argv += [word for name in names for word in ("--only", name)]
     return schedule.Task(argv, f"bump-{brand}", f"Update the Debian packages of {brand}", hour=5)

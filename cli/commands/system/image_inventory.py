@@ -49,7 +49,9 @@ def load(brand: str, flavor: str = flavors.DEFAULT) -> Inventory:
 
 def kernel_arguments(flavor: str = flavors.DEFAULT) -> str:
     """Return the kernel arguments that are the same in every release."""
-    names = ["os/image/cmdline.toml", *["os/metal/arguments.toml"] * (flavor == flavors.METAL)]
+    names = ["os/image/cmdline.toml"]
+    if flavor == flavors.METAL:
+        names.append("os/metal/arguments.toml")
     arguments = (
         a for name in names for a in cmdline.parse(textfile.read(repo_root() / name), name)
     )

@@ -45,7 +45,10 @@ class Gate:
     def __post_init__(self) -> None:
         rules = self._policy.rules(self.channel)
         known = [each.name for each in self.requirements]
-        known += [policies.DAYS] * bool(rules.days) + [policies.REBUILDERS] * bool(rules.rebuilders)
+        if rules.days:
+            known.append(policies.DAYS)
+        if rules.rebuilders:
+            known.append(policies.REBUILDERS)
         for name in self.waiver.names:
             if name not in (*known, policies.ALL):
                 raise RefusedError(

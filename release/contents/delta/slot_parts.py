@@ -51,7 +51,7 @@ def parts(
     recompressed = {at for one in bodies for at in _blocks_of(one)}
     sources = _sources(old_blocks, new_blocks, recompressed)
     rebuilt = b"".join(block for block, at in zip(new_blocks, sources, strict=True) if at is None)
-    copied = [0, *accumulate(BLOCK * (at is not None) for at in sources)]
+    copied = [0, *accumulate(BLOCK if at is not None else 0 for at in sources)]
     found = [replace(one, at=one.at - copied[one.at // BLOCK]) for one in bodies]
     found += _locate_tails(files, rebuilt, found)
     found.sort(key=lambda one: one.at)

@@ -62,7 +62,9 @@ def select(
     for channel in channels:
         for age, entry in enumerate(channel_log.entries(session, channel)):
             if version in (None, entry.version):
-                found.setdefault(entry.version, (entry, []))[1].extend([channel] * (age == 0))
+                _, current_in = found.setdefault(entry.version, (entry, []))
+                if age == 0:
+                    current_in.append(channel)
     if not found:
         raise ExportError(
             f"there is no release {f'{version} ' if version else ''}in {', '.join(channels)}",

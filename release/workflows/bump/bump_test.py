@@ -65,7 +65,9 @@ def test_everything_is_updated_checked_and_committed_with_a_report(world):
     assert {"golang 2", "openssl 2"} <= {str(each.source) for each in locked.sources if each.files}
     notices = json.loads((tree.root / "os/packages/notices.json").read_text())
     assert notices["texts"] == {"golang 2": "Copyright golang 2", "linux 2": "Copyright linux 2"}
-    known = result.report.with_fixes(lambda *change: ["CVE-1"] * (change == ("golang", "1", "2")))
+    known = result.report.with_fixes(
+        lambda *change: ["CVE-1"] if change == ("golang", "1", "2") else []
+    )
     assert "podman: CVE-1" in known.text()
     before = world.snapshot()
     assert world.bump().commit == ""

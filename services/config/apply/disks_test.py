@@ -25,4 +25,4 @@ def test_reuse_of_filesystems(kind, options, volume, programs, refusal):
     refusals = []
     steps = list(format_steps(Filesystem("/dev/vdb", kind, **options), volume, refusals))
     assert [step.argv[0] for step in steps] == programs
-    assert [refusal in text for text in refusals] == [True] * bool(refusal)
+    assert [refusal in text for text in refusals] == ([True] if refusal else [])

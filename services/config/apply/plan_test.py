@@ -426,7 +426,7 @@ def test_an_update_keeps_the_password_of_a_machine_in_use(password: Password) ->
 def test_appending_to_a_link_loses_nothing(target: str, content: bytes | None) -> None:
     desired = DesiredState(files=(File("/etc/a", append=(b"b",), keep_existing=True),))
     found = plan(desired, FakeMachine({"/etc/a": (target,), target: "a"}))
-    assert [step.content for step in found.steps] == [content] * bool(content)
+    assert [step.content for step in found.steps] == ([content] if content else [])
     assert bool(found.refusals) == (content is None)
 
 

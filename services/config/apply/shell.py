@@ -74,7 +74,7 @@ def _start_command(step: RunScript, launcher: Path) -> tuple[str, ...]:
         f"--unit={step.script.name}",
         "--service-type=oneshot",
         "--property=KillMode=process",  # programs that were started in the background keep running
-        *[f"--property=TimeoutStartSec={step.timeout_s}"] * bool(step.timeout_s),
+        *([f"--property=TimeoutStartSec={step.timeout_s}"] if step.timeout_s else []),
         f"--property=SyslogIdentifier={step.script.name}",
         "--working-directory=/",
         f"--setenv=PATH={_PATH}",

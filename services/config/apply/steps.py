@@ -123,7 +123,8 @@ class Run:
             return [(self.argv, self.stdin)]
         setter = "chgpasswd" if rest[0].startswith("group") else "chpasswd"
         is_needed = rest[0].endswith("add") or len(rest) > 2
-        return [*[(rest, "")] * is_needed, ((setter, "--encrypted"), f"{name}:{hashed}\n")]
+        set_password = ((setter, "--encrypted"), f"{name}:{hashed}\n")
+        return [(rest, ""), set_password] if is_needed else [set_password]
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,7 +92,7 @@ def test_a_comment_key_does_not_skip_a_file():
 def test_decimal_permissions(written, mode, warning):
     result = read(f"write_files: [{{path: /etc/a, permissions: {written}}}]", Context())
     assert result.desired.files[0].mode == mode
-    assert [warning in finding.text for finding in result.findings] == [True] * bool(warning)
+    assert [warning in finding.text for finding in result.findings] == ([True] if warning else [])
 
 
 def test_a_generated_hosts_file_keeps_what_is_appended():
@@ -255,4 +255,4 @@ def test_a_unit_that_is_not_understood_is_skipped(rest):
 def test_hostnames(text, hostname, message):
     result = read(text, Context())
     assert result.desired.hostname == hostname
-    assert [message in finding.text for finding in result.findings] == [True] * bool(message)
+    assert [message in finding.text for finding in result.findings] == ([True] if message else [])

@@ -76,8 +76,11 @@ def read(config: Record, top_level_keys: tuple[str, ...], report: Report) -> Acc
     is_valid = bool(entries) and not any(user.keys_only for user in entries)
     if is_valid and default not in (DEFAULT_USER, "root"):
         users.append(_administrator(entries))
-    holders = [DEFAULT_USER, *[default] * is_valid]
-    holders += ["root"] * (config.values.get("disable_root") is False)
+    holders = [DEFAULT_USER]
+    if is_valid:
+        holders.append(default)
+    if config.values.get("disable_root") is False:
+        holders.append("root")
     key_urls = tuple(_imported(config, report))
     if top_level_keys or key_urls:
         users += [

@@ -129,7 +129,8 @@ def _rows(
     layout: Layout, device: Device, depth: int
 ) -> Iterator[tuple[str, str, str, str, str, str]]:
     content = "LUKS" if device.content == devices.LUKS else device.content
-    content += ", locked" * device.is_locked
+    if device.is_locked:
+        content += ", locked"
     missing = (
         [] if device.system else [f"{e.target} (not mounted)" for e in layout.mount_entries(device)]
     )

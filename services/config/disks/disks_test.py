@@ -232,7 +232,8 @@ def test_encryption_replaces_an_earlier_volume(
     given: list[bytes] = []
 
     def run(*argv: str, stdin: bytes = b"") -> bytes:
-        given.extend([stdin] * (argv[1] == "luksFormat"))
+        if argv[1] == "luksFormat":
+            given.append(stdin)
         return b"new\n"
 
     monkeypatch.setattr(volumes, "run", run)

@@ -72,7 +72,9 @@ def with_mount(text: str, device: Device, path: str, crypttab: str) -> str:
     source, wait = (device.path, "5min") if is_unlocked_at_boot else (f"UUID={device.uuid}", "30s")
     where, order = path.replace(" ", r"\040"), 2 if device.content in _CHECKED else 0
     line = f"{source} {where} {device.content} {_OPTIONS}{wait} 0 {order}\n"
-    return text + "\n" * (text[-1:] not in ("", "\n")) + line
+    if text and not text.endswith("\n"):
+        text += "\n"
+    return text + line
 
 
 def without(text: str, entries: Iterable[Entry]) -> str:

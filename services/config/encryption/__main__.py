@@ -152,7 +152,11 @@ def _render_state(facts: dict[str, Any]) -> str:
     rows = [
         ("Unlocked by", "the TPM" if facts["unlocked_by"] == "tpm" else typed),
         *(("TPM binding", text) for text in bindings or ["none"]),
-        *[("Until reboot", "also without PCR 7, to allow a change")] * facts["change_allowed"],
+        *(
+            [("Until reboot", "also without PCR 7, to allow a change")]
+            if facts["change_allowed"]
+            else []
+        ),
         ("Recovery key", "enrolled" if facts["recovery_key"] else "none"),
     ]
     lines = (f"{name + ':':<14}{value}" for name, value in rows)
@@ -215,7 +219,8 @@ def _recovery_key(volume: DataVolume, file: Path | None) -> bytes:
 def _open(volume: DataVolume, key: bytes) -> None:
     was_locked = volume.state == "locked"
     paths = volume.open(key)
-    print(f"{volume.name} is unlocked{', and mounted on ' * bool(paths)}{', '.join(paths)}.")
+    mounted = f", and mounted on {', '.join(paths)}" if paths else ""
+    print(f"{volume.name} is unlocked{mounted}.")
     if was_locked and paths:
         print("Start the services and containers that need it, or reboot.")
 

@@ -64,10 +64,13 @@ def finish(root: Path) -> list[str]:
 def describe(volumes: dict[str, bool]) -> str:
     """Say what `allow` has done."""
     kept = ", ".join(name for name, is_kept in volumes.items() if is_kept)
-    lines = [
-        f"Until the next boot is complete, the TPM unlocks {kept} whatever the state of Secure\n"
-        "Boot is. So until then, encryption does not protect against theft of the whole machine."
-    ] * bool(kept)
+    lines = []
+    if kept:
+        lines.append(
+            f"Until the next boot is complete, the TPM unlocks {kept} whatever the state of "
+            "Secure\nBoot is. So until then, encryption does not protect against theft of the "
+            "whole machine."
+        )
     lines += [
         f"warning: {name} has a TPM binding that only you can renew: have another key at hand"
         for name, is_kept in volumes.items()

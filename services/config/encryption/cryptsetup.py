@@ -57,4 +57,4 @@ def format_options(volume: Luks) -> list[str]:
 
 def open_options(volume: Luks) -> list[str]:
     """Return the options of `cryptsetup open` that store a config's flags in the header."""
-    return ["--persistent", *["--allow-discards"] * volume.discard, *volume.open_options]
+    return ["--persistent", *(["--allow-discards"] if volume.discard else []), *volume.open_options]

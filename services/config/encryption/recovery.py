@@ -110,7 +110,7 @@ class DataVolume:
     def open(self, key: bytes) -> list[str]:
         """Unlock it, and mount what is configured on it. Return those mount points."""
         if self.state != "unlocked":
-            flags = ["--allow-discards"] * ("discard" in self.options)
+            flags = ["--allow-discards"] if "discard" in self.options else []
             options = ("--key-file=-", "--disable-external-tokens", *flags)
             run("cryptsetup", "open", *options, self.device, self.name, stdin=key)
         unit = run("systemd-escape", "--template=systemd-cryptsetup@.service", "--", self.name)

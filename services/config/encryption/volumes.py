@@ -64,8 +64,13 @@ def register(volume: Luks, root: Path, *, required: bool = True) -> None:
     uuid = run("cryptsetup", "luksUUID", volume.device).decode().strip()
     key = "none" if volume.is_bound else f"/{KEYS}/{volume.name}"
     # Without `headless`, a volume that stays locked would block the boot before anyone can log in.
-    options = ["luks", "headless=true", *["nofail"] * (not required)]
-    options += ["_netdev"] if volume.tang else ["tpm2-device=auto"] * volume.tpm
+    options = ["luks", "headless=true"]
+    if not required:
+        options.append("nofail")
+    if volume.tang:
+        options.append("_netdev")
+    elif volume.tpm:
+        options.append("tpm2-device=auto")
     path = root / _CRYPTTAB
     lines = path.read_text().splitlines() if path.exists() else []
     lines = [line for line in lines if line.split()[:1] != [volume.name]]
@@ -107,7 +112,8 @@ def _create(volume: Luks, root: Path) -> None:
     if volume.wipe:
         run("wipefs", "--all", "--quiet", device)
     options = ["--type=luks2", f"--subsystem={UNFINISHED}", "--key-slot=0", "--key-file=-"]
-    options += ["--luks2-metadata-size=64k"] * bool(token)
+    if token:
+        options.append("--luks2-metadata-size=64k")
     if not given and not any(o.startswith(("--pbkdf", "--iter", "-i")) for o in volume.options):
         options += cryptsetup.FAST_KEY_DERIVATION
     options += cryptsetup.format_options(volume)
@@ -170,7 +176,7 @@ def _network_token(volume: Luks) -> tuple[bytes, str]:
     # Imported lazily: the cryptography library is large, and only Tang needs it.
     from services.config.encryption import clevis, jwe, tang
 
-    holders: list[clevis.Encrypt] = [partial(clevis.seal, volume.pcrs)] * volume.tpm
+    holders: list[clevis.Encrypt] = [partial(clevis.seal, volume.pcrs)] if volume.tpm else []
     holders += [
         partial(tang.encrypt, each.url, each.thumbprint, _downloaded(each.advertisement) or b"")
         for each in volume.tang

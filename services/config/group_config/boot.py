@@ -48,7 +48,7 @@ def restore_files(store: Store, system: System) -> None:
             system.run(command)
         targets = BOOT_TARGETS if ("systemctl", "daemon-reload") in commands else ()
         has_work = state.commands or state.bootcmd or state.addresses
-        if names := (*targets, *[START_UNIT] * bool(has_work)):
+        if names := (*targets, START_UNIT) if has_work else targets:
             system.run(("systemctl", "--no-block", "start", *names))
 
 

@@ -108,12 +108,12 @@ class FakeSystem(System):
             lines = (
                 f"<3>UNHEALTHY: /etc/strake/health.d/{n} exited with status 1" for n in failing
             )
-            return Outcome("exited with status 1" * bool(failing), "\n".join(lines))
+            return Outcome("exited with status 1" if failing else "", "\n".join(lines))
         if argv[0] == "nft" or "sshd" in argv[-1] or words[1:2] in (["reset-failed"], ["kill"]):
             return Outcome()
         self.log.append(" ".join(words))
         if argv[0] == "/bin/sh":
-            return Outcome("exited with status 1" * bool(os.system(argv[-1])))
+            return Outcome("exited with status 1" if os.system(argv[-1]) else "")
         if argv[0] in shadow.PROGRAMS:
             self._change_accounts(argv, stdin)
         for name in words[2:] if argv[0] == "systemctl" else ():
@@ -143,7 +143,11 @@ class FakeSystem(System):
 
     def run_script(self, script: Script) -> list[str]:
         self.log.append(script.name)
-        return [f"{script.name} failed"] * any(each.text == "false" for each in script.commands)
+        return (
+            [f"{script.name} failed"]
+            if any(each.text == "false" for each in script.commands)
+            else []
+        )
 
     def _text(self, name: str) -> str:
         return self.read(f"/etc/systemd/system/{re.sub('@.*[.]', '@.', name)}") or ""
@@ -160,7 +164,10 @@ class FakeSystem(System):
         age = self.time - self.started[name]
         if "# fails\n" in text or ("# fails later" in text and age > 2):
             return state | {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": "3"}
-        return state | {"ActiveState": "active", "NRestarts": str(int(age) * ("# loops" in text))}
+        return state | {
+            "ActiveState": "active",
+            "NRestarts": str(int(age) if "# loops" in text else 0),
+        }
 
     def instances(self, template: str) -> list[str]:
         return [name for name in self.started if name.startswith(template.partition(".")[0])]

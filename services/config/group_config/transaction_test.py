@@ -397,7 +397,9 @@ def test_status_shows_the_layers_and_the_last_failure(system):
 
 def test_a_config_that_cuts_off_the_clusters_services_is_reverted(system):
     def block(argv):
-        system.blocked["api"] = "the workers cannot reach it" * ("web.service" in system.started)
+        system.blocked["api"] = (
+            "the workers cannot reach it" if "web.service" in system.started else ""
+        )
 
     system.blocked, system.on_run = {"api": "", "dns": "broken before", "gone": ""}, block
     result = system.apply(config(units=[web()]))

@@ -122,7 +122,8 @@ def affected(
     """
     files = UnitFiles(draft)
     names = [name for path in changed for name in _defined_by(path, draft, live)]
-    names += ["fleet.service"] * (str(fleet_conf.PATH) in changed)
+    if str(fleet_conf.PATH) in changed:
+        names.append("fleet.service")
     own = (name for path in draft.held for name in _defined_by(path, draft, live))
     for name in {*named, *own}:
         sources = (*files.sources(name), files.quadlets.get(template_of(name), ""))

@@ -107,8 +107,10 @@ def check_limits(tree: Object, report: Report) -> None:
             report.warn((*path, "clevis"), "pcr_bank has no effect: the SHA-256 bank is used")
     for index, entry in enumerate(tree.get("storage", {}).get("filesystems", ())):
         ignored = [key for key in ("uuid", "options", "mountOptions") if entry.get(key)]
-        ignored += ["format"] * (entry.get("format", "ext4") not in ("ext4", "xfs"))
-        ignored += ["path"] * (entry.get("path", "/") != "/")
+        if entry.get("format", "ext4") not in ("ext4", "xfs"):
+            ignored.append("format")
+        if entry.get("path", "/") != "/":
+            ignored.append("path")
         for key in ignored if entry in state_filesystems(tree) else ():
             text = f"{key} has no effect: STATE always has its own ext4 file system"
             report.warn(("storage", "filesystems", index, key), text)

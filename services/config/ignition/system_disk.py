@@ -56,8 +56,10 @@ def check_var(tree: Object, has_encrypted_state: bool, report: Report) -> None:
     for entry in entries:
         path: Path = ("storage", "filesystems", tree["storage"]["filesystems"].index(entry))
         found = [*_var_problems(entry, tree)]
-        found += ["the config has two file systems for it"] * (len(entries) > 1)
-        found += ["it would stay unencrypted, unlike STATE"] * has_encrypted_state
+        if len(entries) > 1:
+            found.append("the config has two file systems for it")
+        if has_encrypted_state:
+            found.append("it would stay unencrypted, unlike STATE")
         for problem in found:
             report.error((*path, "path"), f"/var cannot be separate: {problem}")
     for unit in var_units(tree):

@@ -11,13 +11,7 @@ from services.config.desired import DesiredState, File, Luks, Remote, Unit, User
 from services.config.read import SCRIPTS
 from services.config.redaction import redact_url
 from services.config.ssh_keys import is_public_key
-
-_PLURALS = {"directory": "directories"}
-
-
-def count(number: int, noun: str) -> str:
-    """Return a number with its noun, such as "2 directories"."""
-    return f"{number} {noun if number == 1 else _PLURALS.get(noun, f'{noun}s')}"
+from services.lib.text.plural import counted
 
 
 def summary(desired: DesiredState, source: str = "") -> str:
@@ -43,7 +37,7 @@ def summary(desired: DesiredState, source: str = "") -> str:
     parts = [f"hostname {desired.hostname}"] if desired.hostname else []
     parts += ["kernel arguments"] if desired.kernel else []
     parts += ["encrypted STATE"] if desired.state_volume else []
-    parts += [count(number, noun) for noun, number in counts.items() if number]
+    parts += [counted(number, noun) for noun, number in counts.items() if number]
     if any(item.path == services.UPDATE_CONF for item in desired.env_files):
         parts.append("update settings")
     parts += dict.fromkeys(script.name for script in desired.scripts)

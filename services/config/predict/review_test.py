@@ -348,7 +348,9 @@ CORRECT = {
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_config_has_no_findings(name):
     found = messages(CORRECT[name]).splitlines()
-    assert ["the cluster is open" in line for line in found] == [True] * (name == "an open cluster")
+    assert ["the cluster is open" in line for line in found] == (
+        [True] if name == "an open cluster" else []
+    )
 
 
 def test_the_web_console_needs_its_extension():

@@ -134,7 +134,7 @@ def _update(user: Account, options: Options, machine: Simulation) -> None:
     user.shell = options.get("--shell", user.shell)
     user.password = options.get("--password", user.password)
     if "--lock" in options or ("--unlock" in options and user.password != "!"):
-        user.password = "!" * ("--lock" in options) + user.password.removeprefix("!")
+        user.password = ("!" if "--lock" in options else "") + user.password.removeprefix("!")
     if "--password" in options or "--expire" in options:
         user.must_change_password = "--expire" in options
     if "--groups" in options and "--append" not in options:

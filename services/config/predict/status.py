@@ -19,6 +19,7 @@ from services.config.predict.unit_files import is_valid_name
 from services.config.redaction import redact
 from services.lib import proc
 from services.lib.systemd import systemctl
+from services.lib.text.plural import counted
 
 _NOT_STARTED = "/run/motd.d/60-units"
 """The enabled units that systemd skipped at boot, as `strake-units.service` lists them."""
@@ -81,7 +82,7 @@ def unit_problem(state: Mapping[str, str], now: float) -> str:
         return "has an invalid unit file"
     if state.get("ActiveState") == "failed":
         return f"has failed ({cause.replace('exit status 0', 'a command failed')})"
-    count = f"{restarts} restart{'s' * (restarts != 1)} so far"
+    count = f"{counted(restarts, 'restart')} so far"
     if state.get("SubState", "").startswith("auto-restart"):
         is_periodic = state.get("Result") == "success" and re.search(
             r"min|[hdw]", state.get("RestartUSec", "")

@@ -54,7 +54,9 @@ async def listing(etcd: Client, prefix: bytes, ranges: Sequence[Range], start: b
     leaves = [key for key, row in entries.items() if "keys" not in row]
     async for kv in _values(etcd, [k for k in leaves if not k.startswith(_SECRETS)], revision):
         value, encoding = text.show_value(kv.value)
-        preview = value[:_PREVIEW_LENGTH] + "…" * (len(value) > _PREVIEW_LENGTH)
+        preview = value[:_PREVIEW_LENGTH]
+        if len(value) > _PREVIEW_LENGTH:
+            preview += "…"
         entries[kv.key] |= {"size": len(kv.value), "preview": preview if encoding == "text" else ""}
     return {
         "entries": list(entries.values()),

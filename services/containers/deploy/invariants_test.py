@@ -102,7 +102,8 @@ class Deployments(RuleBasedStateMachine):
                     if rows != self.confirmed[path]:
                         self.broken.append(f"{name} runs without the confirmed rows of {path}")
                     storage[source] = self.confirmed[path] = f"{rows}{next(self.numbers)},"
-                    writers += [name] * (path == "/data")
+                    if path == "/data":
+                        writers.append(name)
         if len(writers) > 1:
             self.broken.append(f"{writers} write to one data directory")
 

@@ -280,7 +280,9 @@ def _compared(step: Step, holder: SurveyedHost | None, network: Network) -> Step
     if holder is not step.machine:
         return replace(step, action=Action.MOVE, source=holder, reasons=reasons)
     if reasons:
-        return replace(step, action=Action.UPDATE, reasons=reasons + ["links"] * relinked)
+        if relinked:
+            reasons = [*reasons, "links"]
+        return replace(step, action=Action.UPDATE, reasons=reasons)
     if not (running and old.started):
         return replace(step, action=Action.START)
     return replace(step, action=Action.RELINK if relinked else Action.KEEP)

@@ -132,7 +132,7 @@ class FakeHost:
         }
         for name, it in () if self.is_old else containers.items():
             it["History"] = {"Previous": self.previous.get(name)}
-            it["Pending"] = ["variables"] * (name in self.pending)
+            it["Pending"] = ["variables"] if name in self.pending else []
         mounts = [
             [name, it.container.image, *mount, mount.path == "/data"]
             for name, it in self.containers.items()

@@ -23,7 +23,9 @@ def _no_policy(monkeypatch):
 
 @pytest.mark.parametrize("is_pinned", [False, True])
 def test_an_image_is_described_by_podman(monkeypatch, is_pinned):
-    tags = ["docker.io/library/nginx:latest", *[f"{local_images.PINNED}:{'a' * 16}"] * is_pinned]
+    tags = ["docker.io/library/nginx:latest"]
+    if is_pinned:
+        tags.append(f"{local_images.PINNED}:{'a' * 16}")
     output = json.dumps([{"Id": "a" * 64, "RepoTags": tags, "Config": CONFIG}]).encode()
 
     def run(argv, **options):

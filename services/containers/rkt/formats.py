@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import time
 
+from services.lib.text.plural import counted
+
 _DAY = 86400
 _PERIODS = {
     "year": 360 * _DAY,
@@ -26,7 +28,7 @@ def timestamp(seconds: float) -> str:
 def ago(seconds: float, now: float) -> str:
     for name, length in _PERIODS.items():
         if (count := int((now - seconds) // length)) > 0:
-            return f"{count} {name}{'s' if count > 1 else ''} ago"
+            return f"{counted(count, name)} ago"
     return "now"
 
 

@@ -15,6 +15,7 @@ from services.containers.lifecycle import store
 from services.containers.lifecycle.clean import Finding
 from services.containers.model.names import check_name
 from services.containers.repositories import repository
+from services.lib.text.plural import counted
 
 
 def add_keys(request: Request) -> Response:
@@ -163,7 +164,7 @@ def _document(by_target: Mapping[Target, Sequence[Grant]]) -> dict[str, Any]:
 
 def _report(by_target: Mapping[Target, Sequence[Grant]]) -> Response:
     lines = (
-        f"{target.account} has {len(grants) or 'no'} key{'' if len(grants) == 1 else 's'}\n"
+        f"{target.account} has {counted(len(grants), 'key') if grants else 'no keys'}\n"
         for target, grants in by_target.items()
     )
     return Response(_document(by_target), "".join(lines), prefer_text=True)

@@ -30,4 +30,4 @@ class Hosts:
 def test_an_image_is_sent_unless_the_name_has_the_same_id(present):
     hosts, sent = Hosts(present), present != IMAGE
     assert copy_image(hosts, LOCAL, Host("db"), "app:1") == IMAGE | {"Copied": sent}
-    assert hosts.received == [({"name": IMAGE["Name"], "id": IMAGE["Id"]}, b"ab")] * sent
+    assert hosts.received == ([({"name": IMAGE["Name"], "id": IMAGE["Id"]}, b"ab")] if sent else [])

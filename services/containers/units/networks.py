@@ -14,7 +14,9 @@ _TABLE = "inet gear_networks"
 def commands(network: Network) -> list[list[str]]:
     """Return the commands to run before a container joins a network. They may be repeated."""
     bridge = _bridge(network.name)
-    options = ["--ignore", f"--interface-name={bridge}", *(["--internal"] * network.internal)]
+    options = ["--ignore", f"--interface-name={bridge}"]
+    if network.internal:
+        options.append("--internal")
     chain = f"{_TABLE} {bridge}"
     rules = (
         "ct state established,related accept",

@@ -81,7 +81,11 @@ def text(container: Container, variables: Variables | None = None, *more_options
             f"SuccessExitStatus={'143' if process.restart == 'on-failure' else '137 143'}",
             f"ExecStopPost=-rm -f {paths.pid_file(container.name)}",
             *sockets.container_settings(container),
-            *([f"TimeoutStopSec={process.stop_timeout + _STOP_MARGIN_S}"] * has_own_timeout),
+            *(
+                [f"TimeoutStopSec={process.stop_timeout + _STOP_MARGIN_S}"]
+                if has_own_timeout
+                else []
+            ),
             *options.limits(container),
             *(
                 f"ExecStartPre={' '.join(map(syntax.argument, command))}"

@@ -40,7 +40,7 @@ def numeric(kind: type[float]) -> Callable[[str], float]:
         try:
             return kind(text)
         except ValueError:
-            raise ValueError(f"expected a {'whole ' * (kind is int)}number") from None
+            raise ValueError(f"expected a {'whole ' if kind is int else ''}number") from None
 
     return convert
 

@@ -12,6 +12,7 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.ctl.flags import Arguments
+from services.lib.text.plural import counted
 
 POLL_S = 0.25
 OUTAGE_S = 180.0
@@ -103,7 +104,7 @@ class _Rollout:
         if edit["changed"]:
             self._say(f"stored revision {self._number}")
         elif edit["retried"]:
-            self._say(f"unchanged; trying again on {_count(edit['retried'])}")
+            self._say(f"unchanged; trying again on {counted(edit['retried'], 'machine')}")
         else:
             self._say(f"unchanged at revision {self._number}" if self._number else "has no config")
 
@@ -188,7 +189,8 @@ def summary(group: Json) -> str:
         text = f"revision {last['revision']} is waiting: {_why_waiting(machines)}"
     elif last["outcome"] == "pending":
         done = sum(machine["state"] == "current" for machine in machines)
-        text = f"revision {last['revision']} is rolling out: {done} of {_count(len(machines))} done"
+        total = counted(len(machines), "machine")
+        text = f"revision {last['revision']} is rolling out: {done} of {total} done"
     else:
         text = _success(last, machines)
     return f"{group['group']}: {text}"
@@ -198,8 +200,11 @@ def _success(revision: Json, machines: Sequence[Json]) -> str:
     done = sum(machine["state"] in ("current", "reverted") for machine in machines)
     if revision.get("removal"):
         keeping = sum(bool(machine["revision"]) for machine in machines)
-        return "the config is removed" + (f", except on {_count(keeping)}" if keeping else "")
-    return f"revision {revision['revision']} is applied on {done} of {_count(len(machines))}"
+        return "the config is removed" + (
+            f", except on {counted(keeping, 'machine')}" if keeping else ""
+        )
+    total = counted(len(machines), "machine")
+    return f"revision {revision['revision']} is applied on {done} of {total}"
 
 
 def _failure(revision: Json) -> str:
@@ -215,10 +220,6 @@ def _why_waiting(machines: Sequence[Json]) -> str:
 
 def _label(machine: Json) -> str:
     return printable(machine_label(machine["id"], machine["primaryIP"]))
-
-
-def _count(machines: int) -> str:
-    return f"{machines} machine" + ("" if machines == 1 else "s")
 
 
 def printable(text: str) -> str:

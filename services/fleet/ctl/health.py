@@ -39,6 +39,7 @@ from services.lib.machine import identity
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PATHS, member_url
 from services.lib.machine.problems import Problem
 from services.lib.runtime import tasks
+from services.lib.text.plural import counted
 
 _T = TypeVar("_T")
 _WAIT_S = 40.0
@@ -311,7 +312,7 @@ def _lines(found: _Health) -> Iterator[str]:
     for each in problems:
         level = "error" if each["severity"] == "critical" else "warning"
         yield from ("", f"{level}: {each['message']}", f"hint: {each['hint']}")
-    warnings = f", with {len(problems)} warning{'s' * (len(problems) > 1)}" if problems else ""
+    warnings = f", with {counted(len(problems), 'warning')}" if problems else ""
     yield from (
         "",
         f"The cluster is healthy{warnings}" if found.is_good else "The cluster is NOT healthy",

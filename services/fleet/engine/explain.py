@@ -6,6 +6,7 @@ from collections import Counter
 
 from services.fleet.engine.state import SHORT_ID_LENGTH, ClusterState
 from services.fleet.model import CutOff, JobState
+from services.lib.text.plural import counted
 
 
 def explain(cluster: ClusterState, name: str) -> tuple[str, ...]:
@@ -79,6 +80,6 @@ def _infeasible_reasons(cluster: ClusterState, name: str) -> list[str]:
     )
     del counts[""]
     return [
-        f"{count} machine{'s' if count > 1 else ''} {reason}"
+        f"{counted(count, 'machine')} {reason}"
         for reason, count in sorted(counts.items(), key=lambda item: (-item[1], item[0]))
     ]

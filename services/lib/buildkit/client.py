@@ -123,7 +123,7 @@ class Client:
             if missing := plan.targets.keys() - delivered:
                 raise session.failure or DaemonError(
                     f"the daemon did not deliver the {outputs[min(missing)].type} output",
-                    "several outputs at once need BuildKit 0.13" * (len(outputs) > 1),
+                    "several outputs at once need BuildKit 0.13" if len(outputs) > 1 else "",
                 )
             _guarded(lambda: plan.finish(result))
         return result

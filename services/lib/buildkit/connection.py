@@ -193,7 +193,9 @@ def _upgrade(address: str, path: str, headers: Headers, timeout: float) -> socke
             stack.pop_all()
             return connection
     except OSError as error:
-        hint = "use an account that may open the socket" * isinstance(error, PermissionError)
+        hint = (
+            "use an account that may open the socket" if isinstance(error, PermissionError) else ""
+        )
         raise DaemonError(
             f"cannot connect to {address}: {error.strerror or error}", hint
         ) from error

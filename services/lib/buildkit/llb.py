@@ -138,7 +138,7 @@ class State:
         """Copy as `COPY` does: `path` may have wildcards, and a directory gives its content."""
         action = pb.Copy(
             src=source._path(path),
-            dest=self._path(dest) + "/" * dest.endswith("/"),
+            dest=self._path(dest) + ("/" if dest.endswith("/") else ""),
             owner=_owner(owner),
             mode=_NONE if mode is None else mode,
             follow_symlink=True,
@@ -221,7 +221,7 @@ def local(directory: Path, *, include: Sequence[str] = (), exclude: Sequence[str
 def git(url: str, ref: str = "") -> State:
     """Return the files of a branch, tag or commit in a Git repository."""
     place = url.rpartition("://")[2].rpartition("@")[2]
-    return _source(f"git://{place}" + f"#{ref}" * bool(ref), {"git.fullurl": url})
+    return _source(f"git://{place}" + (f"#{ref}" if ref else ""), {"git.fullurl": url})
 
 
 def http(url: str, filename: str, *, checksum: str = "") -> State:

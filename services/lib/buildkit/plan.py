@@ -119,11 +119,12 @@ class Plan:
         if network == "host":
             self.allow("network.host")
         self._epoch = spec.source_date_epoch
+        default_mode = "local" if self._daemon.is_docker else ""
         options = {
             "target": spec.target,
             "platform": ",".join(spec.platforms),
             "force-network-mode": "" if network == "default" else network,
-            "image-resolve-mode": "pull" if spec.pull else "local" * self._daemon.is_docker,
+            "image-resolve-mode": "pull" if spec.pull else default_mode,
             "build-arg:SOURCE_DATE_EPOCH": "" if self._epoch is None else str(self._epoch),
         }
         attrs = {f"build-arg:{name}": value for name, value in spec.args.items()}
@@ -330,7 +331,7 @@ def _checked_text(data: bytes, name: Path | str) -> bytes:
 def _check_destination(path: Path, *, directory: bool) -> None:
     """Fail before the build if its result could not be stored."""
     if path.exists() and path.is_dir() != directory:
-        raise BuildKitError(f"the destination {path} is {'not ' * directory}a directory")
+        raise BuildKitError(f"the destination {path} is {'not ' if directory else ''}a directory")
     if path.exists() and not directory and not path.is_file():
         return
     start = path.absolute() if directory else path.resolve().parent

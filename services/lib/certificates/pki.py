@@ -76,7 +76,11 @@ def issue(
         extensions.append(key_usage(ca=ca))
     if names := dict.fromkeys(map(_general_name, hosts)):
         extensions.append(x509.SubjectAlternativeName(names))
-    uses = [ExtendedKeyUsageOID.CLIENT_AUTH] * client + [ExtendedKeyUsageOID.SERVER_AUTH] * server
+    uses = []
+    if client:
+        uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
+    if server:
+        uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
     if uses:
         extensions.append(x509.ExtendedKeyUsage(uses))
     if issuer and (issuer_id := extension(issuer, x509.SubjectKeyIdentifier)):

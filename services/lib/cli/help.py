@@ -42,7 +42,11 @@ def flag_lines(flags: Iterable[Flag], width: int = 0) -> list[str]:
 
 
 def _describe(flag: Flag) -> tuple[str, str]:
-    notes = ["required"] * flag.required + ["may be repeated"] * flag.repeated
+    notes = []
+    if flag.required:
+        notes.append("required")
+    if flag.repeated:
+        notes.append("may be repeated")
     if flag.default:
         notes.append(f"default: {flag.default_text}")
     if flag.variable:

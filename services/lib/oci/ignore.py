@@ -55,7 +55,7 @@ def _translate(token: str) -> str:
         negated = token[1] == "^"
         members = re.findall(r"\\.|.", token[1 + negated : -1], re.DOTALL)
         body = "".join(each if each == "-" else re.escape(each[-1]) for each in members)
-        return f"[{'^' * negated}{body}]"
+        return f"[{'^' if negated else ''}{body}]"
     return re.escape(token[-1])
 
 

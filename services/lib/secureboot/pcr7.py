@@ -49,7 +49,7 @@ class Binding(NamedTuple):
     def with_pcr(self, has_it: bool) -> Binding:
         """Return the same binding, with or without PCR 7."""
         others = [each for each in self.pcrs if each != PCR]
-        return self._replace(pcrs=tuple(sorted(others + [PCR] * has_it)))
+        return self._replace(pcrs=tuple(sorted([*others, PCR] if has_it else others)))
 
 
 class Consent(NamedTuple):

@@ -85,7 +85,7 @@ def boot_files(*, signs_shim: bool = True, brand: bytes = BRAND) -> carried.Boot
         for name, others in kept.items()
         for variable in ("PK", "KEK", "db")
     }
-    first, manager = shim(signers=[brand] * signs_shim), program({".text": b"MokManager"})
+    first, manager = shim(signers=[brand] if signs_shim else []), program({".text": b"MokManager"})
     return carried.BootFiles(first, manager, loader(signer=brand), brand, lists)
 
 

@@ -99,7 +99,7 @@ def test_a_token_for_one_group_reads_nothing_of_another(admin, two_groups):
             url = path.format(**values, rollout_id=rollouts[group]["id"], vulnerability_id=CVE)
             takes = {one["name"] for one in spec.get("parameters", ()) if one["in"] == "query"}
             queries = [{}, *({name: values[name]} for name in takes & values.keys())]
-            for query in queries + [{"search": group}] * ("search" in takes):
+            for query in queries + ([{"search": group}] if "search" in takes else []):
                 response = insider.request("GET", url, **query)
                 assert response.status_code in (200, 403, 404), (url, response.text)
                 assert response.is_success or group == "secret" or url.endswith(("tokens", "hooks"))

@@ -115,7 +115,8 @@ def _place_canaries(call: Call, plan: dict[str, Any], each: _Stage) -> None:
         raise UsageError("canaries need stages, and not a ramp", "pass --stages or --canaries none")
     if given is None:
         return
-    stages = stages or [each | {"percent": 100}] * bool(plan["canaries"])
+    if not stages and plan["canaries"]:
+        stages = [each | {"percent": 100}]
     if not plan["canaries"]:
         plan["stages"] = [stage for stage in stages if stage["percent"]]
     elif stages[0]["percent"]:
@@ -133,7 +134,9 @@ def describe(plan: Record) -> str:
         parts.append(f"stop after {plan['stop_after_failures']} failures")
     if plan["stop_above_percent"] is not None:
         parts.append(f"stop above {text(plan['stop_above_percent'])}% failures")
-    return "; ".join(parts + ["downgrade"] * plan["downgrade"])
+    if plan["downgrade"]:
+        parts.append("downgrade")
+    return "; ".join(parts)
 
 
 def _stage(stage: Record) -> str:

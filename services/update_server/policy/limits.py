@@ -8,8 +8,9 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from services.lib.cli.durations import format_age
+from services.lib.text.plural import counted
 from services.update_server.model import Policy, Reason
-from services.update_server.policy.waits import Wait, counted, moment
+from services.update_server.policy.waits import Wait, moment
 
 
 @dataclass(slots=True)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from services.lib.cli.durations import format_age
+from services.lib.text.plural import counted
 from services.update_server.model import (
     FAILURES,
     Progress,
@@ -19,7 +20,6 @@ from services.update_server.model import (
 from services.update_server.policy import halts, limits, rollouts
 from services.update_server.policy.decision import DEFAULT_INTERVAL, GroupState, needs
 from services.update_server.policy.rollouts import Census
-from services.update_server.policy.waits import counted
 
 _EXEMPT = (Reason.OEM, Reason.PINNED, Reason.ARCHITECTURE)
 _LOST = "lost"
@@ -83,9 +83,12 @@ def census(
         has_failed = bool(each.failure) and not each.succeeded
         if not _is_member(rollout, each.state, each.version or "", each.reason or ""):
             members += each.machines
-            updated += each.machines * each.succeeded
-            failed += each.machines * has_failed
-            stuck[_LOST] += each.machines * (not each.succeeded)
+            if each.succeeded:
+                updated += each.machines
+            if has_failed:
+                failed += each.machines
+            if not each.succeeded:
+                stuck[_LOST] += each.machines
         elif has_failed and _has_version(rollout, each.version or ""):
             # A clone of the machine that failed runs the version.
             updated, failed = updated - each.machines, failed + each.machines

@@ -6,11 +6,11 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
+from services.lib.text.plural import counted
 from services.update_server.errors import ConflictError, InvalidError
 from services.update_server.model import Group, Plan, Rollout, RolloutState, Stage
 from services.update_server.policy import halts
 from services.update_server.policy.catalog import Catalog, above
-from services.update_server.policy.waits import counted
 
 AUTOMATIC = "server"
 """The author of the rollouts that a group starts by itself."""
@@ -252,7 +252,7 @@ def tick(
             return rollout
         return replace(rollout, state=RolloutState.FINISHED, ended_at=now)
     stage = current_stage(rollout)
-    elapsed = min(rollout.elapsed + passed * had_succeeded, stage.soak)
+    elapsed = min(rollout.elapsed + (passed if had_succeeded else 0), stage.soak)
     if elapsed < stage.soak or stage.confirm:
         return replace(rollout, elapsed=elapsed)
     return replace(advance(rollout, now), skipped=rollout.skipped)

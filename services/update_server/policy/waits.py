@@ -19,8 +19,3 @@ class Wait(NamedTuple):
 def moment(time: float) -> str:
     """Format a time for a sentence."""
     return f"{datetime.datetime.fromtimestamp(time, datetime.UTC):%Y-%m-%d %H:%M} UTC"
-
-
-def counted(number: int, noun: str) -> str:
-    """Return a number with a noun in the singular or the plural."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -29,7 +29,7 @@ def run(context: Context, directory: Path | None = None) -> None:
     with Vendor.opened(directory or context.work / "vendor", context.log) as vendor:
         finished = vendor.facts.setdefault("finished", [])
         for title, step in _steps(context).items():
-            context.log(f"== {title}{' (finished earlier)' * (title in finished)}")
+            context.log(f"== {title}{' (finished earlier)' if title in finished else ''}")
             if title in finished:
                 continue
             if finished:  # Each run's server has another port.

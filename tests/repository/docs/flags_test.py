@@ -15,7 +15,7 @@ def flags_in_examples(program):
     for page in WRITTEN.values():
         for block in page.blocks():
             for arguments in call.findall(
-                block.text.replace("\\\n", " ") * (block.language == "sh")
+                block.text.replace("\\\n", " ") if block.language == "sh" else ""
             ):
                 own = re.sub(r"'[^']*'|\"[^\"]*\"| -- .*", "", arguments)
                 yield from ((page.path, flag) for flag in re.findall(r"(?<!\S)-(-[a-z-]+)", own))

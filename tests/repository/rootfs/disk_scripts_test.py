@@ -42,7 +42,10 @@ def output(*argv, **environment):
 def test_only_cleaning_up_gets_the_reserve(tmp_path, line, is_lent):
     write(tmp_path, "usr/bin/podman", 'echo "$@"')
     write(tmp_path, "usr/lib/strake/reserve", 'shift; printf "lent "; "$@"')
-    assert output(install(tmp_path, "usr/sbin/podman"), *line.split()) == "lent " * is_lent + line
+    assert (
+        output(install(tmp_path, "usr/sbin/podman"), *line.split())
+        == ("lent " if is_lent else "") + line
+    )
 
 
 @pytest.mark.parametrize(

@@ -437,7 +437,7 @@ def mock_console(
     (root / "active").write_text("tty0 ttyS0\n")
     (root / "dev").mkdir()
     (root / "terminal").touch()
-    (root / "route").write_text("header\n" + "a route\n" * routed)
+    (root / "route").write_text("header\n" + ("a route\n" if routed else ""))
     (root / "address").write_text("10.0.2.15" if routed else "127.0.0.1")
     (root / "credentials").mkdir()
     if credential:

@@ -37,7 +37,7 @@ def nodes(tree: Mapping[str, Node]) -> Iterator[Node]:
     denied = {line.strip()[1:] for line in given if line.lstrip().startswith("!")}
     if unknown := sorted(denied - set(names)):
         raise ImageError(f"/{_SELECTION} distrusts {unknown[0]}, which is not in /{_SHIPPED}")
-    lines = "".join(f"{'!' * (name in denied)}{name}\n" for name in names)
+    lines = "".join(f"{'!' if name in denied else ''}{name}\n" for name in names)
     yield file(_SELECTION, (_HEADER + lines).encode(), ORIGIN)
 
     in_store = _certificate_files(tree, _STORE)

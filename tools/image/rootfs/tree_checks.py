@@ -5,6 +5,7 @@ from __future__ import annotations
 import stat
 from collections.abc import Iterable, Mapping
 
+from services.lib.text.plural import counted
 from tools.elf import tree as elf_tree
 from tools.elf.check import Report, check
 from tools.elf.policy import Policy
@@ -42,7 +43,7 @@ def raise_on_problems(
     lines += ordering.cycles(tree)
     if lines:
         raise TreeError(
-            f"the tree has {len(lines)} problem{'s' * (len(lines) > 1)}:\n  " + "\n  ".join(lines),
+            f"the tree has {counted(len(lines), 'problem')}:\n  " + "\n  ".join(lines),
             "fix the problems listed above",
         )
 

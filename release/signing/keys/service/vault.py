@@ -174,7 +174,9 @@ class _Server:
                     raise
                 else:
                     is_tls = isinstance(error.__cause__, ssl.SSLCertVerificationError)
-                    hint = error.hint + "; VAULT_CACERT names a private CA's file" * is_tls
+                    hint = error.hint
+                    if is_tls:
+                        hint += "; VAULT_CACERT names a private CA's file"
                     raise ServiceError(f"{self._key}: {error}", hint) from error
             except ValueError as error:
                 message = f"{self._key}: {without_secrets(self._url)} does not respond with JSON"

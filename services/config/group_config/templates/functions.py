@@ -90,7 +90,7 @@ class Function:
             if kind not in (object, type(argument)):
                 found = type_name(type(argument))
                 raise TemplateError(f"{name} takes {type_name(kind)}, not {found}")
-        result = self.call(*[inputs] * self.reads_inputs, *arguments)
+        result = self.call(inputs, *arguments) if self.reads_inputs else self.call(*arguments)
         if isinstance(result, str) and len(result) > MAX_TEXT:
             raise TemplateError(f"the result of {name} is too long")
         return result

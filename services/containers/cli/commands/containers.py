@@ -237,7 +237,7 @@ def show(outcomes: Sequence[Outcome[Locator, Response]], args: Namespace, betwee
     else:
         several = len({outcome.item.host for outcome in outcomes}) > 1
         texts = (
-            f"# {_server(host) or 'this host'}\n" * several + (answer.text or "")
+            (f"# {_server(host) or 'this host'}\n" if several else "") + (answer.text or "")
             for host, answer in answers
         )
         print(between.join(texts), end="")

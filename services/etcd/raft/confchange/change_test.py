@@ -61,7 +61,7 @@ def test_wire_format(change: ConfChange | ConfChangeV2, data: str) -> None:
 @pytest.mark.parametrize("data", ["08", "1203", "0880", "0f", "1005", "0a0100", "2005"])
 def test_malformed_data_is_rejected(data: str) -> None:
     with pytest.raises(ConfChangeError):
-        ConfChangeV2.decode(bytes.fromhex(data + "10ff" * data.startswith("20")))
+        ConfChangeV2.decode(bytes.fromhex(data + ("10ff" if data.startswith("20") else "")))
 
 
 ONE = ChangeSingle(ChangeType.ADD_NODE, 1)

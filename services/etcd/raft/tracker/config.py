@@ -39,4 +39,6 @@ class TrackerConfig:
             words.append(f"learners={format_ids(self.learners)}")
         if self.learners_next:
             words.append(f"learners_next={format_ids(self.learners_next)}")
-        return " ".join(words + ["autoleave"] * self.auto_leave)
+        if self.auto_leave:
+            words.append("autoleave")
+        return " ".join(words)

@@ -163,10 +163,14 @@ class Progress:
 
     def __str__(self) -> str:
         words = [self.state.text, f"match={self.match}", f"next={self.next}"]
-        words += ["learner"] * self.is_learner + ["paused"] * self.is_paused
+        if self.is_learner:
+            words.append("learner")
+        if self.is_paused:
+            words.append("paused")
         if self.pending_snapshot:
             words.append(f"pendingSnap={self.pending_snapshot}")
-        words += ["inactive"] * (not self.recent_active)
+        if not self.recent_active:
+            words.append("inactive")
         if len(self.inflights):
             full = "[full]" if self.inflights.full() else ""
             words.append(f"inflight={len(self.inflights)}{full}")

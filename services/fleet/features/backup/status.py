@@ -125,7 +125,11 @@ async def read(store: Store) -> Report:
 
 def recording(attempt: Attempt) -> Change:
     """Build the transaction that stores an attempt."""
-    keys = (LAST, *[LAST_GOOD] * (not attempt.error), *[SCHEDULED] * attempt.scheduled)
+    keys = [LAST]
+    if not attempt.error:
+        keys.append(LAST_GOOD)
+    if attempt.scheduled:
+        keys.append(SCHEDULED)
     return Change(puts=tuple((key, attempt.encode()) for key in keys))
 
 

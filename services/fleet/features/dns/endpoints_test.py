@@ -15,7 +15,9 @@ RESERVED = Discovery(reserved=(Port(8080),))
 
 @pytest.fixture(autouse=True)
 def _services(monkeypatch):
-    monkeypatch.setattr(endpoints, "_service_name", lambda port: "http" * (port.number == 80))
+    monkeypatch.setattr(
+        endpoints, "_service_name", lambda port: "http" if port.number == 80 else ""
+    )
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def test_learners_and_members_that_only_this_client_cannot_see_are_warnings():
 )
 def test_space(size, secure, expected):
     found = judged(members(GOOD, size=size * 10**6, quota=10**9), secure)
-    assert found == [("cluster-space", expected)] * bool(expected)
+    assert found == ([("cluster-space", expected)] if expected else [])
 
 
 def test_the_alarm_of_a_member_with_a_failed_disk_is_not_the_clusters():

@@ -108,7 +108,7 @@ class Surveyor:
         else:
             found = [each.member for each in replies.values()]
             found = [each for each in found if each.host != "127.0.0.1"] or found
-            peers = [PEER_PORT * (urlsplit(each.url).port == CLIENT_PORT) for each in found]
+            peers = [PEER_PORT if urlsplit(each.url).port == CLIENT_PORT else 0 for each in found]
         found = list(await until_first_error(*map(_with_peer_port, found, peers)))
         return sorted(found, key=lambda member: (member.host, member.url))
 

@@ -50,7 +50,7 @@ class FakeJobs(jobs.Jobs):
             state = "failed" if "bad" in texts else "applied"
             result = {"serial": request["serial"], "state": state}
             self.write(self.runtime / "result.json", json.dumps(result).encode())
-            watched = {"watched": ["/app"] * ("template" in texts)}
+            watched = {"watched": ["/app"] if "template" in texts else []}
             self.write(self.directory / "state.json", json.dumps(watched).encode())
             path.unlink()
         return True
