@@ -9,6 +9,7 @@ from cli.progress.builds import log
 from release.repository import Repository, public, settings
 from services.lib.errors import StrakeError
 from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
 
 
 def finish_publication(repository: Repository, options: Mapping[str, object]) -> None:
@@ -22,7 +23,7 @@ def finish_publication(repository: Repository, options: Mapping[str, object]) ->
     for each in repository.pruned:
         log(
             f"retention: {each.version} in {each.channel} loses {counted(len(each.files), 'file')}"
-            f", {each.size / 1e6:,.0f} MB; a refresh removes them after the grace period"
+            f", {megabytes(each.size)}; a refresh removes them after the grace period"
         )
     try:
         if url := settings.load(repository.store).public_url:

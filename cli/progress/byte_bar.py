@@ -10,6 +10,8 @@ from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, TextColumn, TimeRemainingColumn
 from rich.progress import Progress as Bar
 
+from services.lib.text.sizes import megabytes
+
 DISPLAY_DELAY_S = 2.0
 _REPORT_EVERY_S = 10.0
 
@@ -75,4 +77,4 @@ class DelayedProgressBar:
             return
         self._reported = now
         share = f", {100 * self._done // self._total} %" if self._total else ""
-        self._console.print(f"{self._text}: {self._done // 1_000_000} MB{share}")
+        self._console.print(f"{self._text}: {megabytes(self._done, '.0f')}{share}")

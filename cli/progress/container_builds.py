@@ -12,8 +12,9 @@ from rich.live import Live
 from rich.text import Text
 
 from services.lib.buildkit import Event, Log, Notice, Step, Task
-from services.lib.buildkit.progress import Lines, printable
-from services.lib.text.gotext import format_size
+from services.lib.buildkit.progress import Lines
+from services.lib.text.controls import terminal_line
+from services.lib.text.sizes import format_size
 
 _TAIL = 6
 
@@ -47,7 +48,7 @@ class TerminalProgress:
     def __call__(self, event: Event) -> None:
         match event:
             case Notice():
-                self._console.print(Text(f"warning: {printable(event.text)}", "yellow"))
+                self._console.print(Text(f"warning: {terminal_line(event.text)}", "yellow"))
             case Step() if event.started is not None:
                 self._rows.setdefault(event.id, _Row(event)).step = event
             case Task() if event.step in self._rows:
@@ -65,7 +66,7 @@ class TerminalProgress:
 
 def _describe(row: _Row) -> list[Text]:
     step = row.step
-    name = printable(step.name)
+    name = terminal_line(step.name)
     if step.completed is not None and step.started is not None:
         outcome, style = f"{step.completed - step.started:.1f}s", "blue"
         if step.error.endswith("context canceled"):
@@ -78,5 +79,5 @@ def _describe(row: _Row) -> list[Text]:
         for task in list(row.tasks.values())
         if not task.done
     ]
-    below = [Text(f"{'':12}{printable(line)}", "dim") for line in (*details, *row.tail.copy())]
+    below = [Text(f"{'':12}{terminal_line(line)}", "dim") for line in (*details, *row.tail.copy())]
     return [Text(f"{time.monotonic() - row.seen:7.1f}s  {name}", "bold"), *below]

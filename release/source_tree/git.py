@@ -20,8 +20,7 @@ from pathlib import Path
 from release.errors import ReleaseError
 from release.source_tree.worktree_check import modified_paths, parse_tree
 from services.lib.proc import Completed, Output, ProgramFailed, run
-
-_CREDENTIALS = re.compile(r"(?<=://)[^/@]*@")
+from services.lib.text.redaction import shown_location
 
 _REPOSITORY_VARIABLES = re.compile(
     "GIT_(DIR|WORK_TREE|INDEX_FILE|COMMON_DIR|OBJECT_DIRECTORY|ALTERNATE_OBJECT_DIRECTORIES"
@@ -349,7 +348,7 @@ class WorkTree:
 
     def origin(self) -> str:
         """Return the URL of the `origin` remote without credentials, or "" if there is none."""
-        return _CREDENTIALS.sub("", self._setting("remote.origin.url"))
+        return shown_location(self._setting("remote.origin.url"))
 
     def origin_if_pushed(self) -> str:
         """Return the URL of `origin` if one of its branches contains HEAD, otherwise ""."""

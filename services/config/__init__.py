@@ -28,5 +28,5 @@ The layers, from top to bottom:
     desired, addresses                 the desired state; `$private_ipv4` and its like
     machine, commands                  read-only access to the machine; running its programs
     hostnames, spelling, ssh_keys, validators, writable_paths   rules that the formats share
-    errors, limits, redaction          errors, bounds on size, and no credentials in messages
+    errors, limits                     errors, and bounds on size
 """

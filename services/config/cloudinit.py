@@ -18,13 +18,13 @@ from services.config.desired import Remote
 from services.config.machine import LocalMachine
 from services.config.provision import Provisioner
 from services.config.read import is_first_boot_only, validate
-from services.config.redaction import redact
 from services.config.sources import guestinfo, online, ovf
 from services.config.sources.client import Client
 from services.config.sources.drives import config_drive
 from services.config.sources.metadata import Metadata, nonempty_addresses
 from services.lib.cli.flags import HELP, Dialect, Flag, FlagError, scan
 from services.lib.errors import StrakeError
+from services.lib.text.redaction import redact
 
 VERSION = "1.13.0"
 """The last CoreOS version of the command, whose flags are implemented here."""

@@ -6,13 +6,13 @@ current value.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 from services.config.limits import MAX_DOWNLOAD_BYTES
-from services.config.redaction import redact
+from services.lib.text.controls import printable
+from services.lib.text.redaction import redact
 
 BOOT_DISK = "/dev/disk/by-id/coreos-boot-disk"
 """The system disk, by the name that it has on Fedora CoreOS."""
@@ -20,8 +20,6 @@ BOOT_DISK = "/dev/disk/by-id/coreos-boot-disk"
 DEFAULT_USER = "core"
 DEFAULT_RETRY_S = 48.0
 """Long enough for a slow network start or a server restart."""
-
-_CONTROL = re.compile(r"[\0-\x08\x0b-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -426,7 +424,7 @@ class Finding:
         text = redact(self.text[:10_000])
         if "\n" in text or len(text) > 500:
             text = " ".join(text.split())
-        text = _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
+        text = "\t".join(map(printable, text.split("\t")))
         object.__setattr__(self, "text", text if len(text) <= 500 else f"{text[:499]}…")
 
     def __str__(self) -> str:

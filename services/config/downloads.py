@@ -15,7 +15,8 @@ from services.config.desired import DesiredState, File, Luks, Remote
 from services.config.errors import ConfigError
 from services.config.limits import MAX_BYTES, MAX_DOWNLOAD_BYTES, LimitError, RemainingLimit
 from services.config.machine import MachineView
-from services.config.redaction import redact_url
+from services.lib.text.redaction import redact_url
+from services.lib.text.sizes import mebibytes
 
 Fetch = Callable[[Remote], bytes]
 """Downloads, decompresses and verifies remote content. Raises ConfigError."""
@@ -149,7 +150,7 @@ def _download(
     from tempfile import SpooledTemporaryFile  # imported lazily: most configs download nothing
 
     total = RemainingLimit(
-        max_bytes, f"the remote files are larger than {max_bytes >> 20} MiB in total"
+        max_bytes, f"the remote files are larger than {mebibytes(max_bytes)} in total"
     )
     results: dict[Remote, bytes | ConfigError] = {}
     stored: dict[Remote, tuple[int, int]] = {}

@@ -12,6 +12,7 @@ import re
 from services.config import compression
 from services.config.desired import Finding, Level
 from services.config.limits import MAX_BYTES, Budget, LimitError, RemainingLimit
+from services.lib.text.sizes import mebibytes
 
 _MAX_LAYERS = 8
 
@@ -54,7 +55,7 @@ def unwrap(data: bytes, notes: list[Finding], budget: Budget) -> bytes:
     encoded = 0
     size = min(MAX_BYTES, budget.text.remaining)
     unpacked = RemainingLimit(
-        size, f"longer than {MAX_BYTES >> 20} MiB in total after decompression"
+        size, f"longer than {mebibytes(MAX_BYTES)} in total after decompression"
     )
     for _ in range(_MAX_LAYERS):
         if data.startswith(compression.MAGIC):

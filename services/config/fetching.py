@@ -19,12 +19,12 @@ from functools import cache
 from services.config import downloads
 from services.config.desired import DEFAULT_RETRY_S, Remote
 from services.config.errors import ConfigError
-from services.config.redaction import redact_url
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError, ProxyRefusedError, TooLargeError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
 from services.lib.runtime.retry import Backoff
+from services.lib.text.redaction import redact_url
 
 TIMEOUT_S = 10.0
 """The default timeout for the response headers."""

@@ -9,9 +9,9 @@ from services.config.desired import Remote, User
 from services.config.downloads import Fetch
 from services.config.errors import ConfigError
 from services.config.machine import MachineView
-from services.config.redaction import redact_url
 from services.config.sources.decoding import as_text, get_list, get_str, parse_json
 from services.config.sources.metadata import valid_keys
+from services.lib.text.redaction import redact_url
 
 _MAX_BYTES = 1 << 20
 

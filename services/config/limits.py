@@ -11,6 +11,7 @@ import re
 from typing import BinaryIO
 
 from services.config.errors import ConfigError
+from services.lib.text.sizes import mebibytes
 
 MAX_BYTES = 64 << 20
 """Cloud user data is at most 256 KiB, but a config from a file or a URL can be larger."""
@@ -54,7 +55,7 @@ class Budget:
     """The allowances of one piece of user data."""
 
     def __init__(self) -> None:
-        size = f"{MAX_BYTES >> 20} MiB"
+        size = mebibytes(MAX_BYTES)
         self.text = RemainingLimit(
             MAX_BYTES, f"the config is longer than {size} in total, with its parts and references"
         )

@@ -41,9 +41,9 @@ from services.config.kernel import loader
 from services.config.machine import MachineView
 from services.config.predict import intent
 from services.config.read import is_first_boot_only, merge_states, read
-from services.config.redaction import redact
 from services.config.sources.metadata import Metadata
 from services.etcmerge import client as etc
+from services.lib.text.redaction import redact
 
 PLATFORM_HOSTNAME = "/var/lib/strake/config/hostname"
 """The last hostname from the platform.

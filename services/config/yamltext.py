@@ -20,6 +20,7 @@ import yaml
 from services.config.encodings import from_base64
 from services.config.limits import MAX_BYTES, MAX_DEPTH, Budget, LimitError
 from services.lib.errors import StrakeError
+from services.lib.text.sizes import mebibytes
 
 _Loader = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
@@ -130,7 +131,7 @@ def parse(text: str, budget: Budget | None = None) -> Document:
         LimitError: the text exceeds `budget`.
     """
     if len(text) > MAX_BYTES:
-        raise YamlError(1, f"longer than {MAX_BYTES >> 20} MiB")
+        raise YamlError(1, f"longer than {mebibytes(MAX_BYTES)}")
     try:
         return _Builder(text, budget or Budget()).document()
     except LimitError as error:

@@ -21,6 +21,7 @@ from pathlib import Path
 
 from services.lib import proc
 from services.lib.errors import StrakeError
+from services.lib.text.controls import drop_unprintable
 
 _POLL_S = 0.05
 _COMMAND_TIMEOUT_S = 1800.0
@@ -195,7 +196,7 @@ def _remote_error(name: str, result: proc.Completed) -> TunnelError:
 
 def _last_line(output: bytes) -> str:
     line = output.decode(errors="replace").strip().rpartition("\n")[2]
-    return "".join(filter(str.isprintable, line)).rstrip(".")
+    return drop_unprintable(line).rstrip(".")
 
 
 def _free_port() -> int:

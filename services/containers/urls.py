@@ -7,8 +7,8 @@ from typing import NamedTuple
 from urllib.parse import unquote
 
 from services.containers.api.errors import Invalid
+from services.lib.text.redaction import without_password, without_secrets
 
-_USERINFO = re.compile(r"(?<=://)[^/\s]*@")
 _HTTP = re.compile(r"(https?://)(?:([^/]*)@)?([^/?#]*)(.*)", re.IGNORECASE | re.DOTALL)
 _AUTHORITY = re.compile(r"([\w.-]+|\[[\w:.%]+\])(:\d{1,5})?")
 _MAX_DOWNLOAD_BYTES = 64 << 20
@@ -42,13 +42,8 @@ def parse_http(url: str) -> HttpUrl | None:
 def shown(url: str) -> str:
     """Return a URL or a path without the parts that can hold a secret."""
     if http := parse_http(url):
-        return http.bare.partition("?")[0]
-    return re.sub(r"(?<=://)([^/:]*):[^/]*@", r"\1@", url)
-
-
-def redact(text: str) -> str:
-    """Remove the user name and the password from every URL in a program's output."""
-    return _USERINFO.sub("", text)
+        return without_secrets(http.bare)
+    return without_password(url)
 
 
 def download(url: str, json_body: bytes | None = None) -> bytes | None:

@@ -8,11 +8,10 @@ from pathlib import Path
 
 from services.etcmerge import changes, history, record, revert
 from services.etcmerge.changes import LETTERS
-from services.etcmerge.command import printable
 from services.etcmerge.machine import LocalFiles
 from services.lib.errors import StrakeError
 
-__all__ = ["LETTERS", "list_changes", "printable", "rolled_back", "snapshot"]
+__all__ = ["LETTERS", "list_changes", "rolled_back", "snapshot"]
 
 _ROOT = Path("/")
 

@@ -24,8 +24,3 @@ def run_as_root(name: str, machine: LocalFiles, action: Callable[[], int]) -> in
     except OSError as error:
         print(f"error: {error.filename or name}: {error.strerror}", file=sys.stderr)
     return 1
-
-
-def printable(text: str) -> str:
-    """Replace the bytes of a file name or file that are not UTF-8."""
-    return text.encode(errors="surrogateescape").decode(errors="replace")

@@ -22,12 +22,13 @@ from services.etcmerge import (
     record,
     revert,
 )
-from services.etcmerge.command import printable, run_as_root
+from services.etcmerge.command import run_as_root
 from services.etcmerge.history import HistoryEntry
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Entry, Kind, Snapshot
 from services.lib.certificates import ca_store
 from services.lib.errors import StrakeError
+from services.lib.text.controls import valid_utf8
 
 _NAME = "strakectl etc"
 
@@ -92,9 +93,9 @@ def _diff(machine: LocalFiles, options: argparse.Namespace) -> int:
         return 0
     for path, state in found:
         if path in options.paths:
-            print(printable(_unified_diff(path, image.get(path), machine.read(path))), end="")
+            print(valid_utf8(_unified_diff(path, image.get(path), machine.read(path))), end="")
         else:
-            print(f"{changes.LETTERS[state]} {printable(path)}")
+            print(f"{changes.LETTERS[state]} {valid_utf8(path)}")
         if state == "conflict" and path in options.paths:
             print(
                 f"hint: edit the file, then run `sudo {_NAME} keep {path}`; to use the release's "
@@ -152,9 +153,9 @@ def _restore(machine: LocalFiles, options: argparse.Namespace) -> int:
             certificates.update(machine, image, image)
         if options.source:
             for note in merge.merge(machine).notes:
-                print(printable(note))
+                print(valid_utf8(note))
     for name in sorted(used.keys() - disks.in_use(machine).keys()):
-        print(f"warning: {printable(used[name])}", file=sys.stderr)
+        print(f"warning: {valid_utf8(used[name])}", file=sys.stderr)
     return 0
 
 
@@ -208,7 +209,7 @@ def _restore_file(
     local = machine.read(path)
     if local == wanted:
         version = f"as in snapshot {saved.number}" if saved else "the release's version"
-        print(f"{printable(path)} is {version} already.")
+        print(f"{valid_utf8(path)} is {version} already.")
         return
     record.back_up(machine, path)
     machine.check_stored()
@@ -220,7 +221,7 @@ def _restore_file(
     machine.check_stored()
     source = f" from snapshot {saved.number}" if saved else ""
     backup = f" Yours is in {record.BACKUP}{path}." if local else ""
-    print(printable(f"Restored {path}{source}.{backup}"))
+    print(valid_utf8(f"Restored {path}{source}.{backup}"))
 
 
 def _keep(machine: LocalFiles, options: argparse.Namespace) -> int:
@@ -238,7 +239,7 @@ def _keep(machine: LocalFiles, options: argparse.Namespace) -> int:
 def _merge(machine: LocalFiles, _options: argparse.Namespace) -> int:
     with machine.locked():
         outcome = merge.merge(machine)
-    print(printable("\n".join([*outcome.messages, *outcome.notes])) or "/etc is up to date.")
+    print(valid_utf8("\n".join([*outcome.messages, *outcome.notes])) or "/etc is up to date.")
     if failures := certificates.run_hooks(machine):
         raise StrakeError("; ".join(failures))
     return 0

@@ -7,11 +7,11 @@ import json
 from collections.abc import Iterator
 
 from services.etcmerge import certificates, history, merge, revert
-from services.etcmerge.command import printable
 from services.etcmerge.history import HistoryEntry
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import SnapshotError
 from services.lib.errors import StrakeError
+from services.lib.text.controls import valid_utf8
 
 SELECTOR_HELP = "a number from `strakectl etc log`, or a version for /etc as it was on leaving it"
 _REASONS = {
@@ -51,7 +51,7 @@ def snapshot(machine: LocalFiles, options: argparse.Namespace) -> int:
         saved = history.take(machine, options.reason)
     print(f"/etc is saved in snapshot {saved.number}.")
     for path in saved.changes.skipped:
-        print(f"{printable(path)} is left out: it is too large, or not a regular file.")
+        print(f"{valid_utf8(path)} is left out: it is too large, or not a regular file.")
     return 0
 
 

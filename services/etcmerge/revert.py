@@ -12,10 +12,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from services.etcmerge import disks, history, merge, plan, record
-from services.etcmerge.command import printable
 from services.etcmerge.history import Changes
 from services.etcmerge.machine import LocalFiles
 from services.etcmerge.snapshot import Entry, Snapshot
+from services.lib.text.controls import valid_utf8
 
 _HOST_KEYS = "/etc/ssh/ssh_host_"
 """These are never removed. They are generated after the snapshot of the first boot."""
@@ -42,12 +42,15 @@ class Reverted:
         undo = f"To undo the changes to /etc: sudo strakectl etc revert {before}"
         return [
             *(
-                f"{'Deleted' if path in self.deleted else 'Reverted'} {printable(path)}."
+                f"{'Deleted' if path in self.deleted else 'Reverted'} {valid_utf8(path)}."
                 for path in self.changed
             ),
-            *(f"Kept {printable(path)}: it is the key of an encrypted disk." for path in self.keys),
-            *(f"Left {printable(path)} alone: snapshots leave it out." for path in self.skipped),
-            *(f"warning: {printable(text)}" for text in self.warnings),
+            *(
+                f"Kept {valid_utf8(path)}: it is the key of an encrypted disk."
+                for path in self.keys
+            ),
+            *(f"Left {valid_utf8(path)} alone: snapshots leave it out." for path in self.skipped),
+            *(f"warning: {valid_utf8(text)}" for text in self.warnings),
             undo if self.changed else "/etc is as in the snapshot already.",
         ]
 

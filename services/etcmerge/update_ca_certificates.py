@@ -7,9 +7,10 @@ import sys
 from collections.abc import Sequence
 
 from services.etcmerge import certificates, merge, record
-from services.etcmerge.command import printable, run_as_root
+from services.etcmerge.command import run_as_root
 from services.etcmerge.machine import LocalFiles
 from services.lib.certificates.ca_store import STORE
+from services.lib.text.controls import valid_utf8
 
 _NAME = "update-ca-certificates"
 
@@ -38,15 +39,15 @@ def _update(machine: LocalFiles, options: argparse.Namespace) -> int:
         report = certificates.update(machine, base, image, all_shipped=options.default)
     machine.check_stored()
     for warning in report.warnings:
-        print(f"warning: {printable(warning)}", file=sys.stderr)
+        print(f"warning: {valid_utf8(warning)}", file=sys.stderr)
     if options.verbose:
         for verb, paths in (("Adding", report.added), ("Removing", report.removed)):
             for path in dict.fromkeys(filter(None, paths)):
-                print(verb, printable(path))
+                print(verb, valid_utf8(path))
     print(f"{len(report.added)} added, {len(report.removed)} removed; done.")
     errors = [*report.errors, *certificates.run_hooks(machine)]
     for error in errors:
-        print(f"error: {printable(error)}", file=sys.stderr)
+        print(f"error: {valid_utf8(error)}", file=sys.stderr)
     if errors:
         print("hint: fix or remove that file; everything else was applied", file=sys.stderr)
     return 1 if errors else 0

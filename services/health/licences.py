@@ -11,9 +11,10 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from services.lib.cli.exits import report_errors
-from services.lib.cli.table import format_table, printable
+from services.lib.cli.table import format_table
 from services.lib.release import notices
 from services.lib.release.notices import Notice, NoticesError
+from services.lib.text.controls import printable
 
 _UNAVAILABLE = "The notice was not available when this release was built. See the source package."
 _RULE = "=" * 80

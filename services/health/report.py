@@ -11,6 +11,7 @@ from services.health import certificates, kernel_modules, storage, system, user_
 from services.lib.errors import StrakeError
 from services.lib.machine import problems
 from services.lib.machine.problems import Problem
+from services.lib.text.controls import printable
 
 ROOT = Path("/")
 _MAX_AT_LOGIN = 8
@@ -74,9 +75,9 @@ def as_text(found: Iterable[Problem]) -> str:
 def lines(found: Iterable[Problem]) -> Iterator[tuple[str, str]]:
     """Yield labels and texts. A message may quote a file name, so it is made safe to print."""
     for problem in found:
-        yield problem.severity, _printable(problem.message)
+        yield problem.severity, printable(problem.message)
         if problem.hint:
-            yield "hint", _printable(problem.hint)
+            yield "hint", printable(problem.hint)
 
 
 def at_login(found: Sequence[Problem]) -> str:
@@ -89,11 +90,7 @@ def at_login(found: Sequence[Problem]) -> str:
     ]
     parts = [as_text(others[:_MAX_AT_LOGIN])] if others else []
     if units:
-        parts += [f"Failed units: {len(units)}", *(f"  {_printable(unit)}" for unit in units)]
+        parts += [f"Failed units: {len(units)}", *(f"  {printable(unit)}" for unit in units)]
     if parts:
         parts.append("For all problems and what to do about them: strakectl health")
     return "\n".join(parts)
-
-
-def _printable(text: str) -> str:
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

@@ -8,16 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 
 from services.lib.machine import mounts
-
-HIDDEN = "***"
+from services.lib.text import redaction
+from services.lib.text.redaction import HIDDEN
 
 _WORDS = r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|credentials?|(?:api|access|private)[_-]?key)"
 _VALUE = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|\S+)"""
 _PATTERNS = (
     r"(?s)()-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*-----|\Z)",
-    r"(://)[^\s/]*(?=@)",
-    r"(://)[^\s/:@]*:(?!\d+[/\s])[^\s@]*(?=@)",
-    r"(://[^\s?]{1,2000}\?)[^\s\"']+",
     r"(discovery[^\s]{0,200}/)[0-9a-f]{32}",
     r"(?i)(\b(?:bearer|basic) )[\w.~+/=-]{8,}",
     rf"(?i)({_WORDS}(?:[_-]\w{{1,40}})?(?:=|\"?: ))(?!null\b|true\b|false\b){_VALUE}",
@@ -49,6 +46,7 @@ def redact(text: str, known: Iterable[str] = ()) -> str:
     for secret in known:
         if len(secret) >= _MIN_LENGTH:
             text = text.replace(secret, HIDDEN)
+    text = redaction.redact(text)
     for pattern in _PATTERNS:
         text = re.sub(pattern, _hide, text)
     return text

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from services.lib.machine import mounts
 from services.lib.machine.problems import Problem
+from services.lib.text.sizes import mebibytes
 
 _LOCAL = frozenset({"btrfs", "exfat", "ext2", "ext3", "ext4", "vfat", "xfs"})
 """A network file system is not asked, because that would hang a login while its server is down."""
@@ -73,7 +74,7 @@ def judge(path: str, usage: os.statvfs_result) -> Problem | None:
     """A file system is full below 2% and low below 10%, unless that is still a lot."""
     size, free = usage.f_blocks * usage.f_frsize, usage.f_bavail * usage.f_frsize
     files, free_files = usage.f_files, usage.f_favail
-    bytes_left = f"{free >> 20} MiB of {size >> 20} MiB are free"
+    bytes_left = f"{mebibytes(free)} of {mebibytes(size)} are free"
     files_left = f"{free_files} of {files} inodes are free, and each file needs one"
     hint = f"delete files, or enlarge the disk: sudo du -xh -d2 {shlex.quote(path)}"
     if path in ("/state", "/var", "/var/lib/containers"):

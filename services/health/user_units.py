@@ -58,7 +58,7 @@ def _of_user(user: pwd.struct_passwd) -> Iterator[Problem]:
     def ask(*words: str) -> str:
         ids = (f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups")
         env = {"XDG_RUNTIME_DIR": f"/run/user/{user.pw_uid}"}
-        argv = ["setpriv", *ids, "systemctl", "--user", *words]
+        argv = ["setpriv", *ids, *systemctl.command("--user", *words)]
         return proc.run(argv, env=env, timeout=system.TIMEOUT_S).text
 
     def show(names: Sequence[str]) -> dict[str, dict[str, str]]:

@@ -21,6 +21,7 @@ from pathlib import Path
 from release.assurance.qualification.result import Outcome
 from release.signing.keys.policy import FIELD
 from release.source_tree.git import GitError
+from services.lib.text.controls import drop_unprintable
 from tests.runner import needs, reaper, table, verdict
 from tests.runner.plan import Job
 from tests.runner.verdict import Verdict
@@ -217,7 +218,7 @@ def tail(log: Path) -> list[str]:
     with log.open("rb") as file:
         file.seek(max(0, log.stat().st_size - _TAIL_BYTES))
         text = _ESCAPE.sub("", file.read().decode("utf-8", "replace"))
-    lines = ["".join(filter(str.isprintable, line)).strip() for line in text.splitlines()]
+    lines = [drop_unprintable(line).strip() for line in text.splitlines()]
     return [line for line in lines if line]
 
 

@@ -16,12 +16,12 @@ from typing import BinaryIO, cast, get_args
 from services.lib.buildkit import BuildKitError, Cache, OciLayout, Output
 from services.lib.buildkit.plan import is_url
 from services.lib.buildkit.specs import OutputType
+from services.lib.text.sizes import parse_size
 
 _TYPES = get_args(OutputType)
 _IMAGE_TYPES = ("oci", "docker", "image", "registry")
 _WORD = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
 _TAG = re.compile(rf"(?:[\w.-]+(?::\d+)?/)?{_WORD}(?:/{_WORD})*(?::\w[\w.-]{{0,127}})?", re.ASCII)
-_SIZE = re.compile(r"(\d+(?:\.\d+)?) ?([kmgt]?)i?b?", re.IGNORECASE)
 
 
 def fields(flag: str, text: str) -> dict[str, str]:
@@ -162,9 +162,10 @@ def hosts(texts: Iterable[str]) -> str:
 
 def size(flag: str, text: str) -> int:
     """Parse a number of bytes with a binary unit, such as `64m`."""
-    if not (found := _SIZE.fullmatch(text)):
-        raise BuildKitError(f"{flag} {text} is not a size", "write it as 64m or 2g")
-    return int(float(found[1]) * 1024 ** " kmgt".index(found[2].lower() or " "))
+    try:
+        return parse_size(text)
+    except ValueError:
+        raise BuildKitError(f"{flag} {text} is not a size", "write it as 64m or 2g") from None
 
 
 def attestations(texts: Iterable[str], shorthands: Mapping[str, str | None]) -> dict[str, str]:

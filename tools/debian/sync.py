@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from services.lib.text.sizes import megabytes
 from tools.debian import fetch, mirrors, settings
 from tools.debian import store as stores
 from tools.debian.errors import StoreError
@@ -48,7 +49,7 @@ class SyncResult:
     def __str__(self) -> str:
         mended = f", {len(self.mended)} corrupt files replaced" if self.mended else ""
         return (
-            f"{self.total} packages, {self.bytes / 1e6:.0f} MB: {self.kept} already present,"
+            f"{self.total} packages, {megabytes(self.bytes, '.0f')}: {self.kept} already present,"
             f" {self.copied} copied, {self.fetched} fetched{mended}"
         )
 

@@ -17,9 +17,10 @@ from typing import IO
 from urllib.parse import unquote, urlsplit
 
 from services.lib.http.client import Client
-from services.lib.http.errors import HttpError, without_secrets
+from services.lib.http.errors import HttpError
 from services.lib.http.route import Response
 from services.lib.http.tls import client_context
+from services.lib.text.redaction import without_secrets
 from tools.debian.errors import MirrorError, MissingError
 from tools.debian.settings import Network
 

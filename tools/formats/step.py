@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 
 from services.lib.release.version import load_version
+from services.lib.text.sizes import megabytes
 from tools.brand import load_brand
 from tools.formats import certificate, diskless, disks, table
 from tools.formats.errors import FormatError
@@ -56,7 +57,7 @@ def build(step: guest.Step) -> None:
     WRITERS[spec.writer](job)
     for output in spec.files:
         size = job.target(output).stat().st_size
-        guest.progress(f"{job.published_name(output)}: {size / 1e6:.1f} MB")
+        guest.progress(f"{job.published_name(output)}: {megabytes(size, '.1f')}")
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from services.lib.files import sha256
 from services.lib.release import architectures
 from services.lib.release.architectures import Architecture
 from services.lib.secureboot import boot_files
+from services.lib.text.sizes import mebibytes
 from tools.image import flavor
 from tools.image.boot import bios
 from tools.image.disk import derive, layout, sparse
@@ -58,7 +59,7 @@ def build(step: guest.Step) -> None:
     slot = json.loads((step.inputs["slot"] / "slot.json").read_text())
     table = partition_table(disk_layout, slot["partition_uuid"], flavor.architecture(step))
     disk = step.build / "disk.raw"
-    guest.progress(f"partition a disk of {table.sectors * gpt.SECTOR >> 20} MiB")
+    guest.progress(f"partition a disk of {mebibytes(table.sectors * gpt.SECTOR)}")
     grub = step.inputs.get("bios")
     write_table(table, disk, (grub / "bios.img").read_bytes() if grub else b"")
     for spec, partition in zip(disk_layout.partitions, table.partitions, strict=True):

@@ -25,6 +25,7 @@ from pathlib import Path
 from services.lib.disk import verity
 from services.lib.proc import run
 from services.lib.release import flavors
+from services.lib.text.sizes import megabytes
 from tools.image import flavor
 from tools.image.disk import derive, layout
 from tools.image.errors import ImageError
@@ -56,7 +57,7 @@ def build(step: guest.Step) -> None:
     hash_info = verity.append(slot, salt, derive.uuid(disk_layout.seed, "verity"))
     size = slot.stat().st_size
     _check_size(size, disk_layout, has_budget=step.params.get("budget", True))
-    guest.progress(f"root slot: {size / 1e6:.1f} MB, root hash {hash_info.root_hash[:16]}…")
+    guest.progress(f"root slot: {megabytes(size, '.1f')}, root hash {hash_info.root_hash[:16]}…")
     metadata = {
         "version": 1,
         "root_hash": hash_info.root_hash,

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib.proc import FIXED_ENV, Completed, Output, run
+from services.lib.systemd import systemctl
 from tools.lab import enter, subordinate_ids
 from tools.lab.cgroups import new_cgroup
 from tools.lab.errors import LabError, NotAllowed
@@ -155,7 +156,7 @@ class Container:
             time.sleep(_POLL_S)
 
     def _has_booted(self) -> bool:
-        argv = (*self._nsenter(), "systemctl", "is-system-running", "--wait")
+        argv = (*self._nsenter(), *systemctl.command("is-system-running", "--wait"))
         state = run(argv, check=False, timeout=_BOOT_TIMEOUT_S).text.strip()
         return state in ("running", "degraded")
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from services.lib.errors import StrakeError
+from services.lib.text.sizes import mebibytes
 from tools.debian import fetch, lock, toolstree
 from tools.remote import action, merkle
 from tools.remote.client import Client
@@ -78,7 +79,7 @@ def run_step(
         nonlocal last
         if time.monotonic() - last >= 1.0:
             last = time.monotonic()
-            log(f"fetch {progress.bytes_done >> 20} of {progress.bytes >> 20} MiB")
+            log(f"fetch {progress.bytes_done >> 20} of {mebibytes(progress.bytes)}")
 
     def report(line: str) -> None:
         if not _DONE.fullmatch(line):  # The step is done only after the download.

@@ -16,6 +16,7 @@ from pathlib import Path
 import grpc
 from grpc import StatusCode
 
+from services.lib.text.sizes import mebibytes
 from tools.remote import reapi_pb2 as pb
 from tools.remote.action import Action
 from tools.remote.client import Client, explain
@@ -289,4 +290,4 @@ class _Meter:
         now = time.monotonic()
         if self._total >> 20 and (self._done == self._total or now - self._reported >= 1.0):
             self._reported = now
-            self._report(f"{self._verb} {self._done >> 20} of {self._total >> 20} MiB")
+            self._report(f"{self._verb} {self._done >> 20} of {mebibytes(self._total)}")

@@ -16,6 +16,7 @@ from services.lib.files import sha256
 from services.lib.release import architectures
 from services.lib.release.architectures import Architecture
 from services.lib.runtime import locks
+from services.lib.text.sizes import mebibytes
 from tools.vm.errors import VmError
 from tools.vm.programs import Programs
 from tools.vm.spec import DirectBoot, Disk
@@ -108,8 +109,8 @@ def overlay(base: Path, target: Path, programs: Programs, size: int | None = Non
     """
     if size is not None and size < base.stat().st_size:
         raise VmError(
-            f"a disk of {size // MIB} MiB is smaller than its image",
-            f"use {base.stat().st_size // MIB} MiB or more",
+            f"a disk of {mebibytes(size)} is smaller than its image",
+            f"use {mebibytes(base.stat().st_size)} or more",
         )
     target.unlink(missing_ok=True)
     args = ("create", "-q", "-f", "qcow2", "-b", base.resolve(), "-F", "raw", target)

@@ -45,6 +45,7 @@ from release.workflows.hotfix.regressions import listing
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version, parse_version
 from services.lib.text.plural import counted
+from services.lib.text.sizes import mebibytes, megabytes
 from services.lib.trust.layout import TEST_KEY_CHANNEL, Channel, delta_flavor, format_time
 from services.lib.trust.vulnerabilities import STALE_AFTER
 from tests.runner.release_check import boot_problems
@@ -198,7 +199,7 @@ def promote(
             DeltaGenerator(generate_delta, log),
             approval.admit,
         )
-    click.echo(f"published {offer.version} in {destination}, {size / 1_000_000:,.0f} MB")
+    click.echo(f"published {offer.version} in {destination}, {megabytes(size)}")
     print_admission(approval.record, destination)
     _update_feeds(repo, own, [destination])
     warn_if_unsupported(own, destination, now())
@@ -367,7 +368,7 @@ def refresh(
     collected = repositories.collect_garbage(repo, now(), datetime.timedelta(days=keep_days))
     if collected.removed:
         click.echo(
-            f"removed {len(collected.removed)} unreferenced files, {collected.freed >> 20} MiB"
+            f"removed {len(collected.removed)} unreferenced files, {mebibytes(collected.freed)}"
         )
     if collected.pending:
         files = counted(collected.pending, "unreferenced file")

@@ -48,6 +48,7 @@ from release.workflows.hotfix.guard import Guard
 from release.workflows.sources import archive
 from services.lib.errors import StrakeError
 from services.lib.release.version import parse_version
+from services.lib.text.sizes import megabytes
 from tests.runner import runs
 from tests.runner.release_check import boot_problems
 from tools.brand import Brand, load_brand
@@ -161,7 +162,7 @@ def cut(
     directory = repo.store.directory
     size = sum(each.size for each in result.manifest.artifacts)
     click.echo(
-        f"{result.version} is in {channel}, {size / 1_000_000:,.0f} MB, published in {directory}",
+        f"{result.version} is in {channel}, {megabytes(size)}, published in {directory}",
         err=True,
     )
     if tag and checkout.own.origin():

@@ -30,6 +30,7 @@ from services.lib.oci.artifact import File
 from services.lib.oci.endpoints import Places
 from services.lib.release import architectures
 from services.lib.release.version import parse_version
+from services.lib.text.sizes import megabytes_of
 
 
 @click.command()
@@ -129,7 +130,7 @@ def oci(
         click.echo(f"{name:<7} {versions[0] if versions else 'no release'}{older}{options}")
     click.echo(
         f"copied {len(summary.copied)} of {len(summary.blobs)} blobs to {target}"
-        f" ({_bytes(summary.copied) / 1e6:.1f} of {_bytes(summary.blobs) / 1e6:.1f} MB)"
+        f" ({megabytes_of(_bytes(summary.copied), _bytes(summary.blobs))})"
     )
     click.echo(
         f"the metadata {'expires' if expires > now() else 'expired'} on {expires:%Y-%m-%d %H:%M}"

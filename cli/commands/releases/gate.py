@@ -18,6 +18,7 @@ from release.manifest import Manifest
 from release.repository import RefusedError, Repository
 from release.signing.keys import Keyring
 from release.signing.keys.policy import EXEMPT
+from services.lib.text.controls import replace_unprintable
 from tests.runner import plan, runs
 from tests.runner.signer import qualifier
 
@@ -49,7 +50,7 @@ def open_gate(repository: Repository, channel: str, waive: Sequence[str], why: s
         return None
     requirements = tuple(job.requirement for job in _required(keyring, channel))
     names = tuple(name for each in waive for name in each.split(","))
-    reason = " ".join("".join(char if char.isprintable() else " " for char in why).split())
+    reason = " ".join(replace_unprintable(why).split())
     return Gate(repository, channel, requirements, Waiver(names, reason))
 
 

@@ -19,8 +19,8 @@ from release.signing.keys import Keyring
 from services.lib import trust
 from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
-from services.lib.http.errors import without_secrets
 from services.lib.text.plural import counted
+from services.lib.text.redaction import without_secrets
 from services.lib.trust.layout import format_time
 from tools.brand import load_brand
 

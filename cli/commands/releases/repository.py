@@ -28,6 +28,7 @@ from release.repository.garbage import live_files
 from release.repository.settings import Settings
 from services.lib.errors import StrakeError
 from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
 
 _CONFIGURE = "./strake repository configure"
 
@@ -115,7 +116,7 @@ def configure(
     click.echo(f"public URL:     {new.public_url or 'none'}")
     click.echo(f"releases kept:  {new.keep_releases or 'all'}")
     for each in due:
-        files = f"{counted(len(each.files), 'file')}, {each.size / 1e6:,.0f} MB"
+        files = f"{counted(len(each.files), 'file')}, {megabytes(each.size)}"
         click.echo(f"{each.version} in {each.channel} will lose {files}")
     if dry_run:
         click.echo("nothing was changed", err=True)
@@ -195,7 +196,7 @@ def move(
         moved = moves.move(source, destination, bar.set_total, bar.advance)
     if url:
         settings.change(store, lambda old: replace(old, public_url=url))
-    click.echo(f"{destination} has {counted(moved.files, 'file')}, {moved.size / 1e6:,.0f} MB")
+    click.echo(f"{destination} has {counted(moved.files, 'file')}, {megabytes(moved.size)}")
     try:
         moves.retire(source.store, destination)
     except (StrakeError, OSError) as error:

@@ -24,8 +24,8 @@ from release.repository import Repository, add_supplements, supplements
 from release.source_tree.git import WorkTree
 from release.workflows.sources import archive, bundle
 from release.workflows.sources.collect import Network
-from services.lib.cli.table import printable
 from services.lib.release.version import parse_version
+from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import SOURCES
 from tools.debian import commands, mirrors, settings

@@ -41,6 +41,7 @@ from release.repository.bucket import source_at
 from services.lib import trust
 from services.lib.release.version import parse_version
 from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
 from tools.workspace import cache_dir
 
 
@@ -261,4 +262,4 @@ def _reproduction_summary(release: ReleaseReport) -> str:
 
 
 def _size(count: int) -> str:
-    return f"{count / 1_000_000:8.1f} MB"
+    return megabytes(count, "8.1f")

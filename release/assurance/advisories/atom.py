@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from release.assurance.advisories import names
-from services.lib.cli.table import printable
 from services.lib.release import variants
 from services.lib.release.version import Version
+from services.lib.text.controls import printable
 from services.lib.trust.layout import Offer, Withdrawal, format_time
 from services.lib.trust.vulnerabilities import IMAGE, Assessment, Vulnerability, most_severe_first
 from tools.brand import Brand

@@ -8,8 +8,8 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from release.assurance.audit.model import AuditError, Basis, Finding, Report, Status, by_product
-from services.lib.cli.table import printable
 from services.lib.release.version import Version, parse_version
+from services.lib.text.controls import printable
 from services.lib.trust.layout import format_time
 from services.lib.trust.vulnerabilities import (
     MAX_TEXT,

@@ -28,10 +28,11 @@ from release.assurance.audit.model import (
 from release.manifest import Artifact, Kind, Manifest, load_manifest, parse_manifest
 from release.repository.channel_log import listed_target
 from release.sbom import cyclonedx
-from services.lib.cli.table import printable
 from services.lib.release import debian_version, variants
 from services.lib.release.variants import Variant
 from services.lib.release.version import Version
+from services.lib.text.controls import printable
+from services.lib.text.sizes import mebibytes
 from services.lib.trust import Session
 from services.lib.trust.file_names import MANIFEST
 
@@ -209,7 +210,7 @@ class _Release:
 
     def _checked(self, artifact: Artifact) -> bytes:
         if artifact.size > MAX_SBOM:
-            raise AuditError(f"{artifact.name} is larger than {MAX_SBOM >> 20} MiB")
+            raise AuditError(f"{artifact.name} is larger than {mebibytes(MAX_SBOM)}")
         data = self.read(artifact)
         if hashlib.sha256(data).hexdigest() != artifact.sha256:
             raise AuditError(

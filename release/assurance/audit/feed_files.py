@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import IO, cast
 
 from release.assurance.audit.json_stream import MalformedError
+from services.lib.text.sizes import mebibytes
 
 MAX_SIZE = 512 << 20
 """The most bytes of a feed's file or download."""
@@ -92,7 +93,7 @@ def members(path: Path, wanted: Callable[[str], bool]) -> Iterator[Member]:
                 yield Member(name, budget.reader(stream))
         return
     if path.stat().st_size > MAX_SIZE:
-        raise MalformedError(f"it is larger than {MAX_SIZE >> 20} MiB")
+        raise MalformedError(f"it is larger than {mebibytes(MAX_SIZE)}")
     with path.open("rb") as file, _decompressed(file) as stream, _damage():
         start = stream.read(tarfile.BLOCKSIZE)
         stream.seek(0)

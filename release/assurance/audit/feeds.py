@@ -23,8 +23,10 @@ from services.lib.cli.durations import format_age
 from services.lib.http import body
 from services.lib.http.client import Client
 from services.lib.http.download import Downloader
-from services.lib.http.errors import HttpError, StatusError, TooLargeError, without_secrets
+from services.lib.http.errors import HttpError, StatusError, TooLargeError
 from services.lib.http.route import Response
+from services.lib.text.redaction import shown_location
+from services.lib.text.sizes import mebibytes, megabytes
 from tools.workspace import cache_dir
 
 REUSE_S = 3600
@@ -209,7 +211,7 @@ class _Getter:
         return Copy(digest, _last_modified(response), self.now, tag)
 
     def _save(self, url: str, response: Response, write: Callable[[bytes], object]) -> None:
-        too_large = TooLargeError(url, f"it is larger than {feed_files.MAX_SIZE >> 20} MiB")
+        too_large = TooLargeError(url, f"it is larger than {mebibytes(feed_files.MAX_SIZE)}")
         if (response.length or 0) > feed_files.MAX_SIZE:
             raise too_large
         size = 0
@@ -220,7 +222,7 @@ class _Getter:
                 raise too_large
             write(chunk)
             if size % _REPORT_BYTES < len(chunk):
-                self.log(f"  {size // 1_000_000} MB")
+                self.log(f"  {megabytes(size, '.0f')}")
 
 
 def _last_modified(response: Response) -> float:
@@ -236,7 +238,7 @@ def _path(location: str) -> Path:
 
 
 def _shown(location: str) -> str:
-    return without_secrets(location) if "://" in location else location
+    return shown_location(location)
 
 
 def _age(seconds: float) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, TypeVar
 
 from release.assurance.audit.json_stream import MalformedError
+from services.lib.text.controls import replace_unprintable
 
 MAX_TEXT = 200
 MAX_NAME = 200
@@ -55,8 +56,7 @@ def identifier(value: object) -> str:
 def text(record: object, key: str) -> str:
     """Return a field of prose as one short line, in which nothing can steer a terminal."""
     line = " ".join(get(record, key, str)[: 2 * MAX_TEXT].split())
-    if not line.isprintable():
-        line = "".join(char if char.isprintable() else "\ufffd" for char in line)
+    line = replace_unprintable(line, "\ufffd")
     return line if len(line) <= MAX_TEXT else f"{line[: MAX_TEXT - 1]}…"
 
 

@@ -19,6 +19,7 @@ from release.assurance.audit.json_stream import MAX_VALUE, JsonStream, Malformed
 from release.assurance.audit.model import Severity, Status
 from release.assurance.audit.reduced_feed import Builder, Digest
 from services.lib.text import textfile
+from services.lib.text.sizes import mebibytes
 
 FORMAT = "cve"
 
@@ -79,7 +80,7 @@ def parse_rejected(path: Path, latest: float) -> Digest:
     builder = Builder(latest)
     for member in feed_files.members(path, lambda name: True):
         if len(data := member.read(MAX_VALUE + 1)) > MAX_VALUE:
-            raise MalformedError(f"it is larger than {MAX_VALUE >> 20} MiB")
+            raise MalformedError(f"it is larger than {mebibytes(MAX_VALUE)}")
         try:
             words = textfile.decode(data, "it").split()
         except textfile.TextError as error:

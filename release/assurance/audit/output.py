@@ -13,8 +13,9 @@ from typing import Any
 from release.assurance.audit.model import Basis, Binary, FeedInfo, Finding, Report, Severity, Status
 from release.assurance.audit.settings import Threshold
 from services.lib.cli.durations import format_age
-from services.lib.cli.table import printable, table_lines
+from services.lib.cli.table import table_lines
 from services.lib.release import variants
+from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import format_time
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from release.assurance.audit.json_stream import MalformedError
+from services.lib.text.sizes import mebibytes
 
 MAX_ROWS = 1_000_000
 MAX_BYTES = 128 << 20
@@ -57,7 +58,7 @@ class Builder:
         self._groups[group].append(encoded)
         self._rows, self._bytes = self._rows + 1, self._bytes + len(group) + len(encoded)
         if self._rows > MAX_ROWS or self._bytes > MAX_BYTES:
-            raise MalformedError(f"it has more than {MAX_ROWS:,} entries or {MAX_BYTES >> 20} MiB")
+            raise MalformedError(f"it has more than {MAX_ROWS:,} entries or {mebibytes(MAX_BYTES)}")
 
     def saw_date(self, when: float) -> None:
         """Note the date of a record."""

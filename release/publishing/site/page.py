@@ -18,7 +18,7 @@ from release.publishing.site.security import contact_section, vulnerabilities_se
 from release.publishing.theme import Theme
 from services.lib.release import variants
 from services.lib.release.version import Version
-from services.lib.text.gotext import format_size
+from services.lib.text.sizes import format_size
 from services.lib.trust.layout import Channel
 from tools.formats.table import Format
 

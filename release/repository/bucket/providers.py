@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from release.repository.bucket import google
 from release.repository.bucket.errors import BucketError
+from services.lib.text.redaction import shown_invalid_url
 
 if TYPE_CHECKING:
     from obstore.store import GCSCredential, ObjectStore, S3Credential
@@ -49,8 +50,8 @@ def parse_url(url: str) -> tuple[str, str, str]:
     name, _, prefix = rest.rstrip("/").partition("/")
     hint = f"write it like {scheme.lower()}://acme-os/releases"
     if not _NAME.fullmatch(name):
-        shown = name.rpartition("@")[2]  # A password may precede it.
-        problem = "must not have a login" if "@" in name else "is not the name of a bucket"
+        shown = shown_invalid_url(rest).partition("/")[0]
+        problem = "must not have a login" if "@" in rest else "is not the name of a bucket"
         raise BucketError(f"{scheme}://{shown} {problem}", hint)
     if prefix and not all(map(_SEGMENT.fullmatch, prefix.split("/"))):
         raise BucketError(

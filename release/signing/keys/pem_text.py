@@ -25,6 +25,8 @@ def restore_lines(text: bytes) -> bytes:
         headers = [b"%s: %s" % header for header in _HEADER.findall(body)]
         data = b"".join(_HEADER.sub(b"", body).split())
         lines = [data[start : start + _LINE_LENGTH] for start in range(0, len(data), _LINE_LENGTH)]
-        content = b"\n".join([*headers, b"", *lines] if headers else lines)
+        if headers:
+            lines = [*headers, b"", *lines]
+        content = b"\n".join(lines)
         blocks.append(b"-----BEGIN %s-----\n%s\n-----END %s-----\n" % (label, content, label))
     return b"".join(blocks) or text

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from release.sbom import debs
 from release.workflows.bump.relock import Plan
-from services.lib.cli.table import printable
 from services.lib.release.debian_changelog import fixed_between
+from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from tools.debian import closure, origins, sources
 from tools.debian.catalogue import Catalogue

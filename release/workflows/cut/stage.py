@@ -18,6 +18,7 @@ from release.errors import ReleaseError
 from release.manifest import Artifact, Kind, Manifest, describe_file
 from services.lib.release.version import Version, VersionError, parse_version
 from services.lib.runtime import locks
+from services.lib.text.sizes import mebibytes
 from services.lib.trust.file_names import MANIFEST
 
 _LOCK = ".lock"
@@ -138,7 +139,7 @@ def check_free_space(specs: tuple[ArtifactSpec, ...], root: Path, repository: Pa
     free = min(shutil.disk_usage(each).free for each in (directory, repository.parent))
     if free < need:
         raise StageError(
-            f"{directory}: the disk has {free >> 20} MiB left, a release needs {need >> 20} MiB",
+            f"{directory}: the disk has {mebibytes(free)} left, a release needs {mebibytes(need)}",
             "free space; nothing was published",
         )
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from release.workflows.hotfix.contents import Contents
-from services.lib.cli.table import printable
 from services.lib.release.debian_changelog import fixed_cves
 from services.lib.release.debian_version import compare
+from services.lib.text.controls import printable
 from services.lib.trust.vulnerabilities import Assessment
 
 _MAX_LINES = 20

@@ -11,6 +11,7 @@ from release.contents.drivers import lock as module_lock
 from release.vendor.brand.packages import CONTAINERFILE, debian_architectures, lock_path
 from services.lib.release import flavors
 from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
 from tools.brand import Brand
 from tools.debian import commands, fetch, lock, source_lock, sources
 from tools.debian.catalogue import Catalogue
@@ -71,7 +72,7 @@ def collect(root: Path, brand: Brand, pool: Path, network: Network) -> Collectio
         wanted |= {source: wanted.get(source) or files for source, files in found.items()}
         gaps += unknown
     size = sum(file.size for file in {file for files in wanted.values() for file in files})
-    network.note(f"getting {counted(len(wanted), 'source package')}, {size / 1e6:,.0f} MB")
+    network.note(f"getting {counted(len(wanted), 'source package')}, {megabytes(size)}")
     absent = _download(wanted, pool, network)
 
     def is_incomplete(files: Iterable[SourceFile]) -> bool:

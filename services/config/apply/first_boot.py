@@ -25,6 +25,7 @@ from services.config.apply.steps import (
 )
 from services.config.desired import DesiredState
 from services.config.machine import MachineView
+from services.lib.systemd import systemctl
 
 _APPLIED = str(record.APPLIED)
 _DIRECTORY = str(record.APPLIED.parent)
@@ -86,7 +87,7 @@ def cleanup(machine: MachineView) -> Iterator[Remove]:
 
 
 def _starts_units(step: Step) -> bool:
-    return isinstance(step, Run) and step.argv[:2] == ("systemctl", "--no-block")
+    return isinstance(step, Run) and step.argv[:2] == systemctl.command("--no-block")
 
 
 def _changes_disk(step: Step) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from services.config.apply.steps import Run
 from services.lib.release import extension_names
+from services.lib.systemd import systemctl
 
 EXTENSION_DIRECTORIES = ("/etc/extensions/", "/var/lib/extensions/")
 
@@ -71,7 +72,7 @@ def steps(paths: Sequence[str]) -> Iterator[Run]:
     """Yield the reload commands for a list of changed paths."""
     if any(path.startswith("/etc/udev/") or path.endswith(".link") for path in paths):
         units = ("systemd-udevd.service", "systemd-udev-trigger.service")
-        yield from (Run(("systemctl", "try-restart", unit), critical=False) for unit in units)
+        yield from (Run(systemctl.command("try-restart", unit), critical=False) for unit in units)
     for command, prefixes in _COMMANDS.items():
         if any(path.startswith(prefixes) for path in paths):
             yield Run(tuple(command.split()), critical=False)

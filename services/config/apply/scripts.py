@@ -10,6 +10,7 @@ from services.config.apply.record import SCRIPT_FAILED
 from services.config.apply.steps import Marker, Run, RunScript, Step, Write, WriteMarker
 from services.config.desired import DesiredState, Frequency, Instance, Script
 from services.config.machine import MachineView
+from services.lib.systemd import systemctl
 
 SCRIPT = "/run/strake/config/script"
 UNIT_OPTIONS = (
@@ -48,7 +49,7 @@ def user_script(text: str) -> tuple[tuple[Step, ...], tuple[Run, ...]]:
     )
     return (
         (Write(_EPILOGUE, _EPILOGUE_TEXT.encode(), 0o700), Write(SCRIPT, text.encode(), 0o700)),
-        (Run(("systemctl", "reset-failed", "user-script.*")), Run(start)),
+        (Run(systemctl.command("reset-failed", "user-script.*")), Run(start)),
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from services.config.desired import Disk, Partition
 from services.config.machine import STATE_NUMBER, Volume
+from services.lib.text.sizes import mebibytes
 
 STATE_LABELS = ("STATE", "root", "ROOT")
 """The root partition of Fedora CoreOS or Flatcar stands for STATE."""
@@ -63,7 +64,7 @@ def divide(disk: Disk, volume: Volume, refusals: list[str]) -> tuple[int | None,
         found.append(f"STATE has {size} MiB and cannot shrink; provision a new installation")
     needed = start + wanted + sum(part.size or 1 for part in added if part.exists) + _MARGIN_MIB
     if volume.size and needed * _MIB > volume.size and len(names) == STATE_NUMBER:
-        found.append(f"it has {volume.size // _MIB} MiB, and the partitions need {needed} MiB")
+        found.append(f"it has {mebibytes(volume.size)}, and the partitions need {needed} MiB")
     refusals += [f"{disk.device} is the system disk: {problem}" for problem in found]
     return (wanted if wanted > size else None), replace(disk, partitions=tuple(added))
 

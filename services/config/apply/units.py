@@ -10,6 +10,7 @@ from services.config.apply import presets, quadlets, reloads
 from services.config.apply.steps import MakeLink, Remove, Run, Step, Write
 from services.config.desired import DesiredState, DropIn, File, Unit
 from services.config.machine import UNIT_DIRECTORIES, MachineView
+from services.lib.systemd import systemctl
 
 NETWORK = (".network", ".netdev", ".link")
 MASKED = "/dev/null"
@@ -79,12 +80,12 @@ def plan(
     steps += reload_steps
     steps += _restarts(usable, machine, paths)
     if stopped := [unit.name for unit in usable if _should_stop(unit, machine)]:
-        steps.append(Run(("systemctl", "--no-block", "stop", *stopped), critical=False))
+        steps.append(Run(systemctl.command("--no-block", "stop", *stopped), critical=False))
     # A cloud-config starts units only through explicit commands, in its own order.
     if desired.first_boot_only and any(path.startswith(reloads.UNIT_SOURCES) for path in changed):
-        steps.append(Run(("systemctl", "--no-block", "start", *BOOT_TARGETS), critical=False))
+        steps.append(Run(systemctl.command("--no-block", "start", *BOOT_TARGETS), critical=False))
     commands = [
-        Run(("systemctl", unit.command, unit.name), critical=False)
+        Run(systemctl.command(unit.command, unit.name), critical=False)
         for unit in usable
         if unit.command
     ]
@@ -161,7 +162,7 @@ def _user_presets(steps: Sequence[Step], machine: MachineView) -> Iterator[Run]:
     selected = presets.selection("user", steps, machine)
     for verb, wanted in (("enable", True), ("disable", False)):
         if names := [name for name, on in selected.items() if on is wanted]:
-            yield Run(("systemctl", "--global", "--quiet", verb, *names), critical=False)
+            yield Run(systemctl.command("--global", "--quiet", verb, *names), critical=False)
 
 
 def own_files(unit: Unit) -> Iterator[str]:
@@ -221,10 +222,11 @@ def _enablement(units: Sequence[Unit], machine: MachineView) -> Iterator[Step]:
         if names:
             flags = ("--runtime",) if runtime else ()
             yield Run(
-                ("systemctl", "--no-reload", "--quiet", *flags, "enable", *names), critical=False
+                systemctl.command("--no-reload", "--quiet", *flags, "enable", *names),
+                critical=False,
             )
     if names := [unit.name for unit in units if unit.enabled is False and not unit.masked]:
-        yield Run(("systemctl", "--no-reload", "--quiet", "disable", *names), critical=False)
+        yield Run(systemctl.command("--no-reload", "--quiet", "disable", *names), critical=False)
 
 
 def _has_instance(unit: Unit) -> bool:
@@ -257,4 +259,4 @@ def _restarts(units: Sequence[Unit], machine: MachineView, paths: Sequence[str])
         and machine.node(f"{_IMAGE}/{name}") is not None
     ]
     if names:
-        yield Run(("systemctl", "--no-block", "try-restart", *names), critical=False)
+        yield Run(systemctl.command("--no-block", "try-restart", *names), critical=False)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from services.config.apply.steps import ListVolume, MakeLink, Run, Step, Write
 from services.config.desired import DesiredState, Luks
+from services.lib.systemd import systemctl
 
 _UNITS = "/etc/systemd/system"
 _REMOTE = "remote-cryptsetup.target"
@@ -36,8 +37,8 @@ def at_boot(desired: DesiredState) -> Iterator[Step]:
 def start(desired: DesiredState) -> Iterator[Step]:
     """Yield the steps that hand the open volumes to systemd, which closes them at shutdown."""
     if desired.volumes:
-        yield Run(("systemctl", "daemon-reload"), critical=False)
-        yield Run(("systemctl", "--no-block", "start", *map(_unit, desired.volumes)), False)
+        yield Run(systemctl.command("daemon-reload"), critical=False)
+        yield Run(systemctl.command("--no-block", "start", *map(_unit, desired.volumes)), False)
 
 
 def _unit(volume: Luks) -> str:

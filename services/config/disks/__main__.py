@@ -19,6 +19,7 @@ from services.config.encryption import cryptsetup
 from services.config.errors import ConfigError
 from services.lib.cli.exits import report_errors
 from services.lib.cli.table import table_lines
+from services.lib.text.sizes import lsblk_size
 
 
 @report_errors(subject="the disk")
@@ -137,19 +138,14 @@ def _rows(
     label = device.label or device.partition_label
     yield (
         "  " * depth + device.path,
-        _size(device.size),
+        lsblk_size(device.size),
         "system disk" if device.system and not depth else content or "-",
         (label if label.isprintable() else repr(label)) or "-",
-        "-" if device.used is None else _size(device.used),
+        "-" if device.used is None else lsblk_size(device.used),
         next(iter((*device.mounts, *missing)), "-"),
     )
     for child in device.children:
         yield from _rows(layout, child, depth + 1)
-
-
-def _size(count: int) -> str:
-    power = min(4, max(0, count.bit_length() - 1) // 10)
-    return f"{count / 1024**power:.1f}".removesuffix(".0") + "BKMGT"[power]
 
 
 if __name__ == "__main__":

@@ -28,7 +28,10 @@ def obstacle(config: Mapping[str, Any], root: Path) -> str:
 
 
 def main() -> int:
-    """Pass the config on, or fail."""
+    """Copy a container's OCI config from stdin to stdout, which lets podman start the container.
+
+    If the container needs a disk that is not mounted, report that and return 1 instead.
+    """
     config = sys.stdin.buffer.read()
     if not (reason := obstacle(json.loads(config), Path("/"))):
         sys.stdout.buffer.write(config)

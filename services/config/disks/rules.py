@@ -10,6 +10,7 @@ from services.config.disks.devices import Device
 from services.config.disks.tables import CRYPTTAB, Entry
 from services.config.ignition.unsupported import escape_path
 from services.config.writable_paths import within
+from services.lib.text.sizes import mebibytes
 
 MOUNTABLE = ("ext2", "ext3", "ext4", "xfs", "vfat", "exfat")
 
@@ -55,7 +56,7 @@ class Layout:
         if device.read_only:
             return "is read-only"
         if device.size < _MIN_BYTES:
-            return f"is smaller than {_MIN_BYTES >> 20} MiB"
+            return f"is smaller than {mebibytes(_MIN_BYTES)}"
         own = {volume_name(each.uuid) for each in device.walk() if each.content == devices.LUKS}
         for each in device.walk():
             subject = "is" if each is device else f"holds {each.path}, which is"

@@ -22,6 +22,7 @@ from services.lib import files
 from services.lib.disk import luks, pcr_policy
 from services.lib.secureboot import pcr7
 from services.lib.secureboot.esp import running_uki
+from services.lib.text.sizes import mebibytes
 
 CRYPT_STATE = "/usr/lib/strake/crypt-state"
 _RECOVERED, _BOUND_SINCE = "/run/strake/recovered", "/run/strake/recovered-and-bound"
@@ -180,7 +181,7 @@ class State:
         usage = shutil.disk_usage(self._path("/state"))
         if usage.used > (limit := min(room, usage.total) - _HEADROOM):
             raise ConfigError(
-                f"it holds {usage.used >> 20} MiB, and at most {max(limit, 0) >> 20} MiB can be "
+                f"it holds {mebibytes(usage.used)}, and at most {mebibytes(max(limit, 0))} can be "
                 "moved; delete data, or erase it all with `strakectl reset`"
             )
         request, draft = self._path("/state/encrypt"), self._path("/state/encrypt.new")

@@ -23,9 +23,9 @@ from cryptography.hazmat.primitives.kdf.concatkdf import ConcatKDFHash
 from services.config.encryption import jwe
 from services.config.encryption.jwe import Json
 from services.config.errors import ConfigError
-from services.config.redaction import redact_url
 from services.lib.http.client import Client
 from services.lib.http.errors import HttpError
+from services.lib.text.redaction import redact_url
 
 Post = Callable[[str, bytes], bytes]
 """Sends a JWK to a URL, and returns the response. Raises ConfigError."""

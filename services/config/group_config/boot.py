@@ -10,6 +10,7 @@ from services.config.desired import Command, Frequency, Script
 from services.config.group_config import file_copies, revert, transaction, units
 from services.config.group_config.store import Request, Store
 from services.config.group_config.system import LONG_TIMEOUT_S, System
+from services.lib.systemd import systemctl
 
 START_UNIT = "strake-cluster-config-start.service"
 
@@ -42,14 +43,14 @@ def restore_files(store: Store, system: System) -> None:
         file_copies.install(dict.fromkeys(stale, wanted), live)
     finally:
         if undo and undo.id != state.id and undo.added:
-            system.run(("systemctl", "--no-block", "stop", "--", *undo.added), quiet=True)
+            system.run(systemctl.unit_command("stop", *undo.added, wait=False), quiet=True)
         commands = units.reload_commands((*changed, *stale))
         for command in commands:
             system.run(command)
-        targets = BOOT_TARGETS if ("systemctl", "daemon-reload") in commands else ()
+        targets = BOOT_TARGETS if systemctl.command("daemon-reload") in commands else ()
         has_work = state.commands or state.bootcmd or state.addresses
         if names := (*targets, START_UNIT) if has_work else targets:
-            system.run(("systemctl", "--no-block", "start", *names))
+            system.run(systemctl.command("--no-block", "start", *names))
 
 
 def start_units(store: Store, system: System, release_fleet: Callable[[], object]) -> list[str]:
@@ -69,7 +70,7 @@ def start_units(store: Store, system: System, release_fleet: Callable[[], object
     for verb, name in state.commands:
         if name.startswith("fleet."):
             release_fleet()
-        if failure := system.run(("systemctl", verb, "--", name), LONG_TIMEOUT_S).failure:
+        if failure := system.run(systemctl.unit_command(verb, name), LONG_TIMEOUT_S).failure:
             failures.append(f"`systemctl {verb} {name}` {failure}")
     timer.cancel()
     release_fleet()

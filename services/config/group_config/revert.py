@@ -14,6 +14,7 @@ from services.config.group_config.system import LONG_TIMEOUT_S, System
 from services.config.group_config.templates.render import Renderer
 from services.config.group_config.templates.resources import Resource
 from services.lib import files
+from services.lib.systemd import systemctl
 
 _RECONNECT_S = 5
 _NETWORKD_DROP_IN = "/run/systemd/networkd.conf.d/zz-reconnect.conf"
@@ -69,12 +70,12 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
     for name in ("bootcmd", "runcmd"):
         system.stop_script(name)
     if started := [name for name in undo.touched if name not in undo.running]:
-        system.run(("systemctl", "stop", "--", *started), LONG_TIMEOUT_S)
+        system.run(systemctl.unit_command("stop", *started), LONG_TIMEOUT_S)
     restored = _restore_files(undo, store, volatile=True)
     kernel.write(undo.kernel, store.live)
     # A failed unit may have used up its start limit, and must not count as failing next time.
     if names := [*started, *undo.running]:
-        system.run(("systemctl", "reset-failed", "--", *names), quiet=True)
+        system.run(systemctl.unit_command("reset-failed", *names), quiet=True)
     for command in units.reload_commands(restored):
         system.run(command)
     for verb, chosen in (
@@ -82,7 +83,7 @@ def _revert(undo: Undo, store: Store, system: System, is_cut_off: bool) -> list[
         ("start", [name for name in undo.running if name not in undo.touched]),
     ):
         if chosen:
-            system.run(("systemctl", verb, "--", *chosen), LONG_TIMEOUT_S)
+            system.run(systemctl.unit_command(verb, *chosen), LONG_TIMEOUT_S)
     if is_cut_off:
         _reconnect(undo, store, system)
     has_new_rules = undo.reachable and undo.firewall not in (None, kernel.firewall(system))
@@ -111,7 +112,7 @@ def _reconnect(undo: Undo, store: Store, system: System) -> None:
             drop_in.parent.chmod(0o755)
             drop_in.write_text(_DELETE_FOREIGN)
             drop_in.chmod(0o644)
-        system.run(("systemctl", "try-restart", "systemd-networkd.service"))
+        system.run(systemctl.command("try-restart", "systemd-networkd.service"))
     finally:
         with suppress(OSError):
             drop_in.unlink()

@@ -106,13 +106,13 @@ class System:
     def stop_script(self, name: str) -> None:
         """End all processes of a script that has failed."""
         for verb in (("kill", "--signal=KILL"), ("reset-failed",)):
-            self.run(("systemctl", *verb, f"cluster-{name}.service"), quiet=True)
+            self.run(systemctl.command(*verb, f"cluster-{name}.service"), quiet=True)
 
     def units(self, names: Iterable[str]) -> dict[str, UnitState]:
         """Return the states of units. Raises ConfigError."""
         if not (unique := list(dict.fromkeys(names))):
             return {}
-        shown = self.run(("systemctl", "show", f"--property={_PROPERTIES}", "--", *unique))
+        shown = self.run(systemctl.show_command(unique, _PROPERTIES.split(",")))
         with suppress(ProgramError):
             if not shown.failure and (states := systemctl.parse_show(unique, shown.output)):
                 return dict(states)
@@ -120,7 +120,7 @@ class System:
 
     def instances(self, template: str) -> list[str]:
         """Return the instances of a template that are running or have failed."""
-        argv = ("systemctl", "list-units", "--plain", "--no-legend", "--full")
+        argv = systemctl.command("list-units", "--plain", "--no-legend", "--full")
         listed = self.run((*argv, "--", template.replace("@.", "@*."))).output
         return [line.split()[0] for line in listed.splitlines() if line.strip()]
 
@@ -129,7 +129,7 @@ class System:
         with suppress(FileNotFoundError):
             if time.time() - _REBOOTING.stat().st_mtime < _SHUTDOWN_DELAY_S:
                 return True
-        shown = self.run(("systemctl", "show", "--value", "--property=SystemState"))
+        shown = self.run(systemctl.command("show", "--value", "--property=SystemState"))
         return shown.output.strip() == "stopping"
 
     def ask(self, names: Sequence[str] = ()) -> agent.EtcdResponse:

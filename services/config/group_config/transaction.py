@@ -40,9 +40,10 @@ from services.config.group_config.templates.render import Renderer
 from services.config.group_config.templates.resources import Resource
 from services.config.imported_keys import with_imported_keys
 from services.config.predict.unit_files import UnitFiles
-from services.config.redaction import redact
 from services.etcmerge import client as etc
 from services.fleet.client import fleet_conf
+from services.lib.systemd import systemctl
+from services.lib.text.redaction import redact
 
 _MIN_RESERVE = 1 << 20
 _JOURNAL = "`journalctl -u strake-cluster-config`"
@@ -384,8 +385,8 @@ class _Transaction:
             return
         self._undo.touched += names
         self._store.save_undo(self._undo)
-        self._system.run(("systemctl", "reset-failed", "--", *names), quiet=True)
-        failure = self._system.run(("systemctl", verb, "--", *names), LONG_TIMEOUT_S).failure
+        self._system.run(systemctl.unit_command("reset-failed", *names), quiet=True)
+        failure = self._system.run(systemctl.unit_command(verb, *names), LONG_TIMEOUT_S).failure
         if not failure or verb == "stop":
             return
         states = self._system.units(names)

@@ -22,8 +22,8 @@ from services.config.ignition.jsontext import JsonError
 from services.config.ignition.report import Path, Report
 from services.config.ignition.schema import Version
 from services.config.limits import Budget, LimitError
-from services.config.redaction import redact_url
 from services.lib.errors import StrakeError
+from services.lib.text.redaction import redact_url
 
 Object = Mapping[str, Any]
 

@@ -9,9 +9,9 @@ from services.config.apply.presets import FROM_IGNITION
 from services.config.cloudconfig import services
 from services.config.desired import DesiredState, File, Luks, Remote, Unit, User
 from services.config.read import SCRIPTS
-from services.config.redaction import redact_url
 from services.config.ssh_keys import is_public_key
 from services.lib.text.plural import counted
+from services.lib.text.redaction import redact_url
 
 
 def summary(desired: DesiredState, source: str = "") -> str:

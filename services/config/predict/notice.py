@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from services.config import spelling
 from services.config.desired import Finding, Level
+from services.lib.text.controls import printable
 
 _MAX_CLUE = 200
 _MAX_OCCURRENCES = 200
@@ -33,8 +34,7 @@ class Notice:
         position = 0
         for clue in filter(None, self.clues):
             position = _find(clue[:_MAX_CLUE], source, position)
-        printable = re.sub(r"[\x00-\x1f\x7f\ud800-\udfff]", lambda m: ascii(m[0])[1:-1], self.text)
-        return Finding(self.level, source.count("\n", 0, position) + 1, printable)
+        return Finding(self.level, source.count("\n", 0, position) + 1, printable(self.text))
 
 
 def _find(clue: str, source: str, start: int) -> int:

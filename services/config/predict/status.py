@@ -16,10 +16,10 @@ from services.config.predict.review import review
 from services.config.predict.setup import ProvisionedMachine
 from services.config.predict.simulation import LowerLayer, Simulation
 from services.config.predict.unit_files import is_valid_name
-from services.config.redaction import redact
 from services.lib import proc
 from services.lib.systemd import systemctl
 from services.lib.text.plural import counted
+from services.lib.text.redaction import redact
 
 _NOT_STARTED = "/run/motd.d/60-units"
 """The enabled units that systemd skipped at boot, as `strake-units.service` lists them."""

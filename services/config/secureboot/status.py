@@ -11,6 +11,7 @@ from services.lib.certificates import der
 from services.lib.secureboot import pcr7
 from services.lib.secureboot.esp import loader_version, shim_version
 from services.lib.secureboot.firmware import LOADER, SHIM, Firmware
+from services.lib.text.controls import drop_unprintable
 
 ENROLL = "sudo strakectl secure-boot enroll"
 _STATES = {
@@ -116,7 +117,7 @@ def common_name(certificate: bytes) -> str:
     for _, part in der.elements(der.certificate_fields(certificate)[4]):
         (_, kind), (_, value) = der.elements(der.split(part)[0])[:2]
         if kind == _COMMON_NAME:
-            return "".join(filter(str.isprintable, value.decode(errors="replace")))
+            return drop_unprintable(value.decode(errors="replace"))
     return "unnamed"
 
 

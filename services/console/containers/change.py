@@ -10,8 +10,9 @@ from typing import cast
 from services.console.containers import cgroups, podman
 from services.console.containers.cgroups import Usage
 from services.console.containers.inventory import Entry
-from services.console.containers.limits import MIB, LimitError, Limits, mebibytes
+from services.console.containers.limits import MIB, LimitError, Limits
 from services.lib.systemd import manager, systemctl
+from services.lib.text.sizes import nearest_mebibytes
 
 _INFINITY = 2**64 - 1
 _TIMEOUT_S = 120
@@ -47,13 +48,13 @@ def check(entry: Entry, wanted: Limits, usage: Usage | None, *, force: bool) -> 
         return
     if size < (least := _LEAST_MEMORY[_place(entry)]):
         raise LimitError(
-            f"{entry.name} cannot start with less than {mebibytes(least)} of memory",
+            f"{entry.name} cannot start with less than {nearest_mebibytes(least)} of memory",
             "choose a higher limit, or leave the field empty for none",
         )
     if not force and usage and usage.memory and size < usage.memory:
         raise LimitError(
-            f"{entry.name} uses {mebibytes(usage.memory)} now, so a limit of {mebibytes(size)}"
-            " may kill its processes",
+            f"{entry.name} uses {nearest_mebibytes(usage.memory)} now, so a limit of "
+            f"{nearest_mebibytes(size)} may kill its processes",
             "choose a higher limit, or allow a limit below the current use",
         )
 
@@ -66,7 +67,8 @@ def warnings(entry: Entry, wanted: Limits, usage: Usage | None) -> Iterator[str]
     elif not enforced:
         yield "The limits are stored, but the kernel does not enforce them now."
     if usage and usage.slice_memory and (wanted.get("memory") or 0) > usage.slice_memory:
-        yield f"All containers in {usage.slice} together get only {mebibytes(usage.slice_memory)}."
+        shared = nearest_mebibytes(usage.slice_memory)
+        yield f"All containers in {usage.slice} together get only {shared}."
     if not entry.lasting:
         yield "The container is removed when it stops, and these limits with it."
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import TypedDict
 
 from services.lib.errors import StrakeError
+from services.lib.text.sizes import parse_size
 
 MIB = 1 << 20
 _NONE = ("", "none", "max", "infinity")
-_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,9})?) *([kmgt])(?:i?b)?")
+_UNIT = re.compile(r"[kmgt]")
 _CPUS = re.compile(r"[0-9]{1,4}(?:\.[0-9]{1,2})?|\.[0-9]{1,2}")
 
 
@@ -28,11 +30,13 @@ def parse_memory(text: str) -> int | None:
     """Parse a size such as `512M` or `1.5 GiB`, rounded to whole MiB. Raises LimitError."""
     if (plain := text.strip().lower()) in _NONE:
         return None
-    if not (match := _SIZE.fullmatch(plain)):
+    size = None
+    with suppress(ValueError):
+        size = parse_size(plain)
+    if size is None or not _UNIT.search(plain):
         raise LimitError(
             f"{text!r} is not a memory size", "write a number with a unit, such as 256M or 1.5G"
         )
-    size = float(match[1]) * (1 << 10 * (1 + "kmgt".index(match[2])))
     if size >= 1 << 60:
         raise LimitError(f"{text!r} is too large", "leave the field empty for no limit")
     return round(size / MIB) * MIB
@@ -47,8 +51,3 @@ def parse_cpus(text: str) -> float | None:
             f"{text!r} is not a number of CPUs", "write a number from 0.01 up, such as 0.5 or 2"
         )
     return float(plain)
-
-
-def mebibytes(size: int) -> str:
-    """Format a size for a message."""
-    return f"{size / MIB:,.0f} MiB"

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from services.containers.api.errors import Invalid
 from services.lib.text import textfile
+from services.lib.text.controls import replace_unprintable
 
 KEY_VARIABLE = "GEAR_KEY"
 """Tells the session which key has logged in."""
@@ -86,7 +87,7 @@ def _parse(line: str, where: str) -> Key:
         if not _NARROWING.fullmatch(option):
             hint = "only options that restrict a key are allowed, such as from= and expiry-time="
             raise Invalid(f"{where}: cannot use the option {option.partition('=')[0]}", hint)
-    comment = "".join(c if c.isprintable() else " " for c in match["comment"] or "")
+    comment = replace_unprintable(match["comment"] or "")
     return Key(match["type"], match["data"], comment.strip(), options)
 
 

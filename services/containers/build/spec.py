@@ -10,6 +10,7 @@ from services.containers import urls
 from services.containers.api.errors import Invalid
 from services.containers.build.s2i import is_variable_name
 from services.containers.build.steps import DEFAULT_TIMEOUT_S
+from services.lib.text.redaction import shown_location
 
 ENGINES = ("podman", "buildkit")
 
@@ -24,7 +25,7 @@ def full_tag(tag: str) -> str:
     rest = tag.removeprefix(registry)
     if len(tag) > 255 or not (parts := _PATH_AND_TAG.fullmatch(rest)):
         hint = "write NAME or NAME:VERSION, with the name in lowercase"
-        raise Invalid(f"{urls.redact(tag)!r} is not a valid tag for an image", hint)
+        raise Invalid(f"{shown_location(tag)!r} is not a valid tag for an image", hint)
     return f"{registry or 'localhost/'}{rest}{'' if parts['tag'] else ':latest'}"
 
 
@@ -79,7 +80,7 @@ class Spec:
     def __post_init__(self) -> None:
         full_tag(self.tag)
         if self.builder and not re.fullmatch(r"\w[\w.:@-]*(/\w[\w.:@-]*)*", self.builder, re.ASCII):
-            raise Invalid(f"{urls.redact(self.builder)!r} is not the name of an image")
+            raise Invalid(f"{shown_location(self.builder)!r} is not the name of an image")
         for name, value in self.environment.items():
             if not is_variable_name(name):
                 raise Invalid(f"{name!r} is not a valid name for a variable")

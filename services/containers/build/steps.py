@@ -15,8 +15,8 @@ from typing import IO
 
 from services.containers.api.errors import ApiError
 from services.containers.api.messages import Progress
-from services.containers.urls import redact
 from services.lib import proc
+from services.lib.text.redaction import without_secrets_in
 
 DEFAULT_TIMEOUT_S = 3600
 _KEPT_LINES = 1000
@@ -49,7 +49,7 @@ class Steps:
         self._deadline = time.monotonic() + timeout_s
 
     def say(self, line: str) -> None:
-        line = redact(line)
+        line = without_secrets_in(line)
         self.log.append(line)
         self._progress(line)
 
@@ -126,7 +126,7 @@ class Steps:
                 cause = recent[position - 1]
             elif cause.endswith(":"):
                 cause += f" {recent[-1]}"
-            raise StepFailed(f"{what} failed: {redact(cause)}")
+            raise StepFailed(f"{what} failed: {without_secrets_in(cause)}")
 
     def _lines(
         self, what: str, process: subprocess.Popen[bytes], pipe: IO[bytes], deadline: float

@@ -7,6 +7,7 @@ import pytest
 from services.containers.api.errors import Invalid
 from services.containers.deploy import file_format, placement, result, source, wiring
 from services.containers.deploy.testkit import component
+from services.lib.text.redaction import shown_location
 
 DB = component("db", 5432)
 
@@ -111,7 +112,7 @@ def test_a_file_url_with_a_byte_order_mark_and_crlf(tmp_path):
 
 
 def test_a_url_is_shown_without_its_secrets():
-    assert source.shown("https://a:b@example.org/x.json?token=c") == "https://example.org/x.json"
+    assert shown_location("https://a:b@example.org/x.json?token=c") == "https://example.org/x.json"
 
 
 def test_results_are_private_with_variables_and_never_overwritten(tmp_path, monkeypatch):

@@ -10,6 +10,7 @@ from services.containers.api.errors import Invalid
 from services.containers.deploy import file_format, source
 from services.containers.deploy.description import Description
 from services.lib import files
+from services.lib.text.redaction import shown_location
 
 FLEET = "fleet://"
 """The value of `On` for an instance that fleet places."""
@@ -35,9 +36,9 @@ def locators(path: str) -> list[str]:
     instances = [it for it in found.instances if it.on and it.component not in jobs]
     if not instances:
         hint = "pass the result file that `gear deploy` has written"
-        raise Invalid(f"{source.shown(path)} lists no deployed instances", hint)
+        raise Invalid(f"{shown_location(path)} lists no deployed instances", hint)
     if any(instance.on == FLEET for instance in instances):
-        raise Invalid(f"fleet runs the instances of {source.shown(path)}", "use fleetctl")
+        raise Invalid(f"fleet runs the instances of {shown_location(path)}", "use fleetctl")
     return [f"{instance.on}/{instance.id}" for instance in instances]
 
 

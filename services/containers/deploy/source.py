@@ -16,6 +16,7 @@ from services.containers.deploy import file_format
 from services.containers.deploy.description import Description
 from services.containers.deploy.local_files import LocalFiles, Unread
 from services.lib.text import textfile
+from services.lib.text.redaction import shown_location
 
 _MAX_BYTES = 1 << 20
 _REMOTE = ("http://", "https://")
@@ -40,7 +41,7 @@ def read(
     env_files: Sequence[str] = (),
 ) -> Source:
     """Read a deployment file or a Compose file, and the files that it names. Raises Invalid."""
-    text, where = _text(source, timeout, insecure), shown(source)
+    text, where = _text(source, timeout, insecure), shown_location(source)
     path = None if source.startswith(_REMOTE) else Path(os.path.abspath(_path(source)))
     files, origin = LocalFiles(path and path.parent), str(path or where)
     if not _is_compose(source, text):
@@ -59,15 +60,21 @@ def load(source: str) -> Description:
     """Return the description in a deployment file, without the files it names. Raises Invalid."""
     text = _text(source, 300, insecure=False)
     if _is_compose(source, text):
-        raise Invalid(f"{shown(source)} is a Compose file, which lists no deployed instances")
-    return _from_json(text, shown(source), Unread())
+        raise Invalid(
+            f"{shown_location(source)} is a Compose file, which lists no deployed instances"
+        )
+    return _from_json(text, shown_location(source), Unread())
 
 
 def _text(source: str, timeout: float, insecure: bool) -> str:
     if source.startswith(_REMOTE):
-        return textfile.decode(_download(source, timeout, insecure), shown(source), Invalid)
+        return textfile.decode(
+            _download(source, timeout, insecure), shown_location(source), Invalid
+        )
     if _URL.match(source) and not source.startswith("file://"):
-        raise Invalid(f"cannot read {shown(source)}", "use a path, or a file, http or https URL")
+        raise Invalid(
+            f"cannot read {shown_location(source)}", "use a path, or a file, http or https URL"
+        )
     text = textfile.read(_path(source), Invalid)
     if _is_compose(source, text) and len(text) > _MAX_BYTES:
         raise Invalid(f"{source} is larger than {_MAX_BYTES} bytes")
@@ -90,11 +97,6 @@ def _from_json(text: str, where: str, files: file_format.Files) -> Description:
         except (ValueError, RecursionError):
             raise Invalid("not valid JSON: a value is too long or nested too deeply") from None
         return file_format.from_json(document, files)
-
-
-def shown(source: str) -> str:
-    """Return a source without the password and the query of its URL, which may be secrets."""
-    return re.sub(r"(?<=//)[^/]*@|\?.*", "", source) if _URL.match(source) else source
 
 
 def base_name(source: str) -> str:

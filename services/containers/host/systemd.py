@@ -8,6 +8,7 @@ from typing import NamedTuple
 from services.containers.api.errors import ApiError
 from services.lib import proc
 from services.lib.systemd import systemctl
+from services.lib.text.controls import drop_unprintable
 
 _TIMEOUT_S = 4200
 """Longer than any job of a container's unit may take."""
@@ -102,4 +103,4 @@ def last_error(unit: str, since: float) -> str:
     from_podman = lines(f"_SYSTEMD_UNIT={unit}", "_TRANSPORT=stdout")
     errors = [line.removeprefix("Error: ") for line in from_podman if line.startswith("Error: ")]
     found = errors[:1] or lines(f"CONTAINER_NAME={unit.removesuffix('.service')}")[-1:]
-    return "".join(filter(str.isprintable, "".join(found)))[:300]
+    return drop_unprintable("".join(found))[:300]

@@ -65,8 +65,9 @@ def unknown(identifier: str) -> NotFound:
 def _download(url: str, progress: Progress) -> Variables:
     # Imported here, because these are slow to load and rarely needed.
     from services.lib.http.client import Client
-    from services.lib.http.errors import HttpError, without_secrets
+    from services.lib.http.errors import HttpError
     from services.lib.text import textfile
+    from services.lib.text.redaction import without_secrets
 
     try:
         data = Client().read(url, environment.MAX_TOTAL_BYTES)

@@ -14,7 +14,7 @@ from services.containers.lifecycle.store import Record
 from services.containers.lifecycle.transaction import read
 from services.containers.model.container import UNLIMITED_SLICE, Container
 from services.containers.model.environment import Variables
-from services.containers.model.settings import format_size
+from services.lib.text.sizes import exact_size
 
 
 def require_volumes(record: Record, new: Container, existing: Collection[str]) -> None:
@@ -108,7 +108,7 @@ def surprises(
     if new.settings.memory and new.slice != UNLIMITED_SLICE:
         limit = systemd.memory_limit(f"{new.slice}.slice")
         if 0 < limit < new.settings.memory:
-            yield f"the slice {new.slice} limits all its containers to {format_size(limit)}"
+            yield f"the slice {new.slice} limits all its containers to {exact_size(limit)}"
     if (new.settings.memory or new.settings.cpus) and not new.has_controllers:
         yield "this host lacks the cgroup controllers for memory and CPU, so limits have no effect"
     if before and before.previous and new.image == before.container.image:

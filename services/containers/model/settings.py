@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from services.containers.api.errors import Invalid
 from services.containers.api.messages import known_fields
+from services.lib.text import sizes
 
 DEFAULT_STOP_TIMEOUT_S = 10
 MAX_STOP_TIMEOUT_S = 3600
@@ -23,7 +24,6 @@ MAX_SECRET_BYTES = 128 * 1024
 """For all secrets of a container. A request must hold two versions of them."""
 SECRETS_DIRECTORY = "/run/secrets"
 _MIN_MEMORY = 6 << 20
-_UNITS = "bkmgt"
 
 
 class Network(NamedTuple):
@@ -87,15 +87,10 @@ class Settings:
 
 def parse_size(value: object) -> int:
     """Return the bytes of a size such as `512M` or `1.5g`. As in Docker, a unit is 1024 times."""
-    match = re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]+)?) ?(?:([kmgt])i?)?b?", str(value).lower())
-    if not match:
-        raise Invalid(f"{value!r} is not a size", "write one like 512M or 2G")
-    return int(float(match[1]) * 1024 ** _UNITS.index(match[2] or "b"))
-
-
-def format_size(size: int) -> str:
-    power = max(n for n in range(len(_UNITS)) if size % 1024**n == 0)
-    return f"{size // 1024**power}{_UNITS[power].upper()}"
+    try:
+        return sizes.parse_size(str(value))
+    except ValueError:
+        raise Invalid(f"{value!r} is not a size", "write one like 512M or 2G") from None
 
 
 def secret_path(name: str) -> str:
@@ -225,9 +220,9 @@ FIELDS: Mapping[str, _Field] = {
     "User": _Field("user", str, _text(r"|\w[\w.-]*(:\w[\w.-]*)?", "app or 1000:1000")),
     "WorkingDirectory": _Field("working_directory", str, _text(r"|/.*", "/app")),
     "Hostname": _Field("hostname", str, _text(r"|[A-Za-z0-9][A-Za-z0-9_.-]{0,63}", "web")),
-    "Memory": _Field("memory", str, _memory, format_size),
+    "Memory": _Field("memory", str, _memory, sizes.exact_size),
     "Cpus": _Field("cpus", float, _cpus),
-    "SharedMemory": _Field("shared_memory", str, parse_size, format_size),
+    "SharedMemory": _Field("shared_memory", str, parse_size, sizes.exact_size),
     "StopTimeout": _Field("stop_timeout", int, _stop_timeout),
     "StopSignal": _Field("stop_signal", str, _text(r"|[A-Z][A-Z0-9+-]+|[0-9]{1,2}", "SIGINT")),
     "Restart": _Field("restart", str, _text("always|on-failure|no", "always, on-failure or no")),

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from services.containers.api.errors import Forbidden
 from services.containers.build import sandbox
-from services.containers.model.settings import format_size
 from services.containers.repositories.repository import Repository
 from services.lib import proc
+from services.lib.text.sizes import exact_size
 
 _BLOCK_BYTES = 4096
 """What a file or a directory takes at the least."""
@@ -51,7 +51,7 @@ def check_commit(record: Repository, objects: Sequence[Path], commit: str) -> No
 
 def _too_large(record: Repository, subject: str) -> Forbidden:
     return Forbidden(
-        f"{subject} larger than the limit of {format_size(record.max_bytes)}",
+        f"{subject} larger than the limit of {exact_size(record.max_bytes)}",
         "leave large files out, or ask the host's administrator to raise the limit",
         command=f"gear create-repo {record.name} --max-size SIZE",
     )

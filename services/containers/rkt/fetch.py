@@ -17,11 +17,11 @@ from urllib.parse import urlsplit
 
 from services.containers.rkt import credentials, engine, manifest
 from services.containers.rkt.flags import Flags, Settings, Table, Unsupported
-from services.containers.rkt.images import Image, Store
+from services.containers.rkt.images import Image, Store, recorded_source
 from services.containers.trust import admission, names
-from services.containers.urls import redact
 from services.lib.errors import StrakeError
 from services.lib.machine import image_policy
+from services.lib.text.redaction import shown_location, without_login
 
 FLAGS: Table = {"pull-policy": None, "store-only": "true", "no-store": "true", "signature": None}
 
@@ -55,8 +55,8 @@ class Fetcher:
                 raise Unsupported("--signature for a Docker image", "see `gear trust --help`")
             image = self._docker(reference.removeprefix("docker:").removeprefix("//"))
         elif reference.startswith(("http://", "https://")):
-            known = [image for image in self._store.all() if image.source == redact(reference)]
-            stored = self._usable(known[-1]) if known and self.policy != "update" else None
+            known = self._store.fetched_from(reference)
+            stored = self._usable(known) if known and self.policy != "update" else None
             image = stored or self._aci(self._may_fetch(reference), signature)
         elif _is_path(reference):
             image = self._aci(reference, signature)
@@ -67,7 +67,7 @@ class Fetcher:
     def _may_fetch(self, reference: str) -> str:
         if self.policy == "never":
             raise StrakeError(
-                f"{redact(reference)} is not in the store, and the pull policy is never"
+                f"{shown_location(reference)} is not in the store, and the pull policy is never"
             )
         return reference
 
@@ -146,7 +146,8 @@ class Fetcher:
         from services.containers.rkt import aci, keystore
         from services.containers.trust import download
 
-        source = redact(location)  # Every user can read the store.
+        source = shown_location(location)
+        recorded = recorded_source(location)
         verifies = "image" not in self.settings.insecure
         if not verifies:
             admission.admit_archive()
@@ -154,7 +155,8 @@ class Fetcher:
             # Work on a copy, so that the file cannot change between verification and use.
             archive = work / "image.aci"
             with archive.open("wb") as file:
-                file.writelines(download.chunks(location, **self._download_options(source)))
+                options = self._download_options(without_login(location))
+                file.writelines(download.chunks(location, **options))
             found = aci.read_manifest(archive, source)
             if verifies:
                 signature = signature or _signature_location(location)
@@ -167,11 +169,11 @@ class Fetcher:
             image_id = aci.image_id(archive, source)
             known = self._store.find(image_id)
             if known and engine.succeeds("image", "exists", known.podman_id):
-                return replace(known, source=source, signed=known.signed or verifies)
+                return replace(known, source=recorded, signed=known.signed or verifies)
             aci.write_layer(archive, work / "layer.tar", source, found.get("pathWhitelist") or [])
             size, now = (work / "layer.tar").stat().st_size, time.time()
             podman_id = _import(work / "layer.tar", image_id, source)
-        return Image(image_id, source, podman_id, found, size, now, now, signed=verifies)
+        return Image(image_id, recorded, podman_id, found, size, now, now, signed=verifies)
 
     def _download_options(self, source: str) -> dict[str, Any]:
         is_https = source.startswith("https://")

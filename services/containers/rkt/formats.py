@@ -32,14 +32,6 @@ def ago(seconds: float, now: float) -> str:
     return "now"
 
 
-def size(count: float) -> str:
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if count < 1024 or unit == "GiB":
-            break
-        count /= 1024
-    return f"{count:.1f}{unit}" if count < 10 and unit != "B" else f"{count:.0f}{unit}"
-
-
 def as_json(document: object, style: str) -> str:
     if style == "json-pretty":
         return json.dumps(document, indent="\t")

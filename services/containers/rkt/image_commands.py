@@ -12,6 +12,7 @@ from services.containers.rkt.images import Image, Store
 from services.containers.rkt.pod_commands import FAILED, output_format
 from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
+from services.lib.text.sizes import rkt_size
 
 _HEADERS = {
     "id": "ID",
@@ -49,7 +50,7 @@ def _cells(image: Image, full: bool) -> dict[str, str]:
     return {
         "id": image.id if full else image.id[:19],
         "name": image.name,
-        "size": str(image.size) if full else formats.size(image.size),
+        "size": str(image.size) if full else rkt_size(image.size),
         "importtime": when(image.imported),
         "lastused": when(image.last_used),
     }

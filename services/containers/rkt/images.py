@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from services.containers.rkt import manifest
 from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.text.redaction import without_login, without_secrets
 
 _FORMAT = 1
 _PREFIX = "sha512-"
@@ -18,7 +20,7 @@ _PREFIX = "sha512-"
 class Image:
     id: str
     source: str
-    """`docker://` and the qualified name, or the path or URL of an ACI."""
+    """`docker://` and the qualified name, or the `recorded_source` of an ACI."""
     podman_id: str
     manifest: manifest.Manifest
     size: int
@@ -37,6 +39,20 @@ class Image:
     @property
     def is_docker(self) -> bool:
         return self.source.startswith("docker://")
+
+
+def recorded_source(location: str) -> str:
+    """Return the path or URL of an ACI without secrets, because every user can read the store.
+
+    A query can hold a token, but can also select the image. So its hash takes its place.
+    """
+    if "://" not in location:
+        return location
+    url = without_login(location)
+    if not (query := url.partition("?")[2]):
+        return without_secrets(url)
+    digest = hashlib.sha256(query.encode(errors="surrogateescape")).hexdigest()
+    return f"{without_secrets(url)}?sha256={digest}"
 
 
 class Store:
@@ -72,6 +88,12 @@ class Store:
                 and wanted <= {"version": "latest", **manifest.labels(image.manifest)}.items()
             ]
         return found[-1] if found else None
+
+    def fetched_from(self, url: str) -> Image | None:
+        """Return the newest image from a URL. Earlier releases recorded the query itself."""
+        source = recorded_source(url)
+        found = [image for image in self.all() if image.source in (source, without_login(url))]
+        return replace(found[-1], source=source) if found else None
 
     def save(self, image: Image) -> Image:
         self._directory.mkdir(parents=True, exist_ok=True)

@@ -12,9 +12,9 @@ from pathlib import Path
 from services.containers.rkt import manifest
 from services.containers.rkt.flags import Flags, Settings, Unsupported
 from services.containers.trust import download, keys
-from services.containers.urls import redact
 from services.lib import files
 from services.lib.errors import StrakeError
+from services.lib.text.redaction import shown_location
 
 
 def _directory(prefix: str) -> str:
@@ -57,7 +57,7 @@ def trust(flags: Flags, settings: Settings) -> None:
         raise Unsupported("the discovery of keys", "give the key's file or https:// URL")
     allows_http = flags.switch("insecure-allow-http") or "pubkey" in settings.insecure
     for location in flags.arguments:
-        source = redact(location)
+        source = shown_location(location)
         if source.startswith("http://") and not allows_http:
             raise StrakeError(f"{source} is not HTTPS", "add --insecure-allow-http to accept that")
         data = download.small_file(location, verify_tls="pubkey" not in settings.insecure)

@@ -10,6 +10,7 @@ from typing import Any
 from services.containers.api.errors import Invalid, NotFound
 from services.containers.api.messages import Progress, Stream
 from services.containers.client import Client, Host
+from services.lib.text.sizes import megabytes
 
 _REPORT_EVERY_S = 5
 
@@ -81,4 +82,4 @@ def _reported(archive: Stream, progress: Progress) -> Iterator[bytes]:
         total += len(chunk)
         if time.monotonic() - reported >= _REPORT_EVERY_S:
             reported = time.monotonic()
-            progress(f"{total / 1e6:.0f} MB sent")
+            progress(f"{megabytes(total, '.0f')} sent")

@@ -7,8 +7,9 @@ from urllib.parse import unquote, urlsplit
 
 from services.lib.errors import StrakeError
 from services.lib.http.client import Client
-from services.lib.http.errors import HttpError, without_secrets
+from services.lib.http.errors import HttpError
 from services.lib.http.tls import client_context
+from services.lib.text.redaction import without_secrets
 
 _TIMEOUT_S = 60
 _MAX_SMALL_BYTES = 512 << 10

@@ -178,7 +178,7 @@ def _versions(machine: StateMachine, revision: int) -> Iterator[Item]:
 def read(reader: BoltReader, machine: StateMachine) -> None:
     """Load users, roles, leases and keys from a database. The caller sets up the members.
 
-    Raises BackupError, CorruptError, DamagedDumpError.
+    Raises BackupError, CorruptError, CorruptDumpError.
     """
     meta = dict(reader.items(b"meta"))
     try:

@@ -44,7 +44,7 @@ class RestoredState:
         self.ended = False
 
     def add(self, payload: bytes) -> None:
-        """Add the payload of one frame. Raises DamagedDumpError or struct.error if malformed."""
+        """Add the payload of one frame. Raises CorruptDumpError or struct.error if malformed."""
         kind, at = payload[:1], 1
         if self.ended:
             raise CorruptDumpError("the dump has data after its end frame")
@@ -120,7 +120,7 @@ class RestoredState:
 def read_steps(chunks: Iterable[bytes]) -> Generator[None, None, RestoredState]:
     """Read a dump, yielding after each frame, and return its state.
 
-    Chunk boundaries may fall anywhere. Raises DamagedDumpError if the dump is truncated, corrupt,
+    Chunk boundaries may fall anywhere. Raises CorruptDumpError if the dump is truncated, corrupt,
     or in an unknown format.
     """
     restored = RestoredState()

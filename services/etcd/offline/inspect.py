@@ -48,7 +48,7 @@ def _open(data: DataDir) -> WalSummary:
 def verify(path: Path, wal_dir: Path | None) -> VerifyResult:
     """Read and verify the WAL and all snapshots of a data directory.
 
-    Raises StorageError, DamagedDumpError or BootstrapError.
+    Raises StorageError, CorruptDumpError or BootstrapError.
     """
     data = DataDir(path, wal_dir)
     found = _open(data)

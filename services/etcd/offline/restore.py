@@ -59,7 +59,7 @@ def restore(path: Path, target: Target, skip_hash_check: bool, bump: int = 0) ->
         bump: if non-zero, increase the revision by this amount and mark all earlier revisions as
             compacted.
 
-    Raises StorageError, BootstrapError, BackupError or DamagedDumpError.
+    Raises StorageError, BootstrapError, BackupError or CorruptDumpError.
     """
     if target.data_dir.exists() and not _empty(target.data_dir):
         raise BootstrapError(

@@ -33,7 +33,7 @@ def write_header(state: snapshot_pb2.MachineState) -> bytes:
 def read_header(chunks: Iterable[bytes]) -> tuple[snapshot_pb2.MachineState, Iterable[bytes]]:
     """Parse the snapshot header. Return it and the remaining chunks.
 
-    Chunk boundaries may fall anywhere. Raises DamagedDumpError if the header is truncated, corrupt
+    Chunk boundaries may fall anywhere. Raises CorruptDumpError if the header is truncated, corrupt
     or in an unknown format.
     """
     source = iter(chunks)

@@ -131,7 +131,7 @@ class StateMachine:
     def apply(self, index: int, term: int, data: bytes, now: float) -> Result:
         """Apply an entry. `data` is a serialised InternalRaftRequest, or empty for a no-op.
 
-        Raises MachineError if this version cannot interpret the entry.
+        Raises StateMachineError if this version cannot interpret the entry.
         """
         self.index, self.term, self._now = index, term, now
         if not data:
@@ -331,7 +331,7 @@ class StateMachine:
     def load(self, chunks: Iterable[bytes]) -> ConfState:
         """Replace the state with that of a snapshot. Tokens and watchers are kept.
 
-        Raises DamagedDumpError if the snapshot is invalid, and then leaves the state unchanged.
+        Raises CorruptDumpError if the snapshot is invalid, and then leaves the state unchanged.
         """
         return run_to_completion(self.load_steps(chunks))
 

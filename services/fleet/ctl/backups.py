@@ -19,6 +19,7 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.features.setup import calls
 from services.lib.cli.flags import Flag
 from services.lib.cli.values import boolean
+from services.lib.text.sizes import megabytes
 
 _ENCRYPT = Flag("passphrase-file", "Encrypt with the first line of this file", default="")
 _DECRYPT = Flag("passphrase-file", "File with the passphrase, in place of a prompt", default="")
@@ -94,7 +95,7 @@ def save(client: Client, flags: Arguments) -> int:
         raise UsageError(f"{name} is not a regular file", "a backup is read back to verify it")
     with local.reporting(f"save the backup {name}"):
         manifest = saving.save(flags.options, path, passphrase)
-    size = f"{path.stat().st_size / 1e6:.2f} MB"
+    size = megabytes(path.stat().st_size, ".2f")
     local.say(f"Saved and verified {name}, a backup of the cluster {manifest.seed.name} ({size})")
     _say_what_is_needed(passphrase, "this backup is")
     record = {"file": str(path), "ca": manifest.seed.ca_fingerprint, "encrypted": bool(passphrase)}

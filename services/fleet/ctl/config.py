@@ -18,13 +18,14 @@ from services.fleet.client.labels import machine_label
 from services.fleet.ctl import config_files, config_progress
 from services.fleet.ctl.command_table import FULL, NO_BLOCK, NO_LEGEND, Command
 from services.fleet.ctl.config_arguments import pairs, parse_group, parse_number, split
-from services.fleet.ctl.config_progress import call, printable, read_status
+from services.fleet.ctl.config_progress import call, read_status
 from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.features.group_config import groups
 from services.fleet.features.group_config.model import MAX_CONFIG_BYTES, too_large
 from services.lib.cli.flags import Flag
 from services.lib.cli.table import table_lines
 from services.lib.cli.values import boolean
+from services.lib.text.controls import replace_unprintable
 
 _JSON = Flag("json", "Print the result as JSON", boolean)
 _CHANGING, _LISTING = (NO_BLOCK, _JSON), (FULL, NO_LEGEND, _JSON)
@@ -142,7 +143,11 @@ def claims(client: Client, flags: Arguments) -> int:
     )
     for claim in found["claims"]:
         label, verb = machine_label(claim["id"], claim["primaryIP"]), "has claimed"
-        print(printable(f"{label} {verb if found['allowed'] else 'leaves'} {claim['group']}"))
+        print(
+            replace_unprintable(
+                f"{label} {verb if found['allowed'] else 'leaves'} {claim['group']}"
+            )
+        )
     return 0
 
 
@@ -310,7 +315,7 @@ def _print(flags: Arguments, found: object, legend: str, rows: Sequence[Sequence
     if flags.json:
         _print_json(found)
     else:
-        table = [[printable(str(cell or "-")) for cell in row] for row in rows]
+        table = [[replace_unprintable(str(cell or "-")) for cell in row] for row in rows]
         for line in table_lines(table if flags.no_legend else [legend.split(), *table], tabs=True):
             print(line)
     return 0

@@ -12,6 +12,7 @@ from services.fleet.client.api import Client, Json
 from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import machine_label
 from services.fleet.ctl.flags import Arguments
+from services.lib.text.controls import replace_unprintable
 from services.lib.text.plural import counted
 
 POLL_S = 0.25
@@ -173,7 +174,7 @@ class _Rollout:
 
     def _say(self, text: str) -> None:
         if not self._quiet:
-            print(f"{self.group}: {printable(text)}", flush=True)
+            print(f"{self.group}: {replace_unprintable(text)}", flush=True)
 
 
 def summary(group: Json) -> str:
@@ -209,7 +210,9 @@ def _success(revision: Json, machines: Sequence[Json]) -> str:
 
 def _failure(revision: Json) -> str:
     machine = machine_label(revision["machineID"], revision.get("primaryIP", ""))
-    return printable(f"revision {revision['revision']} failed on {machine}: {revision['reason']}")
+    return replace_unprintable(
+        f"revision {revision['revision']} failed on {machine}: {revision['reason']}"
+    )
 
 
 def _why_waiting(machines: Sequence[Json]) -> str:
@@ -219,9 +222,4 @@ def _why_waiting(machines: Sequence[Json]) -> str:
 
 
 def _label(machine: Json) -> str:
-    return printable(machine_label(machine["id"], machine["primaryIP"]))
-
-
-def printable(text: str) -> str:
-    """Replace the control characters in text that comes from a machine."""
-    return "".join(character if character.isprintable() else " " for character in text)
+    return replace_unprintable(machine_label(machine["id"], machine["primaryIP"]))

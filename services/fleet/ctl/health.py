@@ -33,13 +33,15 @@ from services.fleet.features.health.diagnosis import decode, encode
 from services.fleet.features.health.survey import EtcdMember, State, Surveyor
 from services.fleet.features.setup import markers
 from services.fleet.features.setup.markers import Stage
-from services.lib.cli.table import printable, table_lines
+from services.lib.cli.table import table_lines
 from services.lib.errors import StrakeError
 from services.lib.machine import identity
 from services.lib.machine.identity import API_PORT, CLIENT_PORT, PATHS, member_url
 from services.lib.machine.problems import Problem
 from services.lib.runtime import tasks
+from services.lib.text.controls import printable
 from services.lib.text.plural import counted
+from services.lib.text.sizes import megabytes
 
 _T = TypeVar("_T")
 _WAIT_S = 40.0
@@ -321,7 +323,7 @@ def _lines(found: _Health) -> Iterator[str]:
 
 def _row(member: EtcdMember) -> list[str]:
     role = "learner" if member.learner else "leader" if member.leader else "voter"
-    size = f"{member.size / 1e6:.1f} MB" if member.size else ""
+    size = megabytes(member.size, ".1f") if member.size else ""
     cells = member.host, member.id, role, member.state.value, member.version, size
     return [cell or "-" for cell in cells]
 

@@ -17,6 +17,7 @@ from services.fleet.ctl.flags import Arguments
 from services.fleet.model import Resources
 from services.fleet.unit import from_argument
 from services.lib.cli.table import format_table
+from services.lib.text.sizes import three_digit_size
 
 _REFRESH_S = 2.0
 _CLEAR = "\x1b[H\x1b[J"
@@ -100,12 +101,14 @@ def _table(
                 _format_usage(
                     sum(resources.memory for resources in usage),
                     capacity.get("memory"),
-                    _format_size,
+                    three_digit_size,
                 ),
                 "full"
                 if full
                 else _format_usage(
-                    sum(resources.disk for resources in usage), capacity.get("disk"), _format_size
+                    sum(resources.disk for resources in usage),
+                    capacity.get("disk"),
+                    three_digit_size,
                 ),
                 "no" if machine.get("cordoned") else "last resort" if full else "yes",
             ]
@@ -124,11 +127,3 @@ def _format_usage(usage: float, capacity: float | None, formatter: Callable[[flo
 
 def _format_cpu(value: float) -> str:
     return f"{value:g}"
-
-
-def _format_size(value: float) -> str:
-    for unit in ("", "K", "M", "G"):
-        if value < 999.5:
-            return f"{value:.3g}{unit}"
-        value /= 1024
-    return f"{value:.3g}T"

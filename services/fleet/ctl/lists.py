@@ -11,7 +11,8 @@ from services.fleet.client.errors import ApiError, FleetError
 from services.fleet.client.labels import hash_label, machine_label
 from services.fleet.ctl.command_table import MACHINE_COLUMNS
 from services.fleet.ctl.flags import Arguments
-from services.lib.cli.table import printable, table_lines
+from services.lib.cli.table import table_lines
+from services.lib.text.controls import printable
 
 Field = Callable[[Client, Json, bool], str]
 """Formats one table cell, given the client, the row's JSON object and the value of `--full`."""

@@ -19,6 +19,7 @@ from services.fleet.ctl.flags import Arguments
 from services.fleet.model import NEVER_RAN, Outcome
 from services.fleet.unit import from_argument
 from services.lib.systemd import machine_id as local_id
+from services.lib.systemd import systemctl
 
 _FORBIDDEN = 403
 _POLL_S = 1.0
@@ -38,7 +39,7 @@ def status(client: Client, flags: Arguments) -> int:
             if count or machine_id != machines[0]:
                 print()
             _print_cause(client, unit["name"], machine_id)
-            argv = ["systemctl", "status", "-l", unit["name"]]
+            argv = list(systemctl.command("status", "-l", unit["name"]))
             via_api = partial(_status_via_api, client, unit["name"], machine_id)
             if exit_status := _on_machine(client, flags, machine_id, argv, via_api):
                 return exit_status

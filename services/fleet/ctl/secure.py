@@ -19,9 +19,9 @@ from services.fleet.ctl.flags import Arguments, UsageError
 from services.fleet.features.ca.seed import MemberSeed
 from services.fleet.features.secure.facts import ClusterFacts, SecuringError
 from services.fleet.features.secure.procedure import Procedure
-from services.lib.cli.table import printable
 from services.lib.errors import StrakeError
 from services.lib.text import textfile
+from services.lib.text.controls import printable
 
 _TOO_OLD = 86
 _REMOTE = (

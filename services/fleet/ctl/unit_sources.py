@@ -18,6 +18,7 @@ from services.fleet.ctl.flags import Arguments, wait_of
 from services.fleet.unit.text import MAX_FILE_BYTES
 from services.lib.machine import etcdctl_hint
 from services.lib.text import textfile
+from services.lib.text.sizes import mebibytes
 
 _REPLACEABLE = {
     "submit": ("inactive",),
@@ -147,7 +148,7 @@ def _read(path: Path, name: str) -> str:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
         if len(data) > MAX_FILE_BYTES:
-            raise FleetError(f"{path}: unit file is larger than {MAX_FILE_BYTES >> 20} MiB")
+            raise FleetError(f"{path}: unit file is larger than {mebibytes(MAX_FILE_BYTES)}")
     except OSError as error:
         raise FleetError(f"{path}: cannot be read: {error.strerror}") from error
     try:

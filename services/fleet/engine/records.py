@@ -18,6 +18,7 @@ from services.fleet.model import (
     Unit,
     UnitState,
 )
+from services.lib.text.sizes import mebibytes
 
 UP = frozenset({"active", "reloading"})
 """The systemd active states in which a unit counts as running."""
@@ -136,13 +137,13 @@ class MachineRecord:
             and capacity.memory
             and self.memory + scheduling_class.memory > capacity.memory
         ):
-            return f"without {scheduling_class.memory >> 20} MiB of free memory"
+            return f"without {mebibytes(scheduling_class.memory)} of free memory"
         if (
             scheduling_class.disk
             and capacity.disk
             and self.disk + scheduling_class.disk > capacity.disk
         ):
-            return f"without {scheduling_class.disk >> 20} MiB of free disk space"
+            return f"without {mebibytes(scheduling_class.disk)} of free disk space"
         for pattern in scheduling_class.conflicts:
             if self.matched.get(pattern):
                 return f"with a unit that matches Conflicts={pattern}"

@@ -56,6 +56,7 @@ from services.fleet.model import (
     UnitState,
 )
 from services.fleet.registry.store import Change, Guard, Item
+from services.lib.text.controls import blank_controls
 
 LAYOUT_VERSION = 1
 _JSON = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
@@ -64,7 +65,6 @@ _NOTHING = Resources()
 _MIN_CPU, _MAX_AMOUNT, _MAX_TIME = 1e-6, 1 << 63, 1e11
 _ADDRESS = re.compile(r"[\w:\[][\w.:%\[\]/-]*", re.ASCII)
 """`fleetctl` passes a machine's address to ssh."""
-_UNPRINTABLE = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _HEALTHS = {health.value: health for health in Health}
 
 
@@ -319,11 +319,15 @@ def _decode_registration(machine_id: str, fields: dict[str, Any]) -> FleetMachin
     return FleetMachine(
         machine_id,
         address if _ADDRESS.fullmatch(address) else "",
-        {_text(key): _text(value) for key, value in fields["metadata"].items() if value},
+        {
+            blank_controls(key): blank_controls(value)
+            for key, value in fields["metadata"].items()
+            if value
+        },
         decode_resources(fields.get("room", {})),
-        hostname=_text(fields.get("hostname", "")),
+        hostname=blank_controls(fields.get("hostname", "")),
         disk_full=bool(fields.get("disk_full")),
-        kept=tuple(map(_text, fields.get("kept", ()))),
+        kept=tuple(map(blank_controls, fields.get("kept", ()))),
     )
 
 
@@ -345,14 +349,9 @@ def decode_state(machine: str, name: str, value: bytes) -> UnitState:
     return UnitState(
         *(name, machine, digest, loaded, active, sub, since, resources),
         outcome=_OUTCOMES.get(details.get("outcome"), Outcome.NONE),
-        cause=_text(details.get("cause", "")),
+        cause=blank_controls(details.get("cause", "")),
         restarts=restarts,
         health=_HEALTHS.get(details.get("health"), Health.OK),
-        address=_text(details.get("address", "")),
-        ports=tuple(map(_text, details.get("ports", ()))),
+        address=blank_controls(details.get("address", "")),
+        ports=tuple(map(blank_controls, details.get("ports", ()))),
     )
-
-
-def _text(value: str) -> str:
-    """Return text that a terminal can show and UTF-8 can encode."""
-    return value if value.isprintable() else _UNPRINTABLE.sub(" ", value)

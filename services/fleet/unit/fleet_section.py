@@ -20,6 +20,7 @@ from services.fleet.unit.errors import UnitError
 from services.fleet.unit.metadata import merged_pairs
 from services.fleet.unit.names import Name
 from services.fleet.unit.text import joined
+from services.lib.text.sizes import parse_size
 
 SECTION = "X-Fleet"
 
@@ -158,8 +159,8 @@ def requirements(name: Name, options: Sequence[Option]) -> Requirements:
         is_global=_is_global(section),
         resources=Resources(
             section.last("CPU", quantities.cpus, 0.0),
-            section.last("Memory", quantities.size, 0),
-            section.last("Disk", quantities.size, 0),
+            section.last("Memory", parse_size, 0),
+            section.last("Disk", parse_size, 0),
             frozenset[int]().union(*_ports(section)),
         ),
         affinities=tuple(_affinities(section)),

@@ -1,4 +1,4 @@
-"""Parsers for `[X-Fleet]` values: sizes, CPU amounts, port lists and booleans."""
+"""Parsers for `[X-Fleet]` values: CPU amounts, port lists and booleans."""
 
 from __future__ import annotations
 
@@ -7,18 +7,9 @@ import re
 TRUE_VALUES = ("true", "yes", "1", "on", "t")
 FALSE_VALUES = ("false", "no", "0", "off", "f", "")
 
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([KMGTP]?)(?:i?B)?", re.IGNORECASE | re.ASCII)
 _CPUS = re.compile(r"(\d+(?:\.\d+)?)\s*([%m]?)", re.ASCII)
 _PORTS = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?(?:/(?:tcp|udp))?", re.IGNORECASE | re.ASCII)
 LAST_PORT = 65535
-
-
-def size(text: str) -> int:
-    """Parse a size such as `512M` or `1.5 GiB` into bytes, in powers of 1024. Raises ValueError."""
-    match = _SIZE.fullmatch(text)
-    if match is None:
-        raise ValueError("expected a size such as 512M or 2G")
-    return int(float(match[1]) * 1024 ** " KMGTP".index(match[2].upper() or " "))
 
 
 def cpus(text: str) -> float:
@@ -42,7 +33,7 @@ def ports(text: str) -> frozenset[int]:
 
 
 def boolean(text: str) -> bool:
-    """Parse a boolean, accepting the spellings in `YES` and `NO`. Raises ValueError."""
+    """Parse a boolean, one of `TRUE_VALUES` and `FALSE_VALUES`. Raises ValueError."""
     if text.lower() not in TRUE_VALUES + FALSE_VALUES:
         raise ValueError("expected true or false")
     return text.lower() in TRUE_VALUES

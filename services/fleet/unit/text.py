@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from services.fleet.model import Option
 from services.fleet.unit.errors import UnitError
 from services.lib.text import textfile
+from services.lib.text.sizes import mebibytes
 
 MAX_LINE_BYTES = 2047
 """The limit of older systemd versions, which silently truncated longer lines."""
@@ -58,7 +59,7 @@ def scan(text: str, source: bool = False) -> Iterator[tuple[int, Option]]:
     """Yield each option with the number of its first line. Raises UnitError."""
     if len(text.encode("utf-8", "surrogatepass")) > MAX_FILE_BYTES:
         raise UnitError(
-            f"the unit file is larger than {MAX_FILE_BYTES >> 20} MiB",
+            f"the unit file is larger than {mebibytes(MAX_FILE_BYTES)}",
             "move data to separate files",
         )
     lines = _Lines(textfile.normalize(text), source)

@@ -12,8 +12,9 @@ from contextlib import suppress
 from google.protobuf.message import DecodeError
 
 from services.lib.buildkit.errors import BuildError, Location
-from services.lib.buildkit.progress import Event, Lines, Log, Step, printable
+from services.lib.buildkit.progress import Event, Lines, Log, Step
 from services.lib.buildkit_api.control_pb2 import ErrorStatus
+from services.lib.text.controls import terminal_line
 
 _KEPT_LINES = 20
 _NOISE = re.compile(
@@ -58,7 +59,7 @@ def explain(
 
     `names` maps the daemon's names of Dockerfiles to the user's.
     """
-    message = printable(_NOISE.sub("", message))
+    message = terminal_line(_NOISE.sub("", message))
     location = _location(details, names)
     evidence = "\n".join((message, *log[-1:]))
     hints = (hint for pattern, hint in _HINTS.items() if re.search(pattern, evidence))

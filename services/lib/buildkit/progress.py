@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from services.lib.buildkit_api.control_pb2 import StatusResponse, Time
-from services.lib.text.gotext import format_size
+from services.lib.text.controls import terminal_line
+from services.lib.text.sizes import format_size
 
 _TASK_INTERVAL_S = 5.0
 _MAX_LINE = 1 << 16
-_CONTROL = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0a-\x1f\x7f-\x9f]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +86,6 @@ def _time(value: Time) -> float | None:
     return value.seconds + value.nanos / 1e9 if value.seconds else None
 
 
-def printable(text: str) -> str:
-    """Return what a terminal would finally show of a line, without colours and control codes."""
-    return _CONTROL.sub("", text.replace("\n", " ").rstrip("\r").rpartition("\r")[2])
-
-
 class Lines:
     """Assembles the output of steps into lines."""
 
@@ -105,12 +99,12 @@ class Lines:
         if len(rest) > _MAX_LINE:
             lines, rest = [*lines, rest], b""
         self._partial[key] = rest
-        return [printable(_text(line)) for line in lines]
+        return [terminal_line(_text(line)) for line in lines]
 
     def flush(self, step: str) -> list[str]:
         """Return the lines that a step has left incomplete."""
         rests = (self._partial.pop((step, stream), b"") for stream in (1, 2))
-        return [printable(_text(rest)) for rest in rests if rest]
+        return [terminal_line(_text(rest)) for rest in rests if rest]
 
 
 class PlainProgress:
@@ -134,7 +128,7 @@ class PlainProgress:
                 for line in self._lines.feed(event):
                     self._say(event.step, line)
             case Notice():
-                self._write(f"warning: {printable(event.text)}")
+                self._write(f"warning: {terminal_line(event.text)}")
 
     def _step(self, step: Step) -> None:
         self._say_once(step.id, "name", step.name)
@@ -170,4 +164,4 @@ class PlainProgress:
     def _say(self, step: str, text: str) -> None:
         number = self._numbers.setdefault(step, len(self._numbers) + 1)
         self._unfinished.add(step)
-        self._write(f"#{number} {printable(text)}")
+        self._write(f"#{number} {terminal_line(text)}")

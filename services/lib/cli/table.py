@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from services.lib.text.controls import printable
+
 _TAB = 8
-
-
-def printable(text: str) -> str:
-    """Escape control characters, so that foreign text cannot forge a row or steer a terminal."""
-    if text.isprintable():
-        return text
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
 def table_lines(rows: Iterable[Iterable[object]], *, tabs: bool = False) -> list[str]:

@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from services.lib.http.errors import HttpError, connection_error, printable
+from services.lib.http.errors import HttpError, connection_error
 from services.lib.http.route import Response
+from services.lib.text.controls import excerpt
 
 _CHUNK = 1 << 16
 _CONTENT_RANGE = re.compile(r"bytes[ =](\d{1,18})-(\d{1,18})/(?:(\d{1,18})|\*)", re.ASCII | re.I)
@@ -65,7 +66,7 @@ def chunks(url: str, response: Response) -> Iterator[bytes]:
     if name == "zstd" and url.endswith(".zst"):
         return response.chunks()
     if name not in ("gzip", "x-gzip", "deflate"):
-        raise _compressed(url, f"with Content-Encoding {printable(name)}")
+        raise _compressed(url, f"with Content-Encoding {excerpt(name)}")
     return _inflated(url, response.chunks())
 
 
@@ -73,7 +74,7 @@ def check_start(url: str, start: bytes) -> None:
     """Raise HttpError if the first bytes show that something else came in place of the file."""
     if _WEB_PAGE.match(start) and not url.endswith((".html", ".xml", ".atom")):
         title = _TITLE.search(start)
-        named = f' titled "{printable(title[1].decode(errors="replace").strip())}"' if title else ""
+        named = f' titled "{excerpt(title[1].decode(errors="replace").strip())}"' if title else ""
         raise HttpError(
             url,
             f"an HTML page{named} came in place of the file",

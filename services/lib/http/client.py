@@ -19,18 +19,13 @@ from typing import NamedTuple
 from urllib.parse import SplitResult, quote, unquote, urljoin, urlsplit
 
 from services.lib.http import proxies as proxy_settings
-from services.lib.http.errors import (
-    HttpError,
-    StatusError,
-    printable,
-    proxy_refusal,
-    translated,
-    without_secrets,
-)
+from services.lib.http.errors import HttpError, StatusError, proxy_refusal, translated
 from services.lib.http.pacing import Progress
 from services.lib.http.proxies import PORTS, authority, basic
 from services.lib.http.route import Response, Route, encode_header
 from services.lib.http.tls import client_context
+from services.lib.text.controls import excerpt
+from services.lib.text.redaction import shown_invalid_url, without_secrets
 
 _MAX_REDIRECTS = 10
 _MAX_ERROR_BYTES = 4096
@@ -261,7 +256,7 @@ def _parse(url: str) -> tuple[SplitResult, tuple[str, str] | None]:
         valid = False
     if not valid or _NOT_IN_HOST.search(parts.hostname or ""):
         # A password with / or # in it looks like a host, so nothing before an @ is shown.
-        shown = printable(re.sub(r"(?<=://).*@", "", url, flags=re.DOTALL))
+        shown = excerpt(shown_invalid_url(url))
         hint = "percent-encode /, ? and # in a password" if "@" in url else "check the URL"
         raise HttpError(shown, "not an HTTP or HTTPS URL", hint)
     user, password = (

@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from http import HTTPStatus
 
 from services.lib.errors import StrakeError
+from services.lib.text.controls import excerpt
+from services.lib.text.redaction import without_secrets
 
 BUSY_STATUSES = frozenset({408, 429, 500, 502, 503, 504})
 
@@ -51,7 +53,7 @@ class StatusError(HttpError):
             hint = "the login is not sent to another server after a redirect; use that server's URL"
         elif self.status == HTTPStatus.NETWORK_AUTHENTICATION_REQUIRED:
             hint = "the network requires a login, as a captive portal does"
-        reason = f"{self.status} {printable(response.reason)}".rstrip()
+        reason = f"{self.status} {excerpt(response.reason)}".rstrip()
         super().__init__(response.url, reason, hint, transient=self.status in BUSY_STATUSES)
 
 
@@ -78,13 +80,6 @@ class NoRangesError(HttpError):
     """The server does not respond with the byte range that was requested."""
 
 
-def without_secrets(url: str) -> str:
-    """Return a URL for a message: without a login, and without a query, which may be a token."""
-    scheme, separator, rest = url.partition("?")[0].partition("://")
-    host, slash, path = rest.partition("/")
-    return f"{scheme}{separator}{host.rpartition('@')[2]}{slash}{path}"
-
-
 @contextmanager
 def translated(url: str, timeout: float | None, *, connected: bool = True) -> Iterator[None]:
     """Raise the errors of sockets, TLS and `http.client` as `HttpError`."""
@@ -102,14 +97,9 @@ def translated(url: str, timeout: float | None, *, connected: bool = True) -> It
         raise
 
 
-def printable(text: str) -> str:
-    """Shorten a server's text for an error message, and remove its control characters."""
-    return "".join(char for char in text[:80] if char.isprintable())
-
-
 def connection_error(url: str, error: Exception, proxy: str = "") -> HttpError:
     """Describe a failed connection. `proxy` names the proxy, if the failure is on the way to it."""
-    reason = printable(str(getattr(error, "strerror", None) or error))
+    reason = excerpt(str(getattr(error, "strerror", None) or error))
     peer, hint, transient = "the proxy" if proxy else "the server", "check the URL", False
     match error:
         case ssl.SSLCertVerificationError():
@@ -144,8 +134,8 @@ def proxy_refusal(url: str, proxy: str, response: http.client.HTTPResponse) -> H
         offered = ", ".join(response.headers.get_all("Proxy-Authenticate", ["basic"]))
         hint = "write the proxy's login into its URL, as in http://USER:PASSWORD@HOST:PORT"
         if "basic" not in offered.lower():
-            hint = f"the proxy wants {printable(offered)}, but only a basic login is supported"
-    reason = f"proxy {proxy}: {response.status} {printable(response.reason)}"
+            hint = f"the proxy wants {excerpt(offered)}, but only a basic login is supported"
+    reason = f"proxy {proxy}: {response.status} {excerpt(response.reason)}"
     error = ProxyRefusedError(url, reason, hint, transient=response.status in BUSY_STATUSES)
     error.status = response.status
     return error

@@ -23,12 +23,13 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from services.lib.http.client import Body, Client, is_same_server
-from services.lib.http.errors import HttpError, StatusError, printable
+from services.lib.http.errors import HttpError, StatusError
 from services.lib.http.pacing import Progress
 from services.lib.http.proxies import basic
 from services.lib.http.route import Response
 from services.lib.oci import artifact, challenge, endpoints, logins
 from services.lib.oci.endpoints import Endpoint, Places
+from services.lib.text.controls import excerpt
 
 _ACCEPT = {"Accept": f"{artifact.INDEX},{artifact.MANIFEST}"}
 """Without this header, a registry says that the manifest does not exist."""
@@ -201,7 +202,7 @@ class Registry:
         token = document.get("token") or document.get("access_token")
         if not isinstance(token, str) or not _TOKEN.fullmatch(token):
             raise HttpError(
-                printable(realm),
+                excerpt(realm),
                 "the token service gave no token",
                 "a proxy or a login page may be in the way",
             )
@@ -211,7 +212,7 @@ class Registry:
         """Add the registry's own explanation to an error, and a hint about logins."""
         with suppress(LookupError, TypeError):
             said = _json_object(error.body)["errors"][0]["message"]
-            error.message += f" ({printable(str(said))})"
+            error.message += f" ({excerpt(str(said))})"
             error.args = (error.message,)
         if error.status not in _REFUSED:
             return error

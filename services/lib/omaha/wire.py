@@ -24,6 +24,7 @@ from services.lib.omaha.messages import (
     Response,
     UpdateCheck,
 )
+from services.lib.text.controls import blank_controls
 
 CONTENT_TYPE = "text/xml; charset=utf-8"
 MAX_BODY_BYTES = 64 * 1024
@@ -36,7 +37,6 @@ MAX_SENTENCE = 1000
 _PROTOCOL = "3.0"
 _DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 _NUMBER = re.compile(r"-?\d{1,18}", re.ASCII)
-_CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 _MAX_SMALL = (1 << 15) - 1
 _MAX_INT = (1 << 31) - 1
 
@@ -282,11 +282,7 @@ def _refuse_doctype(*_: object) -> None:
 
 def _text(element: Element, name: str, limit: int = MAX_NAME) -> str:
     value = element.get(name)
-    return _without_controls(value[:limit]).strip() if value else ""
-
-
-def _without_controls(text: str) -> str:
-    return text if text.isprintable() else _CONTROL.sub(" ", text)
+    return blank_controls(value[:limit]).strip() if value else ""
 
 
 def _flag(element: Element, name: str) -> bool:
@@ -313,6 +309,6 @@ def _tag(name: str, attributes: Mapping[str, str | int], *children: str) -> str:
 
 def _escaped(value: str | int) -> str:
     if isinstance(value, str):
-        text = _without_controls(value).replace("&", "&amp;").replace('"', "&quot;")
+        text = blank_controls(value).replace("&", "&amp;").replace('"', "&quot;")
         return text.replace("<", "&lt;").replace(">", "&gt;")
     return "true" if value is True else str(int(value))

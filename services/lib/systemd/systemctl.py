@@ -1,4 +1,8 @@
-"""Run systemctl(1). Unless they say otherwise, the functions raise `proc.ProgramError`."""
+"""Run systemctl(1). Unless they say otherwise, the functions raise `proc.ProgramError`.
+
+The functions named `command` only build a command line, for callers that put it into a plan, or
+that run it in their own way.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +15,25 @@ _QUERY_TIMEOUT_S = 120
 """Longer than systemctl's own timeout for a reply, whose error says more."""
 
 
+def command(*words: str) -> tuple[str, ...]:
+    """Return the command line with these arguments."""
+    return ("systemctl", *words)
+
+
+def unit_command(verb: str, *units: str, wait: bool = True) -> tuple[str, ...]:
+    """Return the command line that applies a verb to units, whose names may begin with a dash."""
+    flags = () if wait else ("--no-block",)
+    return command(*flags, verb, "--", *units)
+
+
+def show_command(units: Sequence[str], properties: Iterable[str]) -> tuple[str, ...]:
+    """Return the command line whose output `parse_show` reads."""
+    return command("show", f"--property={','.join(properties)}", "--", *units)
+
+
 def run(*words: str, check: bool = True, timeout: float | None = None) -> proc.Completed:
     """Run systemctl. By default there is no timeout, because systemd limits each job."""
-    return proc.run(["systemctl", *words], check=check, timeout=timeout)
+    return proc.run(command(*words), check=check, timeout=timeout)
 
 
 async def run_async(*words: str, with_stderr: bool = False) -> tuple[int, bytes]:
@@ -26,7 +46,7 @@ async def run_async(*words: str, with_stderr: bool = False) -> tuple[int, bytes]
     )
 
     stderr = subprocess.STDOUT if with_stderr else subprocess.DEVNULL
-    done = await tasks.run_process(["systemctl", *words], stderr=stderr)
+    done = await tasks.run_process(command(*words), stderr=stderr)
     return done.returncode, done.stdout
 
 
@@ -40,7 +60,7 @@ def show(
     """
     if not units:
         return {}
-    shown = run("show", f"--property={','.join(properties)}", "--", *units, timeout=timeout)
+    shown = run(*show_command(units, properties)[1:], timeout=timeout)
     return parse_show(units, shown.text)
 
 

@@ -1,4 +1,4 @@
-"""Go-compatible parsing and formatting of numbers, sizes and quoted strings.
+"""Go-compatible parsing and formatting of numbers and quoted strings.
 
 Scripts parse etcdctl's output, and its error messages include Go's. These functions therefore match
 Go's `strconv` and `encoding/json` byte for byte.
@@ -141,12 +141,3 @@ def parse_bool(text: str) -> bool:
 
 def _number_error(name: str, text: str, reason: str) -> GoError:
     return GoError(f"strconv.{name}: parsing {quote_text(text)}: {reason}")
-
-
-def format_size(count: int) -> str:
-    """Format a byte count with SI units, for example `20 kB` or `1.5 MB`."""
-    if count < 10:
-        return f"{count} B"
-    power = min((len(str(count)) - 1) // 3, 6)
-    value = int(count / 1000**power * 10 + 0.5) / 10
-    return f"{value:.{1 if value < 10 else 0}f} {('', 'k', 'M', 'G', 'T', 'P', 'E')[power]}B"

@@ -91,24 +91,6 @@ def test_parse_int_rejects(text: str, base: int, signed: bool, message: str) -> 
 
 
 @pytest.mark.parametrize(
-    ("count", "text"),
-    [
-        (0, "0 B"),
-        (9, "9 B"),
-        (10, "10 B"),
-        (999, "999 B"),
-        (1000, "1.0 kB"),
-        (20480, "20 kB"),
-        (45056, "45 kB"),
-        (1_550_000, "1.6 MB"),
-        (4_100_000_000, "4.1 GB"),
-    ],
-)
-def test_size(count: int, text: str) -> None:
-    assert gotext.format_size(count) == text
-
-
-@pytest.mark.parametrize(
     ("text", "shown"),
     [
         ("a<b>&c", r'"a\u003cb\u003e\u0026c"'),

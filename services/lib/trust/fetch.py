@@ -19,8 +19,9 @@ from services.lib.http import errors as http_errors
 from services.lib.http import proxies as proxy_settings
 from services.lib.http.client import Client
 from services.lib.http.download import Downloader, Server
-from services.lib.http.errors import BUSY_STATUSES, without_secrets
+from services.lib.http.errors import BUSY_STATUSES
 from services.lib.http.pacing import MinimumRate
+from services.lib.text.redaction import without_secrets
 from services.lib.trust.errors import RangeNotSupportedError
 
 _CHUNK = 1 << 16

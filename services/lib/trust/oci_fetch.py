@@ -17,9 +17,9 @@ from pathlib import Path
 from tuf.api.exceptions import DownloadError, DownloadHTTPError
 from tuf.ngclient.fetcher import FetcherInterface
 
-from services.lib.http.errors import printable
 from services.lib.oci import artifact
 from services.lib.oci.reference import OciError
+from services.lib.text.controls import excerpt
 from services.lib.trust.errors import MetadataError, UnreachableError
 from services.lib.trust.fetch import FetchError
 from services.lib.trust.oci_stores import Store, bounded
@@ -103,7 +103,7 @@ class OciFetcher(FetcherInterface):
     def _why_missing(self, path: str) -> str:
         with suppress(DownloadError, MetadataError):
             if path.startswith("targets/") and self._catalog.filters:
-                filters = printable(self._catalog.filters)
+                filters = excerpt(self._catalog.filters)
                 return f"the export was made with {filters}; export again, if need be without that"
         return (
             "the copy is incomplete, the medium was removed, or the registry collected manifests"

@@ -9,8 +9,10 @@ from services.lib import omaha
 from services.lib.http import proxies
 from services.lib.http.client import Client, refusal
 from services.lib.http.download import Downloader
-from services.lib.http.errors import HttpError, StatusError, printable, without_secrets
+from services.lib.http.errors import HttpError, StatusError
 from services.lib.http.pacing import MinimumRate
+from services.lib.text.controls import excerpt
+from services.lib.text.redaction import without_secrets
 from services.update.errors import UpdateServerError
 from services.update.settings import Settings, SettingsError, model, update_conf
 
@@ -82,7 +84,7 @@ def _hint(error: StatusError) -> str:
     if error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
         return f"set {update_conf.TOKEN} in {model.UPDATE_CONF} to the group's machine credential"
     if location := error.headers.get("Location"):
-        return f"redirects are not followed; this one leads to {printable(location)}"
+        return f"redirects are not followed; this one leads to {excerpt(location)}"
     if error.status == HTTPStatus.TOO_MANY_REQUESTS or error.status >= 500:
         return _WAITS
     return "check that the URL is that of an update server, and ends in /v1/update/"

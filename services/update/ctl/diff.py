@@ -13,6 +13,7 @@ from services.etcmerge import client as etc
 from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
+from services.lib.text.controls import valid_utf8
 from services.update.ctl import local, preview
 from services.update.ctl.local import Releases
 from services.update.errors import NotOfferedError, UpdateError
@@ -38,7 +39,7 @@ def run(versions: Sequence[str], *, as_json: bool) -> None:
         print(json.dumps(document, indent=1))
         return
     for line in (*lines, *preview.hidden_warning(document["to"], document["hidden"] or ())):
-        print(etc.printable(line))
+        print(valid_utf8(line))
     for note in document["notes"]:
         print(f"note: {note}", file=sys.stderr)
 

@@ -11,6 +11,7 @@ from typing import Any
 from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
 from services.lib.release.version import Version
+from services.lib.text.sizes import megabytes
 from services.lib.trust.layout import format_time
 from services.update import settings
 from services.update.ctl import local, show
@@ -90,7 +91,7 @@ def as_text(found: Sequence[Mapping[str, Any]]) -> str:
 
 def _place(row: Mapping[str, Any]) -> str:
     if row["place"] == Place.KEPT:
-        return "damaged" if row["problem"] else f"kept, {row['bytes'] / 1e6:.1f} MB"
+        return "damaged" if row["problem"] else f"kept, {megabytes(row['bytes'], '.1f')}"
     return _PLACES.get(row["place"], "-")
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime
 import os
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
@@ -15,6 +14,7 @@ from services.lib.machine import image_policy
 from services.lib.release import architectures, flavors
 from services.lib.release.version import Version, parse_version
 from services.lib.systemd import systemctl
+from services.lib.text.redaction import without_secrets
 from services.update import settings
 from services.update.agent import reboot_schedule, server_link, server_state
 from services.update.agent.interface import CONTROL
@@ -291,7 +291,7 @@ def _update_server(snapshot: Snapshot) -> dict[str, object] | None:
         return None
     interval = max(found.poll_interval_s, server_link.MIN_INTERVAL_S)
     return {
-        "url": re.sub(r"(?<=://)[^/]*@|\?.*", "", url),
+        "url": without_secrets(url),
         "group": snapshot.settings.group or channel,
         "waiting": found.waiting and {"code": found.waiting.code, "message": found.waiting.text},
         "poll_interval": interval

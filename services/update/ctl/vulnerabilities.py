@@ -11,10 +11,11 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from services.lib import trust
-from services.lib.cli.table import format_table, printable
+from services.lib.cli.table import format_table
 from services.lib.errors import StrakeError
 from services.lib.release import architectures, variants
 from services.lib.release.version import Version, parse_version
+from services.lib.text.controls import printable
 from services.lib.text.plural import counted
 from services.lib.trust.layout import format_time
 from services.lib.trust.vulnerabilities import IMAGE, STALE_AFTER, Assessment, decode, is_id

@@ -17,6 +17,7 @@ from services.lib import trust
 from services.lib.errors import StrakeError
 from services.lib.release import architectures, variants
 from services.lib.release.version import Version
+from services.lib.text.sizes import mebibytes
 from services.update.delta import hashtree
 from services.update.errors import NoSpaceError
 from services.update.extensions.host import ExtensionHost
@@ -253,7 +254,7 @@ class _Writer:
     def _require_room(self, size: int) -> None:
         if not self._keeper.make_room(size, self._floor, self._needed):
             raise NoSpaceError(
-                f"less than {self._floor >> 20} MiB would be left free in /var",
+                f"less than {mebibytes(self._floor)} would be left free in /var",
                 "enlarge the disk and reboot, or check what uses the space",
                 command="sudo du -xh /var | sort -h | tail",
             )

@@ -10,6 +10,7 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit, urlunsplit
 
+from services.lib.text.controls import replace_unprintable
 from services.update.locksmith.errors import LockError, RebootPostponedError
 from services.update.locksmith.etcd_lock import Admit
 from services.update.locksmith.semaphore import Holder
@@ -122,4 +123,4 @@ def _reason(body: bytes) -> str:
         text = f"{error['value']} [{error['kind']}]"
     except (ValueError, KeyError, TypeError, RecursionError):
         return ""
-    return "".join(char if char.isprintable() else " " for char in text)[:500]
+    return replace_unprintable(text)[:500]

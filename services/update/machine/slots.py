@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from uuid import UUID
 
 from services.lib.release.version import Version
+from services.lib.text.sizes import mebibytes
 from services.update.errors import NoSpaceError, NotMarkedGoodError
 from services.update.machine.status import Result
 
@@ -221,7 +222,7 @@ def _write(disk: Disk, release: SlotRelease) -> Step:
     if release.kernel_size + RESERVED_BYTES > free:
         raise NoSpaceError(
             f"the UKI of {release.version} needs {release.kernel_size + RESERVED_BYTES} bytes"
-            f" ({release.kernel_size} plus a reserve of {RESERVED_BYTES >> 20} MiB),"
+            f" ({release.kernel_size} plus a reserve of {mebibytes(RESERVED_BYTES)}),"
             f" /boot has {free}",
             "check what uses the space",
             command="sudo du -a /boot",

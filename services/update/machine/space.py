@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from services.lib.text.sizes import mebibytes
 from services.update.errors import FullError
 
 RESERVED_BYTES = 64 << 20
@@ -21,7 +22,7 @@ def require_space(directory: Path, size: int, what: str) -> None:
     needed = size + RESERVED_BYTES
     if needed > free:
         error = FullError(
-            f"{what} needs {needed} bytes ({size} plus a reserve of {RESERVED_BYTES >> 20} MiB),"
+            f"{what} needs {needed} bytes ({size} plus a reserve of {mebibytes(RESERVED_BYTES)}),"
             f" {directory} has {free}",
             "enlarge the disk and reboot, or check what uses the space",
             command="sudo du -xh /var | sort -h | tail",

@@ -7,18 +7,16 @@ from __future__ import annotations
 
 import datetime
 import json
-import re
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from services.lib import files
+from services.lib.text.redaction import shown_location
 from services.update.settings import Settings
 
 EXPIRED = Path("/var/lib/strake/update/expired.json")
 """Exists if the metadata that the machine accepted last had expired."""
-
-_LOGIN = re.compile(r"(?<=://)[^/]*@")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +46,9 @@ class Acceptance:
     expired: datetime.datetime
 
     def save(self, path: Path) -> None:
-        """Write the record, without any login in `source`."""
+        """Write the record, without any secret in `source`."""
         fields = {
-            "source": _LOGIN.sub("", self.source),
+            "source": shown_location(self.source),
             "allowed_by": self.allowed_by,
             "expired": self.expired.isoformat(),
         }

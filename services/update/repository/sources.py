@@ -9,8 +9,8 @@ from pathlib import Path
 
 from services.lib import trust
 from services.lib.errors import StrakeError
-from services.lib.http.errors import without_secrets
 from services.lib.oci.endpoints import Places
+from services.lib.text.redaction import without_login, without_secrets
 from services.update.errors import UpdateError
 from services.update.machine.status import WORK
 from services.update.repository import media
@@ -86,7 +86,7 @@ def _is_elsewhere(settings: Settings, channel: str, location: str) -> bool:
 
 
 def _host(url: str) -> list[str]:
-    return without_secrets(url).lower().split("/")[:3]
+    return without_login(url.partition("?")[0]).lower().split("/")[:3]
 
 
 def _record(path: Path, location: str, allowed_by: str, freshness: trust.Freshness) -> None:

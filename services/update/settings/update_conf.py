@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from services.lib.cli import durations
 from services.lib.release import rebuilders
 from services.lib.text import textfile
+from services.lib.text.sizes import parse_size
 from services.update.settings.model import (
     DEFAULT_KEEP_RELEASES,
     RebootRestriction,
@@ -152,12 +153,12 @@ def parse_rate(text: str) -> int:
         raise SettingsError(
             f"{RATE_LIMIT}={text} is not a valid rate", "use bytes per second, such as 500K or 2M"
         )
-    rate = float(match[1]) * (1 << 10 * " KMG".index((match[2] or " ").upper()))
-    if 0 < rate < _MIN_RATE:
+    rate = parse_size(match[0].removesuffix("/s"))
+    if float(match[1]) > 0 and rate < _MIN_RATE:
         raise SettingsError(
             f"{RATE_LIMIT}={text} is less than 1K", "the unit is bytes per second: add K or M"
         )
-    return int(rate)
+    return rate
 
 
 def parse_age(text: str) -> datetime.timedelta | None:

@@ -217,7 +217,7 @@ async def count_rollout_failures(
         # These also have the failures of barriers, and of machines that have left the group.
         kept = schema.participants.c
         recorded = sa.select(kept.failure, kept.error_code, kept.machine_id, kept.detail).where(
-            participants.of(rollout), kept.failure > ""
+            participants.in_rollout(rollout), kept.failure > ""
         )
         return await _by_cause(conn, rollout.app_id, sa.select(failed.union(recorded).subquery()))
 

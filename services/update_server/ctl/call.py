@@ -12,9 +12,10 @@ from typing import Any
 from services.lib import files
 from services.lib.cli.durations import format_duration
 from services.lib.cli.flags import Flag
-from services.lib.cli.table import printable, table_lines
+from services.lib.cli.table import table_lines
 from services.lib.cli.values import integer
 from services.lib.errors import StrakeError
+from services.lib.text.controls import printable
 from services.update_server.ctl.client import Client, path
 from services.update_server.ctl.flags import CLEAR, UsageError
 

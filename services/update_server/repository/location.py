@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 from tuf.api.exceptions import DownloadError
 
 from services.lib import trust
-from services.lib.http.errors import without_secrets
 from services.lib.oci import artifact, reference
+from services.lib.text.redaction import without_secrets
 from services.update_server.errors import InvalidError
 
 _EXPIRED_HINT = (

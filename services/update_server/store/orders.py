@@ -89,7 +89,7 @@ async def set_labels(
 async def forget(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
     """Delete a machine and its timeline. It registers again if it sends another request."""
     await machines.delete(conn, app_id, [await _lock(conn, app_id, machine_id)])
-    await participants.forget_unfailed(conn, app_id, machine_id)
+    await participants.remove_if_pending(conn, app_id, machine_id)
 
 
 async def _lock(conn: AsyncConnection, app_id: str, machine_id: str) -> MachineRecord:

@@ -46,10 +46,10 @@ async def save(conn: AsyncConnection, records: Iterable[Participant]) -> None:
 
 async def clear(conn: AsyncConnection, rollout: Rollout) -> None:
     """Delete the records for a rollout's version, so that it counts from zero."""
-    await conn.execute(_table.delete().where(of(rollout)))
+    await conn.execute(_table.delete().where(in_rollout(rollout)))
 
 
-def of(rollout: Rollout) -> sa.ColumnElement[bool]:
+def in_rollout(rollout: Rollout) -> sa.ColumnElement[bool]:
     """Return the condition for the records of a rollout's group and version."""
     columns = _table.c
     return sa.and_(
@@ -60,9 +60,12 @@ def of(rollout: Rollout) -> sa.ColumnElement[bool]:
 
 
 async def records(conn: AsyncConnection, rollout: Rollout) -> list[Record]:
-    """Count the participants that the census of a rollout's share may have lost.
+    """Count the machines that have taken part in a rollout, by result and current state.
 
-    At 100 %, no further machine depends on the count, so only the failures are read.
+    A machine that has since left the group or the rollout's percentage, or was deleted, has the
+    state None. Its result must still count, or a failure would vanish with the machine.
+
+    At 100 %, no later stage waits for successes, so only the failures are read.
     """
     known, columns = schema.machines.c, _table.c
     counted = sa.and_(
@@ -75,12 +78,15 @@ async def records(conn: AsyncConnection, rollout: Rollout) -> list[Record]:
     query = sa.select(*key, sa.func.count()).select_from(_table.outerjoin(schema.machines, counted))
     if rollout.percent >= 100:
         query = query.where(columns.failure > "", ~columns.succeeded)
-    found = await conn.execute(query.where(of(rollout), columns.member).group_by(*key))
+    found = await conn.execute(query.where(in_rollout(rollout), columns.member).group_by(*key))
     return [Record._make(row) for row in found]
 
 
-async def forget_unfailed(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
-    """Let no stage wait for a machine that an operator has deleted, unless it has failed."""
+async def remove_if_pending(conn: AsyncConnection, app_id: str, machine_id: str) -> None:
+    """Take a deleted machine out of the rollouts in which it has neither succeeded nor failed.
+
+    Otherwise they would wait for its result forever.
+    """
     mine = _table.update().filter_by(app_id=app_id, machine_id=machine_id, failure="")
     await conn.execute(mine.where(~_table.c.succeeded).values(member=False))
 

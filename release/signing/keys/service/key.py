@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key, lo
 from release.signing.keys import pem_text
 from release.signing.keys.errors import WrongKeyError
 from release.signing.keys.service.uri import ServiceUri
+from services.lib.text.controls import replace_unprintable
 
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 
@@ -144,4 +145,4 @@ def _load(data: bytes, uri: ServiceUri) -> PublicKey:
 
 def one_line(text: object) -> str:
     """Return a service's message as one short line without control characters."""
-    return " ".join("".join(c if c.isprintable() else " " for c in str(text)).split())[:300]
+    return " ".join(replace_unprintable(str(text)).split())[:300]

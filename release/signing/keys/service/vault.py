@@ -20,9 +20,10 @@ from release.signing.keys.service import identity
 from release.signing.keys.service.key import KeyType, NoSuchKeyError, ServiceError, one_line
 from release.signing.keys.service.uri import ServiceUri
 from services.lib.http.client import Client
-from services.lib.http.errors import HttpError, StatusError, without_secrets
+from services.lib.http.errors import HttpError, StatusError
 from services.lib.http.tls import client_context
 from services.lib.runtime.retry import Backoff
+from services.lib.text.redaction import without_secrets
 
 CREDENTIALS = tuple(f"{p}_{name}" for p in ("VAULT", "BAO") for name in ("TOKEN", "ID_TOKEN"))
 RETRY_DELAYS_S = tuple(Backoff(1.0).delays(3))

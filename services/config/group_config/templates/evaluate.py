@@ -23,6 +23,7 @@ from services.config.group_config.templates.values import (
     to_bytes,
     type_name,
 )
+from services.lib.text.sizes import mebibytes
 
 _MAX_STEPS = 2_000_000
 
@@ -64,7 +65,7 @@ class _Evaluation:
     def _write(self, text: str) -> None:
         self._size += len(text)
         if self._size > MAX_TEXT:
-            raise TemplateError(f"the result is larger than {MAX_TEXT >> 20} MiB")
+            raise TemplateError(f"the result is larger than {mebibytes(MAX_TEXT)}")
         self.output.append(text)
 
     def _action(self, action: Action, scope: _Scope) -> str:

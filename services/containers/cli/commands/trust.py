@@ -13,8 +13,8 @@ from services.containers.api.errors import Invalid
 from services.containers.cli.output import print_json
 from services.containers.client import Client, parse_host
 from services.containers.trust import download, keys, policy
-from services.containers.urls import redact
 from services.lib.cli.table import format_table
+from services.lib.text.redaction import shown_location
 
 
 def trust_arguments(parser: ArgumentParser) -> None:
@@ -71,10 +71,14 @@ def trust(args: Namespace, client: Client) -> None:
 
 def _read(source: str) -> bytes:
     if source.startswith("http://"):
-        raise Invalid(f"{redact(source)} could be replaced on its way", "use https://, or a file")
+        raise Invalid(
+            f"{shown_location(source)} could be replaced on its way", "use https://, or a file"
+        )
     data = sys.stdin.buffer.read() if source == "-" else download.small_file(source)
     if not data or re.search(rb"-----BEGIN [A-Z ]*PRIVATE KEY", data):
-        keys.parse(data, redact(source))  # Raises, so that a private key stays on this machine.
+        keys.parse(
+            data, shown_location(source)
+        )  # Raises, so that a private key stays on this machine.
     return data
 
 

@@ -14,7 +14,7 @@ from services.etcd.ctl.output.results import (
     StatusList,
     unsupported,
 )
-from services.lib.text.gotext import format_size
+from services.lib.text.sizes import format_size
 
 MAX_WIDTH = 30
 """Maximum cell width in characters. Longer text is wrapped at spaces."""

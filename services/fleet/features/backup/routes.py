@@ -20,6 +20,7 @@ from services.fleet.features.ca.bootstrap import NETWORK_CONFIG
 from services.fleet.registry import Store
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import Identity
+from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 _SNAPSHOT_TIMEOUT_S = 600.0
@@ -100,7 +101,7 @@ class Backups:
         attempt = Attempt(
             time.time(),
             caller.address or self._own.address,
-            "".join(filter(str.isprintable, str(fields.get("file", ""))[:1024])),
+            drop_unprintable(str(fields.get("file", ""))[:1024]),
             ca=str(fields.get("ca", ""))[:64],
             encrypted=fields.get("encrypted") is True,
         )

@@ -24,6 +24,7 @@ from services.fleet.features.ca.records import MEMBER, WORKER, Enrollment, JoinT
 from services.fleet.registry import changes
 from services.fleet.registry.gateway import GatewayStore
 from services.lib.machine.identity import MACHINE_PREFIX
+from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 log = logging.getLogger("strake.fleet.authority")
@@ -82,7 +83,7 @@ class Admissions:
         if (old := _holder(state, name, proof)) and old.token == token_id and not old.revoked:
             return await self._renew(name, proof, address)  # The first answer was lost.
         check_join(state, machine_id, token_id, secret, proof, time.time(), address)
-        hostname = "".join(filter(str.isprintable, str(fields.get("hostname", ""))[:253]))
+        hostname = drop_unprintable(str(fields.get("hostname", ""))[:253])
         new = Enrollment(WORKER, public_key, token.hash_secret(proof), token=token_id)
         new = replace(new, hostname=hostname, address=address)
         issued, new = await member.issue(name, new, member.identity.certificate_lifetime)

@@ -25,6 +25,7 @@ from services.fleet.features.ca.member import Member
 from services.fleet.features.ca.records import MEMBER, State, Status
 from services.fleet.model import FleetMachine
 from services.fleet.registry import Registry
+from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 _OVERDUE = 0.25
@@ -91,7 +92,7 @@ def _describe(state: State, machine_id: str, live: FleetMachine | None, member: 
     else:
         condition = "up" if live else "down"
         if status.error:
-            problem = "".join(filter(str.isprintable, status.error[:_MAX_ERROR]))
+            problem = drop_unprintable(status.error[:_MAX_ERROR])
         elif status.expires and left <= 0:
             problem = "the certificate has expired"
         elif status.issuer and status.issuer != state.trust.issuer:

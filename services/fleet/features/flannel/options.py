@@ -88,8 +88,8 @@ def _path(text: str) -> str:
 
 
 def _flag(name: str, description: str, convert: Callable[[str], Any] = str) -> Flag:
-    """Declare a field of `Options`. An empty value leaves it as it is by default."""
-    default, repeated = getattr(Options(), name.replace("-", "_")), name in ("iface", "iface-regex")
+    """Return the flag that sets a field of `Options`. An empty value means the default."""
+    default = getattr(Options(), name.replace("-", "_"))
     if convert is boolean:
         return Flag(name, description, boolean, default)
     return Flag(
@@ -97,7 +97,7 @@ def _flag(name: str, description: str, convert: Callable[[str], Any] = str) -> F
         description,
         lambda text: convert(text) if text else default,
         default,
-        repeated=repeated,
+        repeated=name in ("iface", "iface-regex"),
     )
 
 

@@ -19,6 +19,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from services.lib.text.sizes import mebibytes
+
 MAX_CONFIG_BYTES = 1 << 20
 """The size limit of a stored config. etcd accepts requests of up to 1.5 MB."""
 
@@ -101,7 +103,7 @@ def digest_of(data: bytes) -> str:
 
 def too_large(count: int) -> tuple[str, str]:
     """Return the message and the hint for `count` configs that exceed `MAX_CONFIG_BYTES`."""
-    limit = f"larger than {MAX_CONFIG_BYTES >> 20} MiB, which is the limit for etcd"
+    limit = f"larger than {mebibytes(MAX_CONFIG_BYTES)}, which is the limit for etcd"
     if count > 1:
         return f"together, the configs are {limit}", "set them one at a time"
     return f"the config is {limit}", "compress it with gzip, or let it download its large files"

@@ -17,6 +17,7 @@ from services.fleet.features.group_config.model import MAX_CONFIG_BYTES, too_lar
 from services.fleet.features.group_config.validation import Validation, validate
 from services.fleet.registry import Registry
 from services.lib.errors import StrakeError
+from services.lib.text.controls import drop_unprintable
 from services.lib.transport.http import HttpResponse
 
 MAX_GROUPS = 32
@@ -158,7 +159,7 @@ def _read_revision(value: object) -> int | None:
 
 def _author(caller: Caller, claimed: object) -> str:
     """Return the name on the caller's certificate, or else the one that it gives for itself."""
-    name = "".join(filter(str.isprintable, str(claimed or "")))[:_MAX_AUTHOR]
+    name = drop_unprintable(str(claimed or ""))[:_MAX_AUTHOR]
     if caller.name or not caller.address:
         return caller.name or name or "local"
     return f"{name} from {caller.address}" if name else caller.address

@@ -12,6 +12,7 @@ from services.etcd.client.gateway import Json
 from services.fleet.client.labels import machine_label
 from services.fleet.features.health.survey import EtcdMember, State
 from services.lib.machine.problems import Problem
+from services.lib.text.sizes import megabytes_of
 
 WARN_AT, RESERVED_FROM, FULL_AT = 0.7, 0.8, 0.95
 """Parts of etcd's quota. In a secure cluster, the last two limit the writes of workers."""
@@ -151,7 +152,7 @@ def fullest_of(members: Iterable[EtcdMember]) -> EtcdMember | None:
 
 def describe_space(member: EtcdMember) -> str:
     percent = 100 * member.size // member.quota
-    return f"{member.size / 1e6:.1f} of {member.quota / 1e6:.0f} MB, {percent}%"
+    return f"{megabytes_of(member.size, member.quota, '.0f')}, {percent}%"
 
 
 def no_scheduler() -> Problem:

@@ -17,6 +17,7 @@ from services.lib.errors import StrakeError
 from services.lib.machine.identity import Paths
 from services.lib.runtime import locks
 from services.lib.systemd import systemctl, unit_path
+from services.lib.text.controls import replace_unprintable
 
 JOIN_UNIT, ETCD, FLEET = "fleet-join.service", "etcd.service", "fleet.service"
 FLANNEL = "flanneld.service"
@@ -194,7 +195,7 @@ def describe(error: StrakeError | OSError) -> str:
     text = str(error)
     if isinstance(error, StrakeError) and error.hint:
         text += f" ({error.hint})"
-    return "".join(char if char.isprintable() else " " for char in text)
+    return replace_unprintable(text)
 
 
 def shown_problem(paths: Paths) -> str:
